@@ -16,6 +16,7 @@ EXPAND: Final = "-expand"  # ends the name of the step that counts the items of 
 SETS: Final = "--sets"  # ends the name of the step that starts the DAGs for which a task completes `A & B`
 TIMES_MAX: Final = 2000  # of `schedule.times`, which a timetable becomes (P12)
 CALLBACKS: Final = "dag-callbacks"  # the hook
+QUERY_IN_IMPORT: Final = "a query of Airflow's database during the import"  # among the options of a DAG
 IMAGE_HOMES: Final = (
     "/opt/airflow",
     "/usr/local/airflow",
@@ -38,6 +39,8 @@ class TaskDescription(TypedDict):
     setup: bool
     setups: Sequence[str]
     past: bool
+    past_below: bool
+    aliases: Sequence[str]
     reports: bool
     assets: Sequence[dict[str, Any]]
     operator: str | None
@@ -82,7 +85,8 @@ class DagDescription(Layout):
 
 def described(written: dict[str, Any]) -> DagDescription:
     """Return the JSON of DAG_FILE with the keys that an earlier release did not write. New keys need a default."""
-    tasks = {name: {"outlets": [], "backoff": None, "operator": None, **one} for name, one in written["tasks"].items()}
+    later: dict[str, Any] = {"outlets": [], "backoff": None, "operator": None, "past_below": False, "aliases": []}
+    tasks = {name: {**later, **one} for name, one in written["tasks"].items()}
     started = {one: {"producers": (), "assets": ()} for task in tasks.values() for one in task["consumers"]}
     layout: dict[str, Any] = {"keep": None, "scratch": [], "mounts": {}, "home": "", "env": []}
     return cast(DagDescription, {"consumers": started, "tags": [], **layout, **written, "tasks": tasks})

@@ -7,7 +7,6 @@ those of the attempt's run. Grants cannot do that, because they count the projec
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
 from contextvars import ContextVar
 from dataclasses import replace
 from datetime import datetime
@@ -33,10 +32,7 @@ from agent.api.server.routing import (
     read_query,
 )
 from agent.errors import Refusal
-from agent.jobspec.bundle import timing_bundle
-from agent.jobspec.intervals import interval_of
 from agent.jobspec.render.printed_params import unquoted
-from agent.jobspec.timing.window import Interval
 from agent.runtable.rows.catalog_rows import Job, Role, tested_project
 from agent.runtable.rows.grant_rows import Grant
 from agent.runtable.rows.model import Attempt, Instance, InstanceState, Reason, Run
@@ -44,7 +40,7 @@ from agent.runtable.table import Table
 from agent.service import Caller, Page, dag_variables, slots
 from agent.service.auth.rights import Rights
 from agent.service.context import not_found
-from agent.service.dags.identities import DATES
+from agent.service.dags.dag_runs import Inputs
 from agent.store.history.history import RunFilter
 from agent.util.ids import AttemptKey
 from agent.util.pacing import in_slices
@@ -52,6 +48,7 @@ from agent.util.shares import Shares
 from agent.util.text import listed
 from agent.util.timestamps import milliseconds, moment
 from agent.worker.worker import Worker
+from prime._dag_runs import DATES
 
 NO_ATTEMPT: Final = "no running attempt has this capability"
 SLOT_WAIT_S: Final = 20.0  # of one request for a slot
@@ -92,6 +89,8 @@ class StateView(s.View, frozen=True):
     - `id`: null for a run of another namespace.
     - `by_task`: whether a task has started it.
     - `dated`: whether Airflow's API has started it, so that its scheduled time is its logical date.
+    - `major`: the version of Airflow with which it runs; null if it is no run of a DAG.
+    - `params`: those that decide its dates in Airflow, and in the own namespace `run_id` and `conf`.
     - `window`: null if it is not available.
     - `succeeded_ms`: by instance, the time of the run table at which an attempt has given it the state `success`.
     - `read_ms`: that time before the list was read. The list has every success before it.
@@ -102,6 +101,11 @@ class StateView(s.View, frozen=True):
     origin: str
     by_task: bool
     dated: bool
+    major: int | None
+    params: dict[str, Any]
+    created_at: datetime
+    started_at: datetime | None
+    finished_at: datetime | None
     window: r.RunWindowView | None
     state: str
     instances: dict[str, str]
@@ -130,15 +134,17 @@ class SlotAnswer(s.View, frozen=True):
 
 
 class VariableBody(s.Request, frozen=True):
-    """The new value of a Variable of Airflow. null deletes it."""
+    """The new value of a Variable of Airflow. null deletes it. `key`: as the DAG writes it."""
 
     value: str | None
+    key: Annotated[str, msgspec.Meta(max_length=250)] = ""
 
 
 class VariableAnswer(s.View, frozen=True):
-    """The value of a Variable of Airflow; null if no secret has it."""
+    """The value of a Variable of Airflow; null if no secret has it. `key`: with which a task has written it."""
 
     value: str | None
+    key: str | None = None
 
 
 def add_to(app: web.Application) -> None:
@@ -302,7 +308,7 @@ async def _list(request: web.Request, asked: r.RunsQuery) -> r.RunsAnswer:
 
 async def _states(request: web.Request, asked: StatesQuery) -> StatesAnswer:
     await _catch_up(request)
-    job = _job(request)
+    _job(request)
     span = range(
         milliseconds(asked.since) if asked.since else -_EVER, milliseconds(asked.until) if asked.until else _EVER
     )
@@ -318,7 +324,7 @@ async def _states(request: web.Request, asked: StatesQuery) -> StatesAnswer:
             page = await context_of(request).service.queries.page(like, asked.limit, asked.cursor)
         else:
             page = await _with_run_id(request, asked.run_id)
-    states = [_state(run, *await _inputs(request, job, run)) async for run in in_slices(page.runs)]
+    states = [_state(run, await context_of(request).service.dag_runs.inputs(run)) async for run in in_slices(page.runs)]
     if asked.ended_since is not None:
         both = zip(states, page.runs, strict=True)
         states = [msgspec.structs.replace(one, succeeded_ms=_succeeded_ms(run), read_ms=read_ms) for one, run in both]
@@ -334,26 +340,21 @@ async def _with_run_id(request: web.Request, run_id: str) -> Page:
     return Page([await service.queries.run(found.summary.run_id)] if found else [], None)
 
 
-async def _inputs(request: web.Request, job: Job, run: Run) -> tuple[Mapping[str, object] | None, Interval | None]:
-    """Return the params and the window of a run. One that another scheduler has reported gets the applied window."""
-    service = context_of(request).service
-    if run.bundle:
-        return await service.queries.inputs(run)
-    presets = service.context.replica.table.rows.projects[run.project].presets
-    bundle = timing_bundle((await service.catalog.job_blob(job)).job, run.project, job.namespace, presets)
-    try:
-        return None, interval_of(bundle, moment(run.scheduled_at_ms))
-    except ValueError:
-        return None, None
-
-
-def _state(run: Run, params: Mapping[str, object] | None, window: Interval | None) -> StateView:
+def _state(run: Run, inputs: Inputs) -> StateView:
+    is_near, window = run.namespace == _OWN.get().namespace, inputs.window
+    params = inputs.bundle.params if inputs.bundle is not None and inputs.major else {}
+    shown = (DATES, "data_interval", *(("run_id", "conf") if is_near else ()))
     return StateView(
-        id=run.id if run.namespace == _OWN.get().namespace else None,
+        id=run.id if is_near else None,
+        major=inputs.major,
+        params={name: params[name] for name in shown if params.get(name)},
+        created_at=moment(run.created_at_ms),
+        started_at=views.maybe(run.started_at_ms),
+        finished_at=views.maybe(run.finished_at_ms),
         scheduled_at=moment(run.scheduled_at_ms),
         origin=run.origin.value,
         by_task=run.requested_by.startswith(_TASK),
-        dated=bool(params and params.get(DATES)),
+        dated=bool(params.get(DATES)),
         window=None if window is None else r.RunWindowView(start=window.start, end=window.end),
         state=run.state.value,
         instances={each.plan.name: each.state.value for each in run.instances if not each.dropped},
@@ -377,11 +378,14 @@ async def _slot(request: web.Request, sent: SlotBody) -> SlotAnswer:
 async def _read_variable(request: web.Request, _asked: s.ReadQuery) -> VariableAnswer:
     await _catch_up(request)
     context = context_of(request).service.context
-    return VariableAnswer(value=await dag_variables.read(context, _OWN.get(), request.match_info["name"]))
+    where = context, _OWN.get(), request.match_info["name"]
+    return VariableAnswer(value=await dag_variables.read(*where), key=dag_variables.key_of(*where))
 
 
 async def _write_variable(request: web.Request, sent: VariableBody) -> VariableAnswer:
-    await dag_variables.write(context_of(request).service.context, _OWN.get(), request.match_info["name"], sent.value)
+    await dag_variables.write(
+        context_of(request).service.context, _OWN.get(), request.match_info["name"], sent.value, sent.key
+    )
     return VariableAnswer(value=sent.value)
 
 

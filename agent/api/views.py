@@ -140,6 +140,7 @@ def _instance(row: Instance, provisional: str | None) -> r.InstanceView:
         items=row.items,
         for_each=row.plan.at_once is not None,
         dropped=row.dropped,
+        cleared_attempts=row.clears,
         after=list(row.plan.after),
         decides=row.plan.decides,
         item_of=row.plan.item_of or None,
@@ -163,6 +164,7 @@ def _attempt(row: Attempt) -> r.AttemptView:
         outputs=row.outputs,
         waited=row.waited,
         lends_slot=row.open and row.slot is not Slot.TAKEN,
+        lends_pool=row.open and row.lends_pool,
     )
 
 

@@ -275,7 +275,8 @@ class StepSpec(TaskSpec):
         instance: the name of the step.
         decides: False = later steps see its failure, but the run does not.
         upstream_failed_exit_code: the exit code with which it reports that a step before it has failed.
-        pool, priority_weight: "" and None = those of the job.
+        pool, pool_slots, queue, priority_weight: without a value, those of the job.
+        max_active: the most open attempts of the step and its items, over all runs of the job.
         reads, writes: templates of the names of tables, which count as those of the job.
     """
 
@@ -287,6 +288,9 @@ class StepSpec(TaskSpec):
     upstream_failed_exit_code: int | None = None
     pool: str = ""
     priority_weight: int | None = None
+    pool_slots: int | UnsetType = UNSET
+    queue: str | UnsetType = UNSET
+    max_active: int | UnsetType = UNSET
     reads: tuple[str, ...] | UnsetType = UNSET
     writes: tuple[str, ...] | UnsetType = UNSET
 

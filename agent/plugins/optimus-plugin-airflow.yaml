@@ -24,6 +24,7 @@ programs:
   - programs/airflow/mounts.py
   - programs/airflow/names.py
   - programs/airflow/reader.py
+  - programs/airflow/queries.py
   - programs/airflow/record.py
   - programs/airflow/responses.py
   - programs/airflow/rules.py
@@ -41,6 +42,7 @@ programs:
   - lib/prime/_client.py
   - lib/prime/_contract.py
   - lib/prime/_dag_contract.py
+  - lib/prime/_dag_runs.py
   - lib/prime/_encoding.py
   - lib/prime/_files.py
   - lib/prime/_left_files.py

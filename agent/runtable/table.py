@@ -150,7 +150,7 @@ class Table:
         need, attempt = self.need(run, instance), instance.attempts[-1]
         if attempt.slot is Slot.TAKEN:
             return need
-        return SchedulingKey(need.executor, pools=() if attempt.lends_pool else need.pools)
+        return SchedulingKey(need.executor, pools=() if attempt.lends_pool else need.pools, step=need.step)
 
     def busy(self, agent: str) -> int:
         """Return how many slots of an agent are taken."""
@@ -371,7 +371,12 @@ class Table:
             self.listing.remove(run)
             self.schedule_changes.remove_run(run)
             self.concurrency.remove(run)
+            limited = [each for each in run.instances if each.plan.max_active and each.open_attempt is not None]
+            for instance in limited:
+                self.taken.count(self.held(run, instance), -1)
             run.job = job
+            for instance in limited:
+                self.taken.count(self.held(run, instance), 1)
             self._index_run(run)
         for run, instance in sorted(ready, key=lambda pair: pair[1].since_ms):
             self.waiting.add(run, instance)

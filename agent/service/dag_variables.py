@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from msgspec.structs import replace
+
 from agent.errors import Refusal
-from agent.jobspec.python_calls import is_dag
+from agent.jobspec.instances import tasks_of
+from agent.jobspec.python_calls import step_kind
 from agent.rendering.external_secrets import ExternalSecret
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import secret_key
@@ -18,6 +21,7 @@ from prime._dag_contract import VARIABLE
 
 COUNT_MAX: Final = 1000  # of a namespace's Variables (P12): each task has all of them in its environment
 BYTES_MAX: Final = 512 * 1024
+_LEVEL_OF_KEYS: Final = 20
 
 
 async def read(context: Context, run: Run, name: str) -> str | None:
@@ -31,18 +35,37 @@ async def read(context: Context, run: Run, name: str) -> str | None:
         raise Refusal("not_compilable", str(error), 409) from error
 
 
-async def write(context: Context, run: Run, name: str, value: str | None) -> None:
+def key_of(context: Context, run: Run, name: str) -> str | None:
+    """Return the key under which a task has written a Variable; None = a person has set it, for any such key."""
+    secret = context.replica.table.rows.secrets.get(secret_key(run.project, run.namespace, VARIABLE + name))
+    return None if secret is None else secret.key or None
+
+
+async def write(context: Context, run: Run, name: str, value: str | None, key: str = "") -> None:
     """Set a Variable of a run's namespace, or delete it if the value is None. Raises Refusal.
 
     A DAG can write in every run. So the audit list gets no entry, and blocked instances do not use up their attempts.
+    key: as the task has written it. Keys such as `a-b` and `a.b` have one name, and only the first gets it.
     """
     await _require_dag(context, run)
+    if value is None and key and key_of(context, run, name) not in (None, key):
+        return
+    try:
+        await _write(context, run, name, value, key if context.replica.table.rows.level >= _LEVEL_OF_KEYS else "")
+    except Refusal as refusal:
+        if refusal.code != "exists":
+            raise
+        text = f"its secret {VARIABLE}{name} has the Variable {key_of(context, run, name)} already"
+        raise Refusal("exists", f"{text}; use keys that differ in a digit or a letter from A to Z", 409) from None
+
+
+async def _write(context: Context, run: Run, name: str, value: str | None, key: str) -> None:
     table, name = context.replica.table, VARIABLE + name
     if isinstance(context.renderer.secrets(table, run.project, run.namespace).get(name), ExternalSecret):
         text = f"{name} has an external source, which prime cannot change; use another Variable"
         raise Refusal("not_allowed", text, 403)
     if value is not None:
-        secret = sealed_secret(context, run.project, run.namespace, name, value)
+        secret = replace(sealed_secret(context, run.project, run.namespace, name, value), key=key)
         _check_room(context, run, name, len(secret.ciphertext))
         await context.propose(
             c.PutSecret(secret.updated_at_ms, run.project, run.namespace, name, secret, unblocks=False)
@@ -62,7 +85,7 @@ async def _require_dag(context: Context, run: Run) -> None:
     """Raise Refusal unless a run is that of a DAG, whose tasks get all Variables at their start anyway."""
     await context.fetch_missing([run.bundle])
     job = (await asyncio.to_thread(context.renderer.bundle, run.bundle)).job
-    if not is_dag(job):
+    if not any(step_kind(task.config).of_dag for task in tasks_of(job).values()):
         raise Refusal("not_allowed", f"only the tasks of Airflow's DAGs have Variables, and {run.job} is no DAG", 403)
 
 

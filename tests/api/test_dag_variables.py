@@ -56,3 +56,18 @@ async def test_an_external_source_and_the_limits_refuse_a_value(
         assert (await write(task, "ZONE", "own"), await read(task, "ZONE")) == ("not_allowed", "external")
         assert [await write(task, name, "1") for name in "ABCA"] == [200, 200, "too_large", 200]
         assert (await write(task, "A", "x" * 1000), await read(task, "A")) == ("too_large", "1")
+
+
+@in_loop
+async def test_a_key_neither_overwrites_nor_deletes_another_one_with_the_same_secret(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "dag", config=OF_A_DAG, api=True)
+        task = await running(agent, "dag")
+        writes = (("a/b", "1"), ("a/b", "2"), ("a_b", "3"), ("a_b", None))
+        assert [(await task.ask("variables/A_B", {"key": key, "value": one}))[0] for key, one in writes] == [
+            200,
+            200,
+            409,
+            200,
+        ]
+        assert (await task.ask("variables/A_B"))[1] == {"value": "2", "key": "a/b"}

@@ -78,6 +78,17 @@ def test_the_checks_of_a_task_apply_to_each_step() -> None:
     assert {one.key for one in found} == {"steps.a.task", "steps.b.pool", "steps.c.config", "hooks[0].instance"}
 
 
+def test_a_step_has_its_own_slots_and_queue_and_repeats_no_warning_of_its_job() -> None:
+    keys = {"metadata": {"scheduler": {"pool": "db", "queue": "none"}}}
+    steps = {"a": step(max_active=1), "b": step(pool_slots=3), "c": step(queue="gpu")}
+    warned = {"metadata.scheduler.queue", "steps.b.pool_slots"}
+    for more, expected in (({}, warned), ({"behavior": {"workspace": True}}, {*warned, "steps.c.queue"})):
+        job = parse_job(text(keys | more, **steps), "job.yaml").job
+        assert {
+            one.key for one in check_job(job, {}, "job.yaml", assets=(), pools={"db": 2}, queues=["gpu"])
+        } == expected
+
+
 def test_steps_come_after_those_that_they_name_and_hooks_around_all() -> None:
     hooks = [{"name": "shell", "instance": kind, "hooktype": kind} for kind in ("pre", "post")]
     planned = plan(bundle(text({"hooks": hooks}, last=step("a", "b"), b=step(), a=step("b", decides=False))))

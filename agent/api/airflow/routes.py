@@ -135,7 +135,7 @@ async def _list_runs(request: web.Request, asked: inputs.DagRunsQuery) -> Item:
     types = [*asked.run_type, *(["dataset_triggered"] if "asset_triggered" in asked.run_type else [])]
     items = await _passing(
         (views.dag_run(dag, run, version) for run in reversed(runs)),
-        in_period(asked),
+        in_period(asked, version, moment(context_of(request).service.context.now_ms())),
         among("state", asked.state),
         among("run_type", types),
         like("dag_run_id", asked.run_id_pattern),
@@ -171,7 +171,7 @@ async def _list_task_instances(request: web.Request, asked: inputs.TaskInstances
     ]
     items = await _passing(
         every,
-        in_period(asked),
+        in_period(asked, version, moment(context_of(request).service.context.now_ms())),
         among("state", [None if state == "none" else state for state in asked.state]),
         *(among(key, getattr(asked, key)) for key in ("task_id", "map_index", "pool")),
     )

@@ -35,10 +35,19 @@ def bounds(asked: PeriodQuery) -> Iterator[tuple[str, str, datetime]]:
             yield key.replace("execution_date", "logical_date"), comparison, in_utc(at)
 
 
-def in_period(asked: PeriodQuery) -> Test:
-    """Return the test for the limits of a query. An object that lacks a time is outside its limits."""
-    limits = [(key, _COMPARISONS[comparison], at) for key, comparison, at in bounds(asked)]
-    return lambda item: all(item[key] is not None and compare(item[key], at) for key, compare, at in limits)
+def in_period(asked: PeriodQuery, version: int, now: datetime) -> Test:
+    """Return the test for the limits of a query. An object that lacks a time is outside its limits.
+
+    In version 2, a missing start or end is still to come: it passes each lower limit, and an upper one after now.
+    """
+
+    def passes(item: Item, key: str, how: str, at: datetime) -> bool:
+        if item[key] is None and version == 2 and key in ("start_date", "end_date"):
+            return how.startswith("g") or bool(_COMPARISONS[how](now, at))
+        return item[key] is not None and bool(_COMPARISONS[how](item[key], at))
+
+    limits = list(bounds(asked))
+    return lambda item: all(passes(item, *limit) for limit in limits)
 
 
 def among(key: str, values: Collection[object]) -> Test:

@@ -1,4 +1,4 @@
-"""The objects of responses. Each has the keys that the official clients of both versions require."""
+"""The objects of responses. Each has the keys that the OpenAPI files of both versions require."""
 
 from __future__ import annotations
 
@@ -12,19 +12,27 @@ import msgspec
 from agent.api.airflow.selection import Item
 from agent.api.views import maybe
 from agent.errors import Refusal
-from agent.jobspec.files.pools import DEFAULT_POOL
+from agent.jobspec.files.pools import DEFAULT_POOL, DEFAULT_QUEUE, QUEUE_LABEL
 from agent.jobspec.timing import duration
-from agent.runtable.rows.model import RUN_SUCCESSFUL, RUN_UNSUCCESSFUL, Instance
+from agent.runtable.rows.model import Instance
 from agent.service.dags.dag_runs import DagRun
 from agent.service.dags.dags import Dag
-from agent.service.dags.identities import Dates
 from agent.service.dags.task_instances import TaskInstance, tries
 from agent.util.timestamps import moment
+from prime._dag_runs import ON_ASSETS, Dates, run_state
 
-_RUN_STATES: Final[dict[str, str]] = {
-    **dict.fromkeys(RUN_SUCCESSFUL, "success"),
-    **dict.fromkeys(RUN_UNSUCCESSFUL, "failed"),
-}
+_NULL_IN_DAGS: Final = ("allowed_run_types", "bundle_name", "bundle_version", "last_expired", "last_parse_duration")
+_NULL_IN_RUNS: Final = ("bundle_version", "last_scheduling_decision", "partition_date", "partition_key")
+_NULL_IN_TASKS: Final = (
+    "dag_version",
+    "executor",
+    "note",
+    "pid",
+    "rendered_map_index",
+    "scheduled_when",
+    "trigger",
+    "triggerer_job",
+)
 
 
 def dag(one: Dag, *, is_paused: bool) -> Item:
@@ -40,7 +48,8 @@ def dag(one: Dag, *, is_paused: bool) -> Item:
         "is_stale": False,
         "is_subdag": False,
         "has_import_errors": False,
-        "has_task_concurrency_limits": False,
+        "has_task_concurrency_limits": one.limits_tasks,
+        **dict.fromkeys(_NULL_IN_DAGS),
         "fileloc": one.file,
         "relative_fileloc": one.file,
         "file_token": "",
@@ -67,25 +76,24 @@ def _schedule_interval(interval: str) -> Item | None:
 def next_run(dates: Dates | None) -> Item:
     """Return the keys of a DAG about its next tick."""
     names = {"next_dagrun": "logical_date", "next_dagrun_create_after": "run_after"}
-    names |= {f"next_dagrun_{name}": name for name in Dates.__struct_fields__}
+    names |= {f"next_dagrun_{name}": name for name in Dates._fields}
     return {key: getattr(dates, name, None) for key, name in names.items()}
 
 
 def dag_run(one: Dag, run: DagRun, version: int) -> Item:
     """Return a run, without `conf` and `note`."""
     summary, identity = run.summary, run.identity
-    is_dataset = version == 1 and identity.run_type == "asset_triggered"
     return {
         **_of_run(one, run, version),
         **_period(summary.started_at_ms, summary.finished_at_ms),
         "data_interval_start": identity.dates.data_interval_start,
         "data_interval_end": identity.dates.data_interval_end,
         "queued_at": moment(summary.created_at_ms),
-        "state": _RUN_STATES.get(summary.state, summary.state),
-        "run_type": "dataset_triggered" if is_dataset else identity.run_type,
+        "state": run_state(summary.state),
+        "run_type": ON_ASSETS[version == 1] if identity.run_type in ON_ASSETS else identity.run_type,
         "triggered_by": identity.triggered_by,
         "external_trigger": identity.run_type == "manual",
-        "last_scheduling_decision": None,
+        **dict.fromkeys(_NULL_IN_RUNS),
         "dag_versions": [],
         "prime_run_id": summary.run_id,
     }
@@ -113,7 +121,9 @@ def task_instance(one: Dag, run: DagRun, task: TaskInstance, worked: Instance, v
         "pool_slots": plan.pool_slots,
         "priority_weight": plan.priority_weight,
         "executor_config": "{}",
-        "note": None,
+        "queue": dict(plan.constraints).get(QUEUE_LABEL, DEFAULT_QUEUE),
+        "unixname": "",
+        **dict.fromkeys(_NULL_IN_TASKS),
     }
 
 

@@ -215,7 +215,7 @@ class AttemptView(View, frozen=True):
     - `facts`: details from the executor, such as the image's digest.
     - `outputs`: the SHA-256 of the attempt's outputs, null if it has none. `GET .../outputs` returns them.
     - `waited`: whether a failed attempt has only reported that something is not ready yet.
-    - `lends_slot`: whether a running attempt only waits, and holds no slot.
+    - `lends_slot`: whether a running attempt only waits, and holds no slot. `lends_pool`: nor one of its pool.
     """
 
     number: int
@@ -232,6 +232,7 @@ class AttemptView(View, frozen=True):
     outputs: str | None
     waited: bool
     lends_slot: bool
+    lends_pool: bool = False
 
 
 class InstanceView(View, frozen=True):
@@ -243,6 +244,7 @@ class InstanceView(View, frozen=True):
     - `item_of`, `item`: of the instance for one of these values, the name of its task and the value. Otherwise null.
     - `for_each`: whether it is a task with `for_each`.
     - `dropped`: of an item: the list was made again, without its value. It no longer counts for the run.
+    - `cleared_attempts`: the number of the last attempt before its last clear.
     - `after`: the instances that it waits for, without setup hooks and commands that the job depends on.
     - `decides`: false for a step with `decides: false` and its items. Their failure does not fail the run.
     """
@@ -263,6 +265,7 @@ class InstanceView(View, frozen=True):
     item: Any = None
     for_each: bool = False
     dropped: bool = False
+    cleared_attempts: int = 0
     after: list[str] = []
     decides: bool = True
 

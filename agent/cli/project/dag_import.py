@@ -5,6 +5,7 @@ from __future__ import annotations
 import uuid
 import zlib
 from contextlib import suppress
+from dataclasses import replace
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -22,11 +23,20 @@ if TYPE_CHECKING:
     from agent.cli import api
 
 FACTS_BYTES_MAX: Final = 128 * 1024 * 1024  # P12
+_LEVEL_OF_LIMITS: Final = 20
 _WAIT_S: Final = 10
 
 
 def import_dags(client: api.Client, project: str, order: DagImport, *, is_plan: bool) -> Imported:
     """Import the DAG files of a namespace with what its tasks get, if the caller may. Raises ChildFailed, OSError."""
+    imported = _import(client, project, order, is_plan=is_plan)
+    tasks = (task for dag in (imported.facts.dags if imported.facts else ()) for task in dag.tasks.values())
+    if any(task.max_active or task.pool_slots != 1 for task in tasks):
+        return replace(imported, is_mixed=client.get(("cluster",))["level"] < _LEVEL_OF_LIMITS)
+    return imported
+
+
+def _import(client: api.Client, project: str, order: DagImport, *, is_plan: bool) -> Imported:
     secrets, denial = _secrets(client, project, order.namespace)
     withheld = order.depending_on(secrets or ())
     if not order.source.mounts:

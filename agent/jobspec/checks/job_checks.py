@@ -12,7 +12,7 @@ from agent.jobspec.errors import PluginError, Position, Problem, Severity
 from agent.jobspec.file_archive import Listing, files_problems
 from agent.jobspec.files.asset_parsers import IN_FOLDER
 from agent.jobspec.files.plugin import BUILTIN, CONTAINER, SHELL, Plugin, PluginKind, script_asset
-from agent.jobspec.files.pools import DEFAULT_QUEUE, QUEUE_LABEL, pool_of
+from agent.jobspec.files.pools import DEFAULT_QUEUE, QUEUE_LABEL, of_step, pool_of
 from agent.jobspec.files.unexpanded import IN_JOB, unexpanded
 from agent.jobspec.instances import item_of, plugin_key, task_path, tasks_of, written_instances
 from agent.jobspec.jobspec import (
@@ -100,7 +100,7 @@ def check_job(
     _check_limits(job.behavior, report)
     _check_schedule(job, report)
     _check_needs_ticks(job, presets, report)
-    _check_scheduler(job.metadata.scheduler, pools, queues, report)
+    _check_schedulers(job, pools, queues, report)
     for name, declared in job.params.items() if job.schedule.text else ():
         if declared.must_be_set:
             message = "has no default, so runs of the schedule would have no value"
@@ -113,7 +113,7 @@ def check_job(
     if cycle := _cycle(job, known):
         remedy = "break it in `after` or in a plugin's dependson"
         report("hooks", f"hooks wait for each other in a circle: {' -> '.join(cycle)}; {remedy}")
-    _check_tasks(job, known, assets, pools, report)
+    _check_tasks(job, known, assets, report)
     for path, instance in written_instances(job):
         if executors is not None and instance.executor and instance.executor not in executors:
             message = f"no executor is called {instance.executor!r} here{nearest(instance.executor, executors)}"
@@ -208,44 +208,45 @@ def _check_limits(behavior: BehaviorSpec, report: _Report) -> None:
         report("behavior.max_active_runs", message, Severity.WARNING)
 
 
-def _check_tasks(
-    job: JobSpec,
-    known: Mapping[str, Plugin],
-    assets: Collection[str] | None,
-    pools: Mapping[str, int] | None,
-    report: _Report,
-) -> None:
-    """Check the assets against the plugins of the task or the steps, and the pools of steps."""
+def _check_tasks(job: JobSpec, known: Mapping[str, Plugin], assets: Collection[str] | None, report: _Report) -> None:
+    """Check the assets against the plugins of the task or the steps."""
     for plugin in dict.fromkeys(task.name for task in tasks_of(job).values()):
         _check_assets(plugin, known, assets, report)
-    for step in job.steps or ():
-        name = pool_of(replace(job.metadata.scheduler, pool=step.pool), pools or {})
-        if pools is not None and name and name not in pools:
-            message = f"the project has no pool {name!r}{nearest(name, pools)}; the step waits until it has pool.{name}"
-            report(f"{task_path(step)}.pool", message, Severity.WARNING)
 
 
-def _check_scheduler(
-    scheduler: SchedulerSpec, pools: Mapping[str, int] | None, queues: Collection[str] | None, report: _Report
+def _check_schedulers(
+    job: JobSpec, pools: Mapping[str, int] | None, queues: Collection[str] | None, report: _Report
 ) -> None:
-    """Check pools and queues. These are warnings, as the project's config and the agents may still change.
+    """Check the pools and queues of a job and its steps. The project's config and the agents may still change."""
+    scheduler = job.metadata.scheduler
+    of_job = dict(_waits(scheduler, pools, queues))
+    for key, message in of_job.items():
+        report(f"metadata.scheduler.{key}", message, Severity.WARNING)
+    for step in job.steps or ():
+        for key, message in _waits(of_step(scheduler, step), pools, queues):
+            if of_job.get(key) != message:
+                report(f"{task_path(step)}.{key}", message, Severity.WARNING)
+        if step.queue and job.behavior.workspace:
+            message = "a workspace keeps all steps on one agent; set metadata.scheduler.queue instead"
+            report(f"{task_path(step)}.queue", message, Severity.ERROR)
 
-    A run that waits for them shows the reason.
-    """
+
+def _waits(
+    scheduler: SchedulerSpec, pools: Mapping[str, int] | None, queues: Collection[str] | None
+) -> Iterator[tuple[str, str]]:
+    """Yield each key that has no effect, or for which work would wait, with a message."""
     if scheduler.pool_slots != 1 and not scheduler.pool:
-        report("metadata.scheduler.pool_slots", "has no effect without a pool", Severity.WARNING)
+        yield "pool_slots", "has no effect without a pool"
     name = pool_of(scheduler, pools) if pools is not None else ""
     if pools is not None and name and name not in pools:
         hint = nearest(name, pools)
         message = f"the project has no pool {name!r}{hint}; what waits for it does so until its config has pool.{name}"
-        report("metadata.scheduler.pool", message, Severity.WARNING)
+        yield "pool", message
     elif pools is not None and name and pools[name] < scheduler.pool_slots:
-        message = f"the pool {name} has {pools[name]}, so that nothing of the job can start until it has more"
-        report("metadata.scheduler.pool_slots", message, Severity.WARNING)
+        yield "pool_slots", f"the pool {name} has {pools[name]}, so that this work cannot start until it has more"
     queue = scheduler.queue if scheduler.queue != DEFAULT_QUEUE else ""
     if queues is not None and queue and queue not in queues:
-        message = f"no agent has the label {QUEUE_LABEL}={queue}; what waits for it does so until one has"
-        report("metadata.scheduler.queue", message, Severity.WARNING)
+        yield "queue", f"no agent has the label {QUEUE_LABEL}={queue}; what waits for it does so until one has"
 
 
 def _check_instance(

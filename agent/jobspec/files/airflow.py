@@ -29,6 +29,7 @@ class AirflowConfig:
             Empty: the project does not have the key.
         home: AIRFLOW_HOME, if there are mounts.
         image: has Airflow and all packages, and runs the import and the tasks.
+        queues: the `queue` of a task counts.
     """
 
     dags: str
@@ -42,6 +43,7 @@ class AirflowConfig:
     mounts: dict[str, str] = field(default_factory=dict)
     home: str = HOME
     image: str = ""
+    queues: bool = False
 
     @property
     def entries(self) -> tuple[str, ...]:
@@ -106,6 +108,7 @@ def read_airflow(reader: Reader) -> AirflowConfig:
         mounts=_mounts(reader),
         home=home,
         image=image,
+        queues=reader.boolean("queues", False),
     )
     _check_kept_code(reader, config)
     if reader.has("mounts"):

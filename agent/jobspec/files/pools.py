@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.yaml_document import shorten
 
 if TYPE_CHECKING:
-    from agent.jobspec.jobspec import SchedulerSpec
+    from agent.jobspec.jobspec import SchedulerSpec, StepSpec
 
 POOL_PREFIX: Final = "pool."
 DEFAULT_POOL: Final = "default_pool"  # always exists in Airflow; it has no limit unless the project's config sets one
@@ -36,6 +37,17 @@ def pools_of(config: Mapping[str, str]) -> tuple[dict[str, int], dict[str, str]]
         else:
             pools[name] = int(text)
     return pools, wrong
+
+
+def of_step(scheduler: SchedulerSpec, step: StepSpec) -> SchedulerSpec:
+    """Return the settings of a job with those that a step has of its own."""
+    return replace(
+        scheduler,
+        pool=step.pool or scheduler.pool,
+        pool_slots=step.pool_slots or scheduler.pool_slots,
+        queue=step.queue or scheduler.queue,
+        priority_weight=scheduler.priority_weight if step.priority_weight is None else step.priority_weight,
+    )
 
 
 def pool_of(scheduler: SchedulerSpec, pools: Mapping[str, int]) -> str:

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from graphlib import CycleError, TopologicalSorter
 from typing import Final
 
+from msgspec import UNSET
+
 from agent.jobspec.files.instance import INSTANCE_NAME, read_task, task_keys, task_window
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
@@ -45,6 +47,9 @@ def _step(name: str, reader: Reader) -> StepSpec:
         upstream_failed_exit_code=reader.integer("upstream_failed_exit_code", None, minimum=1, maximum=255),
         pool=reader.string("pool", ""),
         priority_weight=reader.integer("priority_weight", None, minimum=-(2**31)),
+        pool_slots=reader.integer("pool_slots", UNSET, minimum=1),
+        queue=reader.string("queue", "") or UNSET,
+        max_active=reader.integer("max_active", UNSET, minimum=1),
         reads=read_tables(reader, "reads"),
         writes=read_tables(reader, "writes"),
     )

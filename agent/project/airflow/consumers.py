@@ -25,11 +25,12 @@ class Consumer(msgspec.Struct, frozen=True):
 
 def consumers_of(dags: Sequence[Dag]) -> dict[str, Consumer]:
     """Return those of a namespace's DAGs that run on assets, by their ids."""
-    outlets = [(dag.dag_id, task_id, task.outlets) for dag in dags for task_id, task in dag.tasks.items()]
-    outlets = [one for one in outlets if one[2]]
+    tasks = [(dag.dag_id, name, one) for dag in dags for name, one in dag.tasks.items() if one.outlets or one.aliases]
 
     def consumer(condition: Any, assets: tuple[str, ...]) -> Consumer:
-        producers = ((dag_id, task_id) for dag_id, task_id, written in outlets if {*written} & {*assets})
+        producers = (
+            (dag_id, task_id) for dag_id, task_id, task in tasks if task.aliases or {*task.outlets} & {*assets}
+        )
         return Consumer(condition, assets, tuple(producers) if _needs_sets(condition) else ())
 
     return {dag.dag_id: consumer(dag.schedule.condition, dag.schedule.assets) for dag in dags if dag.schedule.assets}

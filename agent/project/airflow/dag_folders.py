@@ -89,7 +89,10 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
     accepted = [dag for dag in facts.dags if not any(findings.refusals(dag))]
     producers = {asset: dag for dag in accepted for task in dag.tasks.values() for asset in task.outlets}
     consumers = consumers_of(accepted)
+    for dag in (dag for dag in accepted if any(task.aliases for task in dag.tasks.values())):
+        producers |= {asset: dag for one in consumers.values() for asset in one.assets}
     for dag in facts.dags:
+        dag = findings.as_honoured(dag, has_queues=source.queues, is_mixed=imported.is_mixed)
         file = source.source_of(posixpath.normpath(posixpath.join(source.dags, dag.file)))
         if not unsure.isdisjoint(dag.sources):
             result.unchecked.append(dag.dag_id)

@@ -30,6 +30,8 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         counts: it can decide the state of a run. Most teardowns cannot.
         setups: the setup tasks that it needs.
         backoff: the factor by which the delay grows with each retry.
+        past_below: it also waits for the tasks directly after it in the previous run.
+        aliases: those among its outlets. Through them it can update any asset.
         reports: it has a callback or a mail address for failures.
         assets: the definitions of its inlets and outlets, for which Airflow 3 asks by name or URI.
         options: its settings that have no effect in prime.
@@ -54,7 +56,12 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     max_delay_s: float | None = None
     pool: str = ""
     priority: int = 1
+    pool_slots: int = 1
+    queue: str = "default"
+    max_active: int = 0
     past: bool = False
+    past_below: bool = False
+    aliases: tuple[str, ...] = ()
     at_once: int = 0
     reports: bool = False
     inlets: tuple[str, ...] = ()

@@ -6,10 +6,14 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from msgspec.structs import replace
+
+from agent.jobspec.files.pools import DEFAULT_POOL, DEFAULT_QUEUE
 from agent.jobspec.jobspec import STEPS_MAX
 from agent.project.airflow import schedules
-from agent.project.airflow.facts import Dag
+from agent.project.airflow.facts import Dag, Task
 from agent.util.text import listed
+from prime._dag_contract import QUERY_IN_IMPORT
 
 RETRIES_MAX: Final = 99
 _OPERATORS: Final = {
@@ -17,27 +21,28 @@ _OPERATORS: Final = {
     "HITLOperator": "use a sensor",
     "LoopGateOperator": "repeat the work inside one task",
 }
+_UPGRADE: Final = "apply the DAG again when all agents are upgraded"
 _CURES: Final = {
     "executor_config": "set executor and resources in a this.yaml",
     "run_as_user": "a policy gives a namespace its user",
     "sla": "add a notification on sla_miss in a this.yaml",
     "sla_miss_callback": "add a notification on sla_miss in a this.yaml",
     "deadline": "add a notification on sla_miss in a this.yaml",
-    "wait_for_downstream": "set max_active_runs to 1",
-    "max_active_tis_per_dag": "it limits only the items of one run; use a pool",
-    "pool_slots": "each task takes one slot",
-    "queue": "set metadata.scheduler.queue for the whole DAG in a this.yaml",
+    "max_active_tis_per_dag": _UPGRADE,
+    QUERY_IN_IMPORT: "it finds no runs there, so move it into a task",
+    "pool_slots": _UPGRADE,
+    "pool_slots in default_pool": "name another pool",
+    "queue": "give agents the label queue=NAME, and set airflow.queues to true",
     "start_date": "a task runs in every run of its DAG",
     "end_date": "a task runs in every run of its DAG",
     "retry_policy": "its decision to fail applies, but not its delays and further retries",
     "fail_stop": "the other tasks continue after a failure",
     "fail_fast": "the other tasks continue after a failure",
     "ExternalTaskMarker": "a clear does not reach other DAGs; use `prime run clear` there too",
-    "an asset alias as outlet": "it starts no DAG",
 }
 _IN_SOURCE: Final = {
-    r"provide_session|create_session|settings\.Session|DagRun\.find|\bDagBag\(|session\.query\((Dag|Task|XCom)": (
-        "seems to use Airflow's database, which prime does not have; with Airflow 2 a query finds only its own run"
+    r"\bDagBag\(|\bDagModel\b|session\.query\((?!DagRun|TaskInstance)(Dag|Task|XCom|Connection|Variable|Pool)": (
+        "seems to use Airflow's database, of which prime has only the runs and task instances, and only with Airflow 2"
     ),
     r"\.set_state\(|\b(clear_task_instances|set_task_instance_state)\(": (
         "seems to mark or clear tasks or runs, which has no effect; use a branch, or raise AirflowSkipException"
@@ -52,6 +57,26 @@ _IN_SOURCE: Final = {
     r"\binlet_events\b": "reads the past events of assets, which prime does not keep; use the triggering events",
     r"\basset_state_store\b": "uses the state store of an asset, which fails the task; keep state elsewhere",
 }
+
+
+def as_honoured(dag: Dag, *, has_queues: bool, is_mixed: bool) -> Dag:
+    """Return a DAG whose tasks have the limits that prime cannot honour as `options` instead.
+
+    is_mixed: the cluster has an agent of 0.23.0, and would refuse a job that it has accepted before.
+    """
+
+    def honoured(task: Task) -> Task:
+        if task.queue != DEFAULT_QUEUE and not has_queues:
+            task = replace(task, queue=DEFAULT_QUEUE, options=(*task.options, "queue"))
+        if task.pool_slots != 1 and task.pool in ("", DEFAULT_POOL):
+            task = replace(task, pool_slots=1, options=(*task.options, "pool_slots in default_pool"))
+        if task.pool_slots != 1 and is_mixed:
+            task = replace(task, pool_slots=1, options=(*task.options, "pool_slots"))
+        if task.max_active and is_mixed:
+            task = replace(task, max_active=0, options=(*task.options, "max_active_tis_per_dag"))
+        return task
+
+    return replace(dag, tasks={task_id: honoured(task) for task_id, task in dag.tasks.items()})
 
 
 def refusals(dag: Dag) -> Iterator[str]:

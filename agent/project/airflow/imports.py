@@ -44,12 +44,14 @@ class Imported:
         withheld: the Variables, Connections and environment variables that tasks get, and that it has lacked.
         denial: why it did not run on an agent although it had to.
         knows_secrets: the cluster was asked which secrets it has.
+        is_mixed: it still has an agent of the previous release.
     """
 
     facts: Facts | None
     withheld: Collection[str] = ()
     denial: str = ""
     knows_secrets: bool = False
+    is_mixed: bool = False
 
 
 @dataclass(frozen=True)

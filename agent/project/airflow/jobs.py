@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from agent.jobspec.files.airflow import AirflowConfig
-from agent.jobspec.files.pools import DEFAULT_POOL
+from agent.jobspec.files.pools import DEFAULT_POOL, DEFAULT_QUEUE
 from agent.jobspec.guarded_secrets import SENSITIVE
 from agent.jobspec.python_calls import Kind
 from agent.jobspec.template.reads import paths_read
@@ -170,7 +170,9 @@ class Translation:
                 )
 
     def _started(self, *tasks: Task) -> list[str]:
-        """Return the DAGs that run on the outlets of some tasks."""
+        """Return the DAGs that can run on the outlets of some tasks."""
+        if any(task.aliases for task in tasks):
+            return sorted(self.consumers)
         outlets = {asset for task in tasks for asset in task.outlets}
         return (
             sorted(dag_id for dag_id, one in self.consumers.items() if outlets.intersection(one.assets))
@@ -230,6 +232,8 @@ class Translation:
             "setup": task.setup,
             "setups": task.setups,
             "past": task.past,
+            "past_below": task.past_below,
+            "aliases": task.aliases,
             "reports": task.reports,
             "assets": task.assets,
             "operator": task.classes[0] if task.classes else None,
@@ -273,6 +277,9 @@ def _own_keys(task: Task) -> dict[str, Any]:
     return _given(
         retry=retry if task.retries else None,
         pool="" if task.pool == DEFAULT_POOL else task.pool,
+        pool_slots=0 if task.pool_slots == 1 else task.pool_slots,
+        queue="" if task.queue == DEFAULT_QUEUE else task.queue,
+        max_active=task.max_active,
         priority_weight=0 if task.priority == 1 else task.priority,
         reads=[_literal(asset) for asset in task.inlets],
         writes=[_literal(asset) for asset in task.outlets],

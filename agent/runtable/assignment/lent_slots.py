@@ -60,5 +60,5 @@ def returns(table: Table, now_ms: int, free: dict[str, int], capacity: PoolCapac
 
 def _lent(table: Table, run: Run, instance: Instance, attempt: Attempt) -> SchedulingKey:
     """Return the part of its need that an attempt has lent."""
-    need = table.need(run, instance)
+    need = table.need(run, instance)._replace(step="")
     return need if attempt.lends_pool else need._replace(pools=tuple((pool, 0) for pool, _slots in need.pools))

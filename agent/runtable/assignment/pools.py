@@ -10,7 +10,8 @@ worse than one that waits and gives the reason.
 All replays together take at most a part of all slots (`Limits.replay_percent`), and take slots of their project's pool
 `replay` if it exists. So other runs always find slots. Replays have queues of their own and get their turns.
 
-The `slots` in the policy of a namespace are one more pool, of which each of its attempts takes a slot.
+The `slots` in the policy of a namespace are one more pool, of which each of its attempts takes a slot. So is the
+`max_active` of a step, whose slot an attempt never lends.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ import math
 from typing import Final
 
 from agent.runtable.assignment.placement import takes
-from agent.runtable.indexes.pool_index import Taken, required_slots, team_pool
+from agent.runtable.indexes.pool_index import Taken, required_slots, step_pool, team_pool
 from agent.runtable.indexes.ready_queue import PoolKey, SchedulingKey
 from agent.runtable.table import Table
 
@@ -39,6 +40,8 @@ class PoolCapacity:
 
     def full(self, need: SchedulingKey) -> PoolKey | None:
         """Return the first pool without room for this need, `ALL_REPLAYS` or `ALL_TESTS`; None = it can be assigned."""
+        if self.is_step_full(need):
+            return step_pool(need)
         named = dict(need.pools)
         for key, slots in required_slots(need):
             if not slots and key in named:  # an attempt that has kept this pool while it waited
@@ -53,6 +56,10 @@ class PoolCapacity:
         if need.test and self.free(ALL_TESTS) < 1:
             return ALL_TESTS
         return None
+
+    def is_step_full(self, need: SchedulingKey) -> bool:
+        """Return whether a step has as many open attempts as its `max_active` allows."""
+        return bool(need.step) and self._taken(step_pool(need)) >= need.step_max
 
     def free(self, key: PoolKey) -> float:
         """Return the free slots of a pool, `ALL_REPLAYS` or `ALL_TESTS`. An unknown pool has no limit here."""

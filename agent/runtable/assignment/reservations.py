@@ -109,7 +109,7 @@ class Reservations:
     def _lacks_only(self, need: SchedulingKey, key: PoolKey) -> bool:
         """Return whether enough free slots of one pool and a slot of an agent would let a need start."""
         others = (self.capacity.free(other) >= slots for other, slots in limits_of(need).items() if other != key)
-        return all(others) and self._is_possible(need)
+        return all(others) and not self.capacity.is_step_full(need) and self._is_possible(need)
 
     def _is_possible(self, need: SchedulingKey) -> bool:
         """Return whether a need could start if nothing else ran, or with a workspace if its pools were free."""

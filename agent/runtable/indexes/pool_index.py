@@ -34,11 +34,17 @@ def required_slots(need: SchedulingKey) -> tuple[tuple[PoolKey, int], ...]:
     """Return the slots that an attempt takes, by pool.
 
     They are those of the pool that its job names, and for a replay one of its project's pool `replay`. With a
-    policy it also takes one of its namespace.
+    policy it also takes one of its namespace, and with `max_active` one of its step.
     """
     own = (need.replay, REPLAY_POOL)
     pools = need.pools if not need.replay or own in dict(need.pools) else (*need.pools, (own, 1))
+    pools = (*pools, (step_pool(need), 1)) if need.step else pools
     return (*pools, (team_pool(need.team), 1)) if need.team else pools
+
+
+def step_pool(need: SchedulingKey) -> PoolKey:
+    """Return the pool that stands for the `max_active` of a step. Its size is in each plan, and not in the table."""
+    return "", need.step
 
 
 def team_pool(team: str) -> PoolKey:

@@ -47,6 +47,7 @@ class SchedulingKey(NamedTuple):
         team: `project/namespace`, if the cluster has a policy.
         barred: why the policy lets no agent run it; "" = it does not.
         user: the `run_as` of the policy.
+        step, step_max: of a step with `max_active`: a name for it that has no slash, and that number.
     """
 
     executor: str
@@ -61,6 +62,8 @@ class SchedulingKey(NamedTuple):
     team: str = ""
     barred: str = ""
     user: str = ""
+    step: str = ""
+    step_max: int = 0
 
 
 def need_of(run: Run, instance: Instance, access: Access) -> SchedulingKey:
@@ -95,6 +98,8 @@ def _planned_need(run: Run, instance: Instance) -> SchedulingKey:
     weight, workspace = TEST_WEIGHT if test else plan.priority_weight, run.workspace
     durable = not plan.rerun or workspace is not None
     need = SchedulingKey(plan.executor, plan.constraints, pools, weight, replay, test, durable=durable)
+    if most := plan.max_active:  # each test has its own count
+        need = need._replace(step=f"{run.id if test else run.project} {run.job} {plan.in_job}", step_max=most)
     if workspace is None or plan.sensor is not None:
         return need
     if not plan.needs_files:

@@ -148,10 +148,14 @@ class Plugin(FrozenRow, frozen=True):
 
 
 class Secret(FrozenRow, frozen=True):
-    """An encrypted value. The keyring of each agent can decrypt it, the table cannot."""
+    """An encrypted value. The keyring of each agent can decrypt it, the table cannot.
+
+    key: of the Variable of Airflow that a task has written into it. Several keys have the same secret.
+    """
 
     ciphertext: bytes
     updated_at_ms: int
+    key: str = ""
 
 
 class Role(StrEnum):

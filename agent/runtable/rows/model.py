@@ -209,6 +209,8 @@ RESULT_MARK = 1000
 
 A plan can get no further field: the rules of earlier releases encode it again, and the tables would then differ.
 """
+LIMIT_MARK = 2**32
+"""In the same way, this number plus `max_active` is the last of these codes."""
 
 
 class InstancePlan(FrozenRow, frozen=True):
@@ -266,6 +268,12 @@ class InstancePlan(FrozenRow, frozen=True):
     def is_result(self) -> bool:
         """Whether it is the own function of a job with steps. If that is skipped, so is the run."""
         return RESULT_MARK in self.skip_exit_codes
+
+    @property
+    def max_active(self) -> int:
+        """How many attempts of its step may be open over all runs of the job; 0 = any. Listing items does not count."""
+        codes = self.skip_exit_codes
+        return max(0, codes[-1] - LIMIT_MARK) if codes and self.at_once is None else 0
 
     @property
     def needs_files(self) -> bool:

@@ -6,7 +6,7 @@ from typing import Final
 
 from agent.runtable.assignment.pools import ALL_REPLAYS, ALL_TESTS, limits_of, replays_max, slots_of, tests_max
 from agent.runtable.assignment.reservations import Reservation, Reservations
-from agent.runtable.indexes.pool_index import required_slots
+from agent.runtable.indexes.pool_index import required_slots, step_pool
 from agent.runtable.indexes.ready_queue import InstanceKey, PoolKey, SchedulingKey
 from agent.runtable.rows.audit import because
 from agent.runtable.rows.model import Overlap, Run
@@ -63,6 +63,8 @@ def _why_full(table: Table, need: SchedulingKey, pool: PoolKey) -> str:
     if pool == ALL_TESTS:
         most, taken = tests_max(table), table.taken.tests
         return f"waits for a slot: tests may take {most} slots of the cluster, and have taken {taken}"
+    if pool == step_pool(need):
+        return f"waits for its step's limit of {need.step_max} (max_active), taken by {_holders(table, pool)}"
     required, slots, taken = dict(required_slots(need))[pool], slots_of(table, pool), table.taken.slots.get(pool, 0)
     project, name = pool
     if not project:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import itertools
 import re
@@ -14,31 +15,35 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.intervals import interval_of
 from agent.jobspec.timing.window import Interval
-from agent.runtable.rows.model import Origin
+from agent.runtable.rows.model import Run
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Accepted, Context, RunRequest, new_id
 from agent.service.dags import identities
-from agent.service.dags.dags import Dag
-from agent.service.dags.identities import DATES, Dates, Identity
+from agent.service.dags.dags import Dag, description_of
 from agent.service.jobs.catalog import Catalog
-from agent.service.queries import Queries
+from agent.service.queries import PARAMS_S, Queries
 from agent.service.submit.runs import Runs
+from agent.store.errors import BlobError
 from agent.store.history.history import RunFilter
 from agent.store.history.summaries import RunSummary
 from agent.store.run_records import summary_of
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
+from prime._dag_runs import DATES, ON_ASSETS, Dates, Identity, identity
 
 LISTED_MAX: Final = 2000  # the newest runs of a DAG that one request looks at (P12)
 CACHED_MAX: Final = 20_000  # identities (P12)
+BUNDLES_MAX: Final = 16  # in the cache; the ticks between two applies share one
 LASTING_PERCENT: Final = 20  # run ids get lasting keys while the table has less than this share of `requests_max`
 RESETS_MAX: Final = 5  # tries of a reset that others overtake
 AHEAD_MAX: Final = timedelta(minutes=1)  # for a caller whose clock is ahead
 RUN_ID: Final = re.compile(r"[A-Za-z0-9_.~:+-]{1,250}")  # Airflow's default; such an id cannot become a command
-RESERVED: Final = ("scheduled", "backfill", *identities.ON_ASSETS)
+RESERVED: Final = ("scheduled", "backfill", *ON_ASSETS)
 EXISTS: Final = "idempotency_conflict"
+_SPANS_MS: Final = tuple(3_600_000 * 32**power for power in range(4))  # of the search for a later tick
 _EVER: Final = 2**62  # milliseconds
 
 
@@ -48,6 +53,15 @@ class DagRun:
 
     summary: RunSummary
     identity: Identity
+
+
+@dataclass(frozen=True, slots=True)
+class Inputs:
+    """What a run was accepted with; None for what is not available. major: of Airflow, if its job was a DAG."""
+
+    bundle: Bundle | None = None
+    major: int | None = None
+    window: Interval | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,7 +82,8 @@ class DagRuns:
 
     def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
         self._context, self._catalog, self._queries, self._runs = context, catalog, queries, runs
-        self._cached: dict[tuple[str, int], Identity] = {}
+        self._cached: dict[str, Identity] = {}
+        self._bundles: dict[str, Inputs] = {}
         self._microseconds = itertools.cycle(range(1000))  # requests within one millisecond get different dates
 
     # -- reads -------------------------------------------------------------------------------------------------------
@@ -78,7 +93,7 @@ class DagRuns:
     ) -> tuple[list[DagRun], bool]:
         """Return the newest runs, and whether there are no others. first, last: at least these logical dates."""
         timing = await self._catalog.timing(dag.project, dag.name)
-        found = [run async for run in self._within(dag, timing, reach, _times(timing, first, last))]
+        found = [run async for run in self._within(dag, timing, reach, await self._times(dag, timing, first, last))]
         newest = {run.identity.run_id: run for run in reversed(found)}
         return [run for run in found[:LISTED_MAX] if newest[run.identity.run_id] is run], len(found) <= LISTED_MAX
 
@@ -88,23 +103,70 @@ class DagRuns:
         Its request key, or the time in the id, leads to the scheduled time, at which a repair may have put a newer run.
         search: whether to look through the newest runs for one that has neither, such as that of an asset.
         """
-        timing, spans = await self._catalog.timing(dag.project, dag.name), []
-        if (at_ms := await self._time_of_key(dag, run_id)) is not None:
-            spans.append(range(at_ms, at_ms + 1))
-        if (at := identities.time_in(run_id)) is not None:
-            spans.append(_times(timing, at, at))
-        if search and not run_id.startswith("scheduled__"):
-            spans.append(_times(timing, None, None))
-        for span in spans:
+        timing = await self._catalog.timing(dag.project, dag.name)
+        async for span in self._spans(dag, timing, run_id, search=search):
             async for run in self._within(dag, timing, reach, span):
                 if run.identity.run_id == run_id:
                     return run
         return None
 
+    async def _spans(self, dag: Dag, timing: Bundle, run_id: str, *, search: bool) -> AsyncIterator[range]:
+        """Yield the scheduled times at which to look for an id, the cheapest first."""
+        if (at_ms := await self._time_of_key(dag, run_id)) is not None:
+            yield range(at_ms, at_ms + 1)
+        if (at := identities.time_in(run_id)) is not None:
+            yield range(milliseconds(at.replace(microsecond=0)), milliseconds(identities.latest_time(timing, at)))
+            yield await self._times(dag, timing, at, at)
+        if search and not run_id.startswith("scheduled__"):
+            yield range(-_EVER, _EVER)
+
     async def next_dates(self, dag: Dag, tick_ms: int) -> Dates:
         """Return the dates that the run of a tick will have."""
         window = identities.window_at(await self._catalog.timing(dag.project, dag.name), moment(tick_ms))
-        return identities.of_tick(dag.major, moment(tick_ms), window).dates
+        return identity(dag.major, moment(tick_ms), (window.start, window.end), {}, is_manual=False).dates
+
+    async def inputs(self, run: Run) -> Inputs:
+        """Return the inputs of any run. One that another scheduler has reported gets the window of the applied job."""
+        try:
+            found = await self._of_bundle(run) if run.bundle else Inputs()
+            timing = found.bundle or await self._catalog.timing(run.project, run.job)
+        except (Refusal, BlobError, TimeoutError):
+            return Inputs()
+        try:
+            return replace(found, window=interval_of(timing, moment(run.scheduled_at_ms)))
+        except ValueError:  # the run fails with this reason
+            return found
+
+    async def _of_bundle(self, run: Run) -> Inputs:
+        if (found := self._bundles.pop(run.bundle, None)) is None:
+            async with asyncio.timeout(PARAMS_S):
+                bundle = await self._queries.bundle(run)
+                description = await description_of(self._context, bundle)
+            found = Inputs(bundle, None if description is None else description["major"])
+        self._bundles[run.bundle] = found
+        if len(self._bundles) > BUNDLES_MAX:
+            del self._bundles[next(iter(self._bundles))]
+        return found
+
+    async def _times(self, dag: Dag, timing: Bundle, first: datetime | None, last: datetime | None) -> range:
+        """Return the scheduled times that runs with logical dates in a period can have.
+
+        An earlier schedule can have had longer windows, so it looks on until a tick has a later date.
+        """
+        start_ms = -_EVER if first is None else milliseconds(first.replace(microsecond=0))
+        if last is None or not 1970 <= last.year < 9000:
+            return range(start_ms, _EVER)
+        end_ms = milliseconds(identities.latest_time(timing, last))
+        for after_ms, before_ms in itertools.pairwise([end_ms + span_ms for span_ms in (0, *_SPANS_MS)]):
+            like = RunFilter(project=dag.project, job=dag.name, scheduled_ms=range(after_ms, before_ms))
+            for summary in sorted(await self._queries.summaries(like, LISTED_MAX), key=lambda one: one.scheduled_at_ms):
+                if (found := await self._identify(dag, timing, summary)) is None:
+                    continue
+                if (found.dates.logical_date or found.dates.run_after) <= last:
+                    end_ms = summary.scheduled_at_ms + 1
+                elif found.run_type == "scheduled":
+                    return range(start_ms, end_ms)
+        return range(start_ms, end_ms)
 
     async def _time_of_key(self, dag: Dag, run_id: str) -> int | None:
         requests = self._context.replica.table.rows.requests
@@ -119,24 +181,26 @@ class DagRuns:
     async def _within(self, dag: Dag, timing: Bundle, reach: Reach, scheduled_ms: range) -> AsyncIterator[DagRun]:
         like = RunFilter(project=dag.project, job=dag.name, within=reach.within(dag.project), scheduled_ms=scheduled_ms)
         async for summary in in_slices(await self._queries.summaries(like, LISTED_MAX + 1)):
-            identity = self._cached.get((summary.run_id, dag.major)) or await self._identify(dag, timing, summary)
-            yield DagRun(summary, identity)
+            if (found := await self._identify(dag, timing, summary)) is not None:
+                yield DagRun(summary, found)
 
-    async def _identify(self, dag: Dag, timing: Bundle, summary: RunSummary) -> Identity:
-        at = moment(summary.scheduled_at_ms)
-        if summary.origin == Origin.MANUAL:
+    async def _identify(self, dag: Dag, timing: Bundle, summary: RunSummary) -> Identity | None:
+        """Return the identity of a run; None if retention has just deleted it."""
+        if (found := self._cached.get(summary.run_id)) is not None:
+            return found
+        try:
             run = await self._queries.run(summary.run_id)
-            params, _window = await self._queries.inputs(run)
-            by_task = run.requested_by.startswith("task:")
-            identity = identities.of_manual(timing, dag.major, at, params or {}, by_task=by_task)
-            if params is None:  # its bundle may be available later
-                return identity
-        else:
-            identity = identities.of_tick(dag.major, at, identities.window_at(timing, at))
-        self._cached[summary.run_id, dag.major] = identity
+        except Refusal as refusal:
+            if refusal.code != "unknown_run":
+                raise
+            return None
+        inputs = await self.inputs(run) if run.bundle else Inputs()
+        found = identities.of_run(inputs.bundle or timing, inputs.major or dag.major, run)
+        if inputs.bundle is not None or not run.bundle:  # else it may be available later
+            self._cached[summary.run_id] = found
         if len(self._cached) > CACHED_MAX:
             del self._cached[next(iter(self._cached))]
-        return identity
+        return found
 
     # -- starts ------------------------------------------------------------------------------------------------------
 
@@ -159,7 +223,7 @@ class DagRuns:
         request = RunRequest(
             scheduled_at=at.replace(microsecond=0),
             body_hash=new_id(),  # as in Airflow, the same request is refused too
-            params={**conf, "run_id": run_id, DATES: msgspec.to_builtins(dates)},
+            params={**conf, "run_id": run_id, DATES: msgspec.to_builtins(dates._asdict())},
             why=asked.note,
             checked=("run_id", DATES),
             pausable=True,
@@ -213,14 +277,6 @@ class DagRuns:
         if has_time or len(rows.requests) * 100 >= rows.limits.requests_max * LASTING_PERCENT:
             return rows.limits.request_keep_ms
         return max(rows.limits.request_keep_ms, rows.limits.finished_keep_ms)
-
-
-def _times(timing: Bundle, first: datetime | None, last: datetime | None) -> range:
-    """Return the scheduled times that runs with logical dates in a period can have."""
-    start_ms = -_EVER if first is None else milliseconds(first.replace(microsecond=0))
-    if last is None or not 1970 <= last.year < 9000:
-        return range(start_ms, _EVER)
-    return range(start_ms, milliseconds(identities.latest_time(timing, last)))
 
 
 def _check(asked: Trigger, now: datetime) -> None:

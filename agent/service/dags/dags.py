@@ -45,6 +45,7 @@ class Dag:
     max_active_runs: int
     max_active_tasks: int
     disable_after: int
+    limits_tasks: bool
 
 
 async def description_of(context: Context, source: JobBlob | Bundle) -> DagDescription | None:
@@ -110,4 +111,5 @@ class Dags:
             max_active_runs=behavior.max_active_runs or 0,
             max_active_tasks=behavior.max_active_steps or 0,
             disable_after=behavior.disable_after or 0,
+            limits_tasks=any(step.max_active for step in blob.job.steps or ()),
         )

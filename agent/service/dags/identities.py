@@ -1,17 +1,9 @@
-"""The id, the type and the dates that a run has in Airflow.
-
-Its tasks derive the same in `plugins/programs/airflow/runs.py`, which also works without an agent.
-"""
+"""The dates of a DAG's runs that follow from its schedule. `prime/_dag_runs.py` has the rules that need none."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from contextlib import suppress
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final
-
-import msgspec
+from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.intervals import interval_of, is_incremental
@@ -19,55 +11,27 @@ from agent.jobspec.ticks import schedule_of
 from agent.jobspec.timeline import END_MS
 from agent.jobspec.timing import time_lists
 from agent.jobspec.timing.window import Interval
+from agent.runtable.rows.model import Origin, Run
 from agent.util.timestamps import milliseconds, moment
+from prime._dag_runs import Dates, Identity, identity
 
-DATES: Final = "dates"  # the param with `Dates`
-ON_ASSETS: Final = ("asset_triggered", "dataset_triggered")
 _SECOND: Final = timedelta(seconds=1)
 
 
-class Dates(msgspec.Struct, frozen=True):
-    """The dates of a run, by Airflow's names. With Airflow 3, a manual run can have only `run_after`."""
-
-    run_after: datetime
-    logical_date: datetime | None = None
-    data_interval_start: datetime | None = None
-    data_interval_end: datetime | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Identity:
-    """A run as Airflow knows it. Both `run_type` and `triggered_by` are in the words of Airflow 3."""
-
-    run_id: str
-    run_type: str
-    triggered_by: str
-    dates: Dates
-
-
-def of_tick(major: int, tick: datetime, window: Interval) -> Identity:
-    """Return the identity of a tick's run."""
-    start, end = window.start.astimezone(UTC), window.end.astimezone(UTC)
-    run_id = f"scheduled__{(start if major == 2 else tick).isoformat()}"
-    return Identity(run_id, "scheduled", "timetable", Dates(tick, start, start, end))
-
-
-def of_manual(timing: Bundle, major: int, at: datetime, params: Mapping[str, Any], *, by_task: bool) -> Identity:
-    """Return the identity of a run that was requested for a time. timing: from `Catalog.timing`."""
-    window = window_at(timing, at)
-    date = at if by_task or window.start < at < window.end else window.start
-    dates, trigger = inferred(timing, at, run_after=at), "operator" if by_task else "cli"
-    dates = msgspec.structs.replace(dates, logical_date=date)
-    with suppress(ValueError):  # the tasks of such a run fail
-        if params.get(DATES):
-            dates, trigger = msgspec.convert(params[DATES], Dates), "rest_api"
-        elif params.get("data_interval"):
-            start, end = map(datetime.fromisoformat, params["data_interval"].split("/"))
-            dates = Dates(at, date, start, end)
-    run_id = params.get("run_id") or f"manual__{(date if major == 2 else at).isoformat()}"
-    if run_id.partition("__")[0] in ON_ASSETS:
-        return Identity(run_id, ON_ASSETS[0], "asset", dates)
-    return Identity(run_id, "manual", trigger, dates)
+def of_run(timing: Bundle, major: int, run: Run) -> Identity:
+    """Return the identity of a run. timing: its own bundle, as long as that is available."""
+    at = moment(run.scheduled_at_ms)
+    window, origin = (
+        window_at(timing, at),
+        {"is_manual": run.origin is Origin.MANUAL, "by_task": run.requested_by.startswith("task:")},
+    )
+    try:
+        found = identity(major, at, (window.start, window.end), timing.params, **origin)
+    except ValueError:  # the tasks of such a run fail
+        found = identity(major, at, (window.start, window.end), {"run_id": timing.params.get("run_id")}, **origin)
+    if not found.infers or timing.interval is not None:
+        return found
+    return found._replace(dates=inferred(timing, at, at)._replace(logical_date=found.dates.logical_date))
 
 
 def inferred(timing: Bundle, logical_date: datetime, run_after: datetime) -> Dates:

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Final
 
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.python_calls import Kind, StepKind, step_kind
-from agent.runtable.rows.model import Attempt, Instance, InstanceState, Reason, Run, Slot
-
-_STATES: Final = {InstanceState.PENDING: None, InstanceState.CANCELLED: "failed", InstanceState.UNKNOWN: "running"}
+from agent.runtable.rows.model import Attempt, Instance, Reason, Run
+from prime._dag_runs import task_state, try_starts
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,20 +35,12 @@ def task_instances(run: Run, job: JobSpec) -> Iterator[TaskInstance]:
 
 
 def tries(instance: Instance) -> list[Attempt]:
-    """Return the first attempt of each try since the last clear. An attempt after a wait continues its try."""
-    if instance.state in {InstanceState.UPSTREAM_FAILED, InstanceState.PENDING}:
-        return []
-    attempts = [one for one in instance.attempts if one.number > instance.clears]
-    return [one for at, one in enumerate(attempts) if at == 0 or not attempts[at - 1].waited]
+    """Return the first attempt of each try since the last clear."""
+    attempts = instance.current
+    return [attempts[at] for at in try_starts(instance.state, [one.waited for one in attempts])]
 
 
 def _state(instance: Instance) -> str | None:
-    last = instance.last
-    if instance.state is InstanceState.UP_FOR_RETRY and last is not None and last.waited:
-        return "up_for_reschedule"
-    if (attempt := instance.open_attempt) is not None:
-        if attempt.slot is not Slot.TAKEN and attempt.lends_pool:
-            return "deferred"
-        if instance.state is InstanceState.SCHEDULED:
-            return "queued"
-    return _STATES.get(instance.state, instance.state.value)
+    if (last := instance.last) is None:
+        return task_state(instance.state.value)
+    return task_state(instance.state.value, waited=last.waited, is_open=last.open, lends_pool=last.lends_pool)

@@ -7,7 +7,7 @@ from typing import Final
 
 from agent.jobspec.bundle import Planned, spec_of
 from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.files.pools import labels_of
+from agent.jobspec.files.pools import labels_of, of_step
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.quantity import size_bytes
 from agent.jobspec.render.compile import spec_path
@@ -47,10 +47,11 @@ def objections(scope: Scope, job: JobSpec, planned: Iterable[Planned]) -> Iterat
             why = f"the policy of {team} allows at most {policy.max_memory}, got {memory}"
             yield f"metadata.resource.{key}.memory", why
     demanded = dict(policy.agents)
-    for label, value in labels_of(scheduler):
-        if demanded.get(label, value) != value:
-            why = f"the policy of {team} demands agents with {label}={demanded[label]}, got {label}={value}"
-            yield "metadata.scheduler", why
+    own = {f"{spec_path(job, step)}.queue": of_step(scheduler, step) for step in job.steps or () if step.queue}
+    for key, one in {"metadata.scheduler": scheduler, **own}.items():
+        for label, value in labels_of(one):
+            if demanded.get(label, value) != value:
+                yield key, f"the policy of {team} demands agents with {label}={demanded[label]}, got {label}={value}"
 
 
 def _key_of(job: JobSpec, instance: str) -> str:

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from agent.jobspec.bundle import Bundle, Planned, SensorSpec, spec_of
-from agent.jobspec.files.pools import labels_of, pool_of
+from agent.jobspec.files.pools import labels_of, of_step, pool_of
 from agent.jobspec.jobspec import (
     WAIT_S_MIN,
     HookRetrySpec,
@@ -15,12 +14,21 @@ from agent.jobspec.jobspec import (
     OnFailure,
     RetryAction,
     RetrySpec,
+    SchedulerSpec,
     StepSpec,
     TaskSpec,
 )
 from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
 from agent.jobspec.python_calls import has_sources, with_no_retry
-from agent.runtable.rows.model import RESULT_MARK, InstanceKind, InstancePlan, RetryPolicy, RetryRule, SensorPlan
+from agent.runtable.rows.model import (
+    LIMIT_MARK,
+    RESULT_MARK,
+    InstanceKind,
+    InstancePlan,
+    RetryPolicy,
+    RetryRule,
+    SensorPlan,
+)
 from agent.service.jobs.job_validation import Scope
 from agent.service.jobs.pod_templates import EXECUTOR, template_of
 from agent.util.kept_names import KEEP, folder_label, volume_label
@@ -36,7 +44,9 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePla
     """Return the row of an instance. scope: decides about executors and pools."""
     scheduler = bundle.job.metadata.scheduler
     spec = spec_of(bundle.job, planned.name)
-    labels = _labels(bundle.job, scope.executor_of(planned))
+    scheduler = of_step(scheduler, spec) if isinstance(spec, StepSpec) else scheduler
+    limit = [LIMIT_MARK + spec.max_active] if isinstance(spec, StepSpec) and spec.max_active else []
+    labels = _labels(bundle.job, scheduler, scope.executor_of(planned))
     if KEEP in spec.config:
         labels = tuple(sorted({*labels, _keep_label(bundle, scope.executor_of(planned))}))
     if isinstance(spec, SensorSpec):
@@ -49,9 +59,6 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePla
             priority_weight=scheduler.priority_weight,
             sensor=_sensor(bundle.job, spec.position),
         )
-    if isinstance(spec, StepSpec):
-        weight = scheduler.priority_weight if spec.priority_weight is None else spec.priority_weight
-        scheduler = replace(scheduler, pool=spec.pool or scheduler.pool, priority_weight=weight)
     return InstancePlan(
         planned.name,
         InstanceKind(planned.place.value),
@@ -64,7 +71,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePla
         labels,
         planned.rule,
         planned.allow_failure,
-        (*planned.skip_exit_codes, *([RESULT_MARK] if _is_result(bundle.job, planned) else [])),
+        (*planned.skip_exit_codes, *([RESULT_MARK] if _is_result(bundle.job, planned) else []), *limit),
         pool_of(scheduler, scope.pools),
         scheduler.pool_slots,
         scheduler.priority_weight,
@@ -82,9 +89,9 @@ def _is_result(job: JobSpec, planned: Planned) -> bool:
     return is_last and planned.decides and has_sources(job)
 
 
-def _labels(job: JobSpec, executor: str) -> tuple[tuple[str, str], ...]:
+def _labels(job: JobSpec, scheduler: SchedulerSpec, executor: str) -> tuple[tuple[str, str], ...]:
     """Return the labels that an agent needs to run an instance with this executor, sorted."""
-    labels, template = labels_of(job.metadata.scheduler), template_of(job, executor)
+    labels, template = labels_of(scheduler), template_of(job, executor)
     return tuple(sorted({*labels, label_of(template)})) if template else labels
 
 

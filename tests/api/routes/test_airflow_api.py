@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from agent.project.airflow.facts import Dag
-from agent.project.airflow.findings import hazards
+from agent.project.airflow.facts import Dag, Task
+from agent.project.airflow.findings import as_honoured, hazards
 from agent.service.dags import dag_runs
 from prime._dag_contract import EXPAND, step_name
 from tests.api.dags import PAST, dag_file
@@ -161,6 +161,10 @@ async def test_dags_are_listed_by_their_ids_and_a_paused_one_keeps_its_runs_queu
         held = await agent.ok("POST", f"{V2}/dags/_a/dagRuns", {"dag_run_id": "held"})
         await agent.ended((await agent.ok("POST", f"{V2}/{RUNS}", {}))["prime_run_id"])
         assert (await agent.ok("GET", f"{V2}/dags/_a/dagRuns/held"))["state"] == "queued"
+        limits = ("start_date_gte=2020", "end_date_gte=2020", "end_date_lte=2020", "end_date_lte=9000")
+        for api, counts in {V1: [0, 0, 0, 0], V2: [1, 1, 0, 1]}.items():
+            lists = [await agent.ok("GET", f"{api}/dags/_a/dagRuns?{limit}-01-01T00:00:00Z") for limit in limits]
+            assert [one["total_entries"] for one in lists] == counts
         assert not (await agent.ok("PATCH", f"{V2}/dags/_a", {"is_paused": False}))["is_paused"]
         assert (await agent.ended(held["prime_run_id"]))["state"] == "success"
 
@@ -279,3 +283,35 @@ def test_validate_names_the_new_url_only_for_source_that_calls_the_rest_api() ->
     sources = {"calls.py": 'post(f"{host}/api/v1/dags/a/dagRuns")', "inner.py": "import airflow.api.common"}
     found = hazards(Dag(dag_id="d", job="d", file="calls.py", tasks={}, sources=sources))
     assert {file: "/airflow/PROJECT" in text for file, _line, text in found} == {"calls.py": True, "inner.py": False}
+
+
+@in_loop
+async def test_a_new_schedule_and_a_new_airflow_move_no_id(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await put(agent, dag_file("orders", 2, schedule={**PAST, "catchup": True, "end": "2024-01-02T03:00:00Z"}))
+        agent.start("schedules")
+        while len(runs := (await agent.ok("GET", "/api/v1/runs"))["runs"]) < 2:  # noqa: ASYNC110  no event shows a tick
+            await asyncio.sleep(0.05)
+        for run in runs:
+            await agent.ended(run["id"])
+        await put(agent, dag_file("orders", 3))
+        first, second = (f"scheduled__2024-01-0{day}T02:00:00+00:00" for day in (1, 2))
+        assert (await agent.ok("GET", f"{V1}/{RUNS}/{second}"))["data_interval_end"] == "2024-01-03T02:00:00+00:00"
+        assert await ids(agent, "order_by=logical_date") == [first, second]
+        assert await ids(agent, "logical_date_lte=2024-01-01T02:00:00Z") == [first]
+
+
+@in_loop
+async def test_a_task_waits_with_its_own_queue_and_slots(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await put(agent, dag_file("orders", tasks={"a": {"queue": "gpu", "pool": "db", "pool_slots": 2}}))
+        await agent.ok("POST", f"{V2}/{RUNS}", {"dag_run_id": "a"})
+        (task,) = (await agent.ok("GET", f"{V2}/{RUNS}/a/taskInstances"))["task_instances"]
+        assert [task[key] for key in ("state", "queue", "pool_slots", "dag_version")] == ["scheduled", "gpu", 2, None]
+
+
+def test_a_cluster_with_the_previous_release_gets_no_new_limit_and_the_user_a_warning() -> None:
+    dag = Dag(dag_id="a", job="a", file="a.py", tasks={"a": Task(step="a", pool="db", pool_slots=2, max_active=1)})
+    assert as_honoured(dag, has_queues=False, is_mixed=False) == dag
+    plain = Task(step="a", pool="db", options=("pool_slots", "max_active_tis_per_dag"))
+    assert as_honoured(dag, has_queues=False, is_mixed=True).tasks == {"a": plain}

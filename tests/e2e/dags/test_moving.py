@@ -46,7 +46,7 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
         "operator": f"asks: {operator} is not supported; use {cure}",
     }
     warnings = "\n".join(one["message"] for one in report["warnings"] if one["key"] == "warned")
-    for option in ("executor_config", "run_as_user", "wait_for_downstream", "max_active_tis_per_dag", "queue"):
+    for option in ("executor_config", "run_as_user", "queue"):
         assert f"load: {option} has no effect" in warnings
     assert ("is_paused_upon_creation" in warnings, "Variable" in warnings) == (False, False)
     assert ("asks for human input" in warnings, "state store of an asset" in warnings) == (True, True)

@@ -44,7 +44,9 @@ def project(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     agent.start()
     try:
         has_all = any(one.get_closest_marker("system") for one in request.session.items if one.path == request.path)
-        more = ["assets.py", "graphs.py", "limits.py", "waits.py"] if has_all else []  # some of them start at once
+        more = (
+            ["assets.py", "graphs.py", "guards.py", "limits.py", "waits.py"] if has_all else []
+        )  # some of them start at once
         made = DagProject(
             root, agent, request.param, ["basics.py", "called.py", "pages.py", "sets.py", "warm.py", *more]
         )
@@ -410,3 +412,46 @@ def test_a_repair_runs_the_corrected_item_with_the_values_of_the_kept_tasks(proj
     project.prime("job", "apply")
     project.prime("repair", "mended", "--yes", "--wait")
     assert project.marked("mended") == ["list", 1, 2, [1, 2]]
+
+
+@system
+def test_a_task_waits_for_itself_in_another_run_and_airflow_2_sees_these_runs(project: DagProject) -> None:
+    assert project.result(project.start("guarded", "2026-03-01T00:00:00Z", name="done"))[0] == "success"
+    held = project.start("guarded", "2026-03-02T00:00:00Z", name="held")
+    until(lambda: "held" in project.marked("guarded"), timeout_s=PATIENCE_S)
+    waiting = project.start("guarded", "2026-03-03T00:00:00Z", name="next")
+    assert f"{held}/load" in json.dumps(project.agent.client().get(path("runs", waiting, "explain")))
+    try:
+        if project.version[0] == "2":
+            states = project.result(run := project.start("asks"))[1]
+            assert states == {"success": "waits", "failed": "column no_dag text unknown write xcom"}, project.logs(run)
+            assert all(
+                "cannot" in project.log(run, name)[-1] for name in ("no_dag", "text", "unknown", "write", "xcom")
+            )
+            assert project.marked("answers") == [
+                [[["load", "success", 1]], ["next", "held", "done"], 3, "held", True, 3, 1]
+            ]
+    finally:
+        (project.marks / "release").touch()
+    assert (project.result(waiting)[0], project.marked("guarded")) == ("success", ["done", "held", "next"])
+
+
+@system
+def test_a_task_waits_for_its_successor_in_the_previous_run(project: DagProject) -> None:
+    assert project.result(project.start("in_order", "2026-03-01T00:00:00Z", n=0))[0] == "failed"
+    run = project.start("in_order", n=1)
+    until(
+        lambda: any(one["waited"] for one in project.agent.run(run)["instances"][0]["attempts"]), timeout_s=PATIENCE_S
+    )
+    assert "waiting for second" in project.logs(run)
+    project.agent.client().post(path("runs", run, "cancel"))
+
+
+@system
+def test_an_alias_updates_only_the_assets_that_a_task_adds_to_it(project: DagProject) -> None:
+    for part in "ba":
+        assert project.result(run := project.start("by_alias", part=part))[0] == "success", project.logs(run)
+    for job, parts in {"on_a": "a", "on_both": "ba"}.items():
+        (run,) = project.runs(job, 1)
+        events = project.agent.client().get(path("runs", run["id"]))["params"]["asset_events"]["events"]
+        assert [(one["asset"]["uri"][-1], one["extra"]) for one in events] == [(one, '{"rows": 3}') for one in parts]

@@ -1,6 +1,6 @@
 """The updates of assets, and the runs that they start (docs/design/dags.md).
 
-An update is one success of a task with outlets. It has an event for each outlet.
+An update is one success of a task with outlets. It has an event for each outlet, and any number for an alias.
 """
 
 from __future__ import annotations
@@ -28,18 +28,20 @@ Stamped = tuple[int, Update]
 """An update with the time of the run table at which its task has succeeded, in milliseconds."""
 
 
-def events_of(attempt: Attempt, extras: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Return the events of a task's success, if a DAG runs on them. extras: by URI. Raises Failure."""
+def events_of(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """Return the events of a task's success, if a DAG runs on them. reported: by Airflow. Raises Failure."""
     if not attempt.task["consumers"]:
         return []
+    extras = {one["dest_asset_key"]["uri"]: one["extra"] for one in reported if "source_alias_name" not in one}
     for uri in (uri for uri, extra in extras.items() if extra and uri not in attempt.task["outlets"]):
         found = ", ".join(attempt.task["outlets"])
         warn(f"warning: the extra of {uri} is dropped, because the apply has found only the outlets {found}")
     defined = {one["uri"]: one for one in attempt.task["assets"]}  # Airflow 2 has only the URI
     source = [attempt.dag["dag_id"], attempt.runs.own.run_id, attempt.task_id, attempt.index]
     events: list[dict[str, Any]] = []
-    for uri in attempt.task["outlets"]:
-        asset, extra = defined.get(uri, {}), extras.get(uri) or {}
+    updated = [(defined.get(uri, {"uri": uri}), extras.get(uri) or {}) for uri in attempt.task["outlets"]]
+    for asset, extra in (*updated, *_through_aliases(attempt, reported)):
+        uri = asset["uri"]
         record.refuse_secrets(f"the extra of the event of {uri}", extra, attempt.hidden)
         known = {key: asset[key] for key in ("name", "extra") if asset.get(key) not in (None, {}, uri)}
         text = json.dumps(extra)  # a param would sort its keys, and refuse NaN
@@ -48,6 +50,14 @@ def events_of(attempt: Attempt, extras: Mapping[str, Any]) -> list[dict[str, Any
         cure = "store the data elsewhere, and pass its path in extra"
         raise Failure(f"the events of this task have {size} bytes, and prime passes on {UPDATE_BYTES_MAX}; {cure}")
     return events
+
+
+def _through_aliases(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> Iterable[tuple[Any, Any]]:
+    """Return asset and extra of the events through a task's aliases on which a DAG runs. Equal ones count once."""
+    wanted = {uri for one in attempt.dag["consumers"].values() for uri in one["assets"]}
+    own = (one for one in reported if one.get("source_alias_name") in attempt.task["aliases"])
+    found = (({**one["dest_asset_key"], "extra": one.get("dest_asset_extra")}, one["extra"] or {}) for one in own)
+    return {repr(pair): pair for pair in found if pair[0]["uri"] in wanted}.values()
 
 
 def _size(value: object) -> int:
@@ -63,15 +73,18 @@ def publish(attempt: Attempt, update: Update) -> None:
     """
     run, instance, counts = attempt.runs.own, os.environ["PRIME_INSTANCE"], {}
     for dag_id in attempt.task["consumers"]:
-        if is_paused := attempt.runs.is_paused(dag_id):
+        consumer = attempt.dag["consumers"][dag_id]
+        is_due = not (attempt.task["aliases"] and _assets_of([update]).isdisjoint(consumer["assets"]))
+        if is_due and attempt.runs.is_paused(dag_id):
             say(f"the DAG {dag_id} is paused, so it ignores this update of its assets")
-        if attempt.dag["consumers"][dag_id]["producers"]:
-            counts[dag_id] = not is_paused
-        elif not is_paused:
+            is_due = False
+        if consumer["producers"]:
+            counts[dag_id] = is_due
+        elif is_due:
             source = f"{run.id}_{instance}_{run.successes(attempt.task_id, attempt.index) + 1}"
             _start(attempt, dag_id, [update], source, f"{run.dag_id}/{instance} has written an asset")
     if counts:
-        attempt.record.update = {**update, "counts": counts}
+        attempt.record.update = {**update, "counts": counts, **({"varies": True} if attempt.task["aliases"] else {})}
 
 
 def _start(attempt: Attempt, dag_id: str, updates: Sequence[Update], name: str, reason: str, **more: int) -> bool:
@@ -164,7 +177,10 @@ def _start_sets(attempt: Attempt, dag_id: str, after_ms: int, before_ms: int) ->
     """Start a run for each complete set between two times. If another step was faster, return where that set begins."""
     consumer, span = attempt.dag["consumers"][dag_id], range(after_ms + 1, before_ms)
     sources = [_updates(attempt, dag_id, producer, task_id, span) for producer, task_id in consumer["producers"]]
-    firsts = [first for source in sources if (first := next(source, None))]
+    firsts: list[Stamped] = []
+    for source in sources:  # the newest update of a task has all its assets, unless it has an alias
+        if first := next(source, None):
+            firsts += (first, *(source if first[1].get("varies") else ()))
     if not holds(consumer["condition"], updated := _assets_of(update for _, update in firsts)):
         say(f"the DAG {dag_id} has no new update of {', '.join(sorted({*consumer['assets']} - updated))}")
         return None

@@ -25,6 +25,7 @@ from prime._dag_contract import (
     DAG_FILE,
     FACTS,
     FACTS_OFFSET,
+    QUERY_IN_IMPORT,
     VALUES_FILE,
     VARIABLE,
     job_name,
@@ -44,8 +45,8 @@ _USES: Final = {
     r"""|{{[^{}]*?\bconn(?:\.get\(|\[)["']([^"']+)""",
 }
 _OR_TIME: Final = ("AssetOrTimeSchedule", "DatasetOrTimeSchedule")
-_OPTIONS: Final = ("executor_config", "run_as_user", "sla", "wait_for_downstream", "max_active_tis_per_dag")
-_DAG_OPTIONS: Final = ("sla_miss_callback", "deadline", "fail_stop", "fail_fast")
+_OPTIONS: Final = ("executor_config", "run_as_user", "sla")
+_DAG_OPTIONS: Final = ("sla_miss_callback", "deadline", "fail_stop", "fail_fast", QUERY_IN_IMPORT)
 
 
 def main() -> None:
@@ -172,8 +173,6 @@ def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
     classes = [one.__name__ for one in _classes(task)]
     options = [name for name in (*_OPTIONS, "retry_policy") if _option(task, name)]
     options += ["ExternalTaskMarker"] if "ExternalTaskMarker" in classes else []
-    options += ["pool_slots"] if task.pool_slots > 1 else []
-    options += ["queue"] if _option(task, "queue") not in (None, "default") else []
     options += [name for name, date in dates.items() if getattr(task, name) not in (date, None)]
     is_quiet = not (task.on_execute_callback or task.on_success_callback or task.outlets)
     return {
@@ -196,10 +195,15 @@ def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
         "max_delay_s": _seconds(task.max_retry_delay),
         "pool": task.pool or "",
         "priority": task.priority_weight,
-        "past": bool(task.depends_on_past),
+        "pool_slots": task.pool_slots,
+        "queue": _option(task, "queue") or "default",
+        "max_active": _option(task, "max_active_tis_per_dag") or 0,
+        "past": bool(task.depends_on_past or _option(task, "wait_for_downstream")),
+        "past_below": bool(_option(task, "wait_for_downstream")),
         "at_once": _option(task, "max_active_tis_per_dagrun") or _option(task, "max_active_tis_per_dag") or 0,
         "reports": any(_option(task, name) for name in ("on_failure_callback", "on_retry_callback", "email")),
-        "options": options + ["an asset alias as outlet" for one in task.outlets or () if _kind(one).endswith("Alias")],
+        "options": options,
+        "aliases": [one.name for one in task.outlets or () if _kind(one).endswith("Alias")],
     }
 
 

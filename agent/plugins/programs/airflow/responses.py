@@ -6,7 +6,9 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any, Final, NoReturn
+
+from prime._dag_contract import step_name
 
 from ..reporting import Failure, say, warn
 from . import assets, record
@@ -92,11 +94,8 @@ class Responder:
     def ended(self, message: Message) -> None:
         self.state = message.get("state") or "success"
         if self.state == "success":
-            own = (one for one in message.get("outlet_events") or () if "source_alias_name" not in one)
             with suppress(Failure), self._required():  # the process ends anyway
-                self.events = assets.events_of(
-                    self._attempt, {one["dest_asset_key"]["uri"]: one["extra"] for one in own}
-                )
+                self.events = assets.events_of(self._attempt, message.get("outlet_events") or ())
 
     def reschedule(self, message: Message) -> None:
         self.state, self._record.not_before = WAITING, time_of(message["reschedule_date"]).isoformat()
@@ -341,6 +340,25 @@ class Responder:
     def _selected(self, message: Message) -> list[Run]:
         return self._runs.matching(message["dag_id"], message.get("run_ids"), message.get("logical_dates"))
 
+    def other_rows(self, message: Message) -> Message:
+        """Respond to Airflow 2 with the runs that a query names. With `task_ids`, even none, they have their tasks."""
+        dag, named = self._attempt.dag, message["task_ids"]
+        ids = {step_name(one): one for one in (*(named or ()), *dag["tasks"])}
+
+        def instances(run: Run) -> list[Message]:
+            steps = () if named is None else run.steps_in(None) or map(step_name, named)  # a reported run has none
+            return [row for step in steps for row in run.rows(ids.get(step, step))]
+
+        try:
+            runs = self._runs.by_run_id(self._selected(message))
+            return {"runs": [{**run.row, "run_id": name, "instances": instances(run)} for name, run in runs.items()]}
+        except Failure as failure:
+            self.refuse({"why": f"prime cannot answer a query of the runs of {message['dag_id']}: {failure}"})
+
+    def refuse(self, message: Message) -> NoReturn:
+        self.refusal = message["why"]
+        raise Failure(self.refusal)
+
     def count_runs(self, message: Message) -> Message:
         states = [run.state for run in self._selected(message)]
         return {"type": "DRCount", "count": sum(state in (message["states"] or states) for state in states)}
@@ -384,8 +402,10 @@ _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     "IsStopped": Responder.is_stopped,
     "Resumed": Responder.resume,
     "StillDeferred": Responder.still_deferred,
+    "Refuse": Responder.refuse,
+    "GetOtherRows": Responder.other_rows,
     "GetXComRows": Responder.xcom_rows,
-    "GetRunRows": Responder.run_rows,  # these seven are prime's own
+    "GetRunRows": Responder.run_rows,  # up to here they are prime's own
     **dict.fromkeys(("SucceedTask", "TaskState", "RetryTask"), Responder.ended),
     "RescheduleTask": Responder.reschedule,
     "DeferTask": Responder.defer,

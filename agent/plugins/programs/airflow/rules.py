@@ -87,6 +87,7 @@ def _length_of_xcom(tasks: Tasks, task_id: str, key: str, run: Run) -> int | str
     return UPSTREAM_FAILED if found is None else found
 
 
-def blocks(previous: Run | None, task_id: str) -> bool:
-    """Return whether a task with `depends_on_past` must wait for the previous run."""
-    return previous is not None and not {*previous.states(task_id).values()} <= {SUCCESS, SKIPPED}
+def blocks(previous: Run, tasks: Tasks, task_id: str) -> str | None:
+    """Return the task of the previous run for which one with `depends_on_past` must wait; None = it can start."""
+    below = [name for name, one in tasks.items() if task_id in one["after"]] if tasks[task_id]["past_below"] else []
+    return next((one for one in (task_id, *below) if not {*previous.states(one).values()} <= {SUCCESS, SKIPPED}), None)

@@ -12,30 +12,25 @@ from itertools import islice
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from prime import _dag_runs as view
 from prime._contract import PARAMS_JSON
 from prime._dag_contract import CALLBACKS, EARLIER_FILE, EXPAND, SETS, job_name, step_name
+from prime._dag_runs import time_of as time_of
 
-from ..reporting import Failure, job_folder
+from ..reporting import Failure, job_folder, warn
 from .record import Record, decode
 
 EVENTS: Final = "asset_events"  # the param
-SEARCHED_MAX: Final = 200  # the newest runs that a query without ids or dates sees
+SEARCHED_MAX: Final = 200  # the newest ended runs that a query without ids or dates sees
 _SPANS: Final = tuple(timedelta(hours=32**power) for power in range(5))  # of searches by time; the last has 120 years
 _SECOND: Final = timedelta(seconds=1)
-_TASK_STATES: Final = {"pending": None, "cancelled": "failed", "unknown": "running"}
-_RUN_STATES: Final = {"skipped": "success", "cancelled": "failed", "upstream_failed": "failed", "waiting": "queued"}
-_KINDS: Final = ("asset_triggered", "dataset_triggered")
+_ENDED: Final = ("success", "failed")
+_TWIN: Final = "#"  # joins the run_id of a run and its id in prime, if a later run has that run_id too
 
 
 def now() -> datetime:
     """Return the time of this host."""
     return datetime.now(timezone.utc)
-
-
-def time_of(value: datetime | str) -> datetime:
-    """Return a time of a message or a response, in UTC."""
-    at = datetime.fromisoformat(value.replace("Z", "+00:00")) if isinstance(value, str) else value
-    return at.astimezone(timezone.utc)
 
 
 class Run:
@@ -48,13 +43,14 @@ class Run:
         self.scheduled_at = time_of(summary["scheduled_at"])
         self.is_manual: bool = summary["origin"] == "manual"
         self.by_task: bool = summary["by_task"]
-        self.state: str = _RUN_STATES.get(summary["state"], summary["state"])
+        self.state = view.run_state(summary["state"])
         window = summary["window"] or dict.fromkeys(("start", "end"), self.scheduled_at)
         self.start, self.end = time_of(window["start"]), time_of(window["end"])
         is_dated = bool(summary.get("dated"))  # Airflow's API has given it all its dates
         self.is_between_ticks = self.start < self.scheduled_at < self.end and not is_dated
-        has_own_date = summary["by_task"] or is_dated or self.is_between_ticks
-        self.logical_date = self.scheduled_at if has_own_date else self.start
+        self.logical_date = view.logical_date(
+            self.scheduled_at, (self.start, self.end), is_given=self.by_task or is_dated
+        )
 
     @cached_property
     def detail(self) -> dict[str, Any]:
@@ -75,35 +71,56 @@ class Run:
                 items.update({index: {**item, "state": whole["state"]} for index, item in items.items()} or {-1: whole})
         return steps
 
+    @cached_property
+    def _facts(self) -> Mapping[str, Any]:
+        """Its times and params. An agent of 0.23.0 lists neither."""
+        if "params" in self._summary:
+            return self._summary
+        return {"params": None} if self.id is None else {**self.detail["run"], "params": self.detail["params"]}
+
+    @cached_property
+    def _identity(self) -> view.Identity:
+        major, params = self._summary.get("major") or self._runs.major, self._facts["params"] or {}
+        try:
+            return view.identity(
+                major, self.scheduled_at, (self.start, self.end), params, is_manual=self.is_manual, by_task=self.by_task
+            )
+        except ValueError as error:
+            raise Failure(f"the run {self.id} has invalid dates: {error}") from error
+
     @property
     def run_id(self) -> str:
         """Its id in Airflow."""
-        given = self.id is not None and self.is_manual and (self.detail["params"] or {}).get("run_id")
-        at = self.logical_date if self._runs.major == 2 else self.scheduled_at
-        return given or f"{'manual' if self.is_manual else 'scheduled'}__{at.isoformat()}"
+        return self._identity.run_id
+
+    @property
+    def row(self) -> dict[str, Any]:
+        """The fields of Airflow's DagRun that a list of runs has."""
+        facts, dates = self._facts, self._identity.dates._asdict()
+        return {
+            "dag_id": self.dag_id,
+            "run_id": self.run_id,
+            "run_type": self._identity.run_type,
+            **{name: at and at.isoformat() for name, at in dates.items()},
+            "start_date": facts.get("started_at"),
+            "end_date": facts.get("finished_at"),
+            "conf": (facts["params"] or {}).get("conf") or {},
+            "state": self.state,
+            **(
+                {"queued_at": facts.get("created_at") or self.scheduled_at.isoformat()} if self._runs.major == 2 else {}
+            ),
+        }
 
     @property
     def dag_run(self) -> dict[str, Any]:
-        """The fields of Airflow's DagRun."""
-        run, run_id = self.detail["run"], self.run_id
-        usual = "manual" if self.is_manual else "scheduled"
-        given = (self.detail["params"] or {}).get("data_interval")
-        start, end = map(time_of, given.split("/")) if given else (self.start, self.end)
+        """All fields of Airflow's DagRun."""
+        run = self.detail["run"]
         return {
-            "dag_id": self.dag_id,
-            "run_id": run_id,
-            "run_type": next((kind for kind in _KINDS if run_id.startswith(f"{kind}__")), usual),
-            "logical_date": self.logical_date.isoformat(),
-            "data_interval_start": start.isoformat(),
-            "data_interval_end": end.isoformat(),
-            "run_after": self.scheduled_at.isoformat(),
+            **self.row,
             "start_date": run["started_at"] or now().isoformat(),
             "end_date": run["finished_at"],
-            "conf": (self.detail["params"] or {}).get("conf") or {},
-            "state": self.state,
             "consumed_asset_events": [*map(_consumed, self.param(EVENTS).get("events", ()))],
             "partition_key": None,
-            **((self.detail["params"] or {}).get("dates") or {}),
         }
 
     def param(self, name: str) -> Any:
@@ -138,26 +155,33 @@ class Run:
         step, names = step_name(task_id), self._summary["instances"]
         if not names:  # another scheduler has reported only the result
             return {-1: self.state} if self._summary["origin"] == "external" else {}
-        if "detail" in vars(self):
+        has_attempts = self.id is not None and names.get(step) in ("scheduled", "running", "up_for_retry")
+        if "detail" in vars(self) or has_attempts:  # these decide between such states as `running` and `deferred`
             return {index: _state_of(one) for index, one in self._instances.get(step, {}).items()}
         ends = {name.removeprefix(f"{step}."): state for name, state in names.items() if name.startswith(f"{step}.")}
         items = {int(end): state for end, state in ends.items() if end.isdigit() and step + EXPAND in names}
         found = items or ({-1: names[step]} if step in names else {})
-        return {index: _TASK_STATES.get(state, state) for index, state in found.items()}
+        return {index: view.task_state(state) for index, state in found.items()}
 
     def rows(self, task_id: str) -> Iterator[dict[str, Any]]:
         """Yield the instances of a task as the rows of Airflow's table, with the times of their last try."""
+        if self.id is None or not self._summary["instances"]:
+            unknown = {"task_id": task_id, "try_number": 0, "start_date": None, "end_date": None}
+            states = self.states(task_id) or {-1: None}
+            yield from ({**unknown, "map_index": index, "state": state} for index, state in states.items())
+            return
         for index, instance in (self._instances.get(step_name(task_id)) or {-1: {}}).items():
             state = _state_of(instance) if instance else None
-            attempts = instance["attempts"] if instance and state != "upstream_failed" else []
-            firsts = [one for at, one in enumerate(attempts) if at == 0 or not attempts[at - 1].get("waited")]
+            attempts = instance.get("attempts", [])
+            attempts = [one for one in attempts if one.get("number", 1) > instance.get("cleared_attempts", 0)]
+            firsts = view.try_starts(instance.get("state", ""), [one.get("waited") for one in attempts])
             yield {
                 "task_id": task_id,
                 "map_index": index,
                 "state": state,
                 "try_number": len(firsts),
-                "start_date": firsts[-1].get("started_at") if attempts else None,
-                "end_date": attempts[-1].get("finished_at") if attempts else None,
+                "start_date": attempts[firsts[-1]].get("started_at") if firsts else None,
+                "end_date": attempts[-1].get("finished_at") if firsts else None,
             }
 
     def successes(self, task_id: str, index: int) -> int:
@@ -196,9 +220,9 @@ def _consumed(event: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _state_of(instance: Mapping[str, Any]) -> str | None:
-    if instance["state"] == "up_for_retry" and instance["attempts"][-1]["waited"]:
-        return "up_for_reschedule"
-    return _TASK_STATES.get(instance["state"], str(instance["state"]))
+    last = instance["attempts"][-1] if instance["attempts"] else {}
+    is_open, lends_pool = bool(last) and last.get("finished_at", "") is None, bool(last.get("lends_pool"))
+    return view.task_state(instance["state"], waited=bool(last.get("waited")), is_open=is_open, lends_pool=lends_pool)
 
 
 class Runs:
@@ -206,6 +230,7 @@ class Runs:
 
     def __init__(self, dag_id: str, major: int, secrets: Mapping[str, str]) -> None:
         self._dag_id, self.major, self.secrets = dag_id, major, secrets
+        self._warned: set[str] = set()
         self.has_agent = "PRIME_API" in os.environ
 
     @cached_property
@@ -233,10 +258,10 @@ class Runs:
         """The run of this attempt."""
         path = f"runs/{os.environ['PRIME_RUN_ID']}"
         detail, given = (self.request(path), {}) if self.has_agent else _without_agent()
-        view = detail["run"]
-        states = {one["name"]: one["state"] for one in view["instances"]}
-        summary = {**view, "by_task": view["requested_by"].startswith("task:"), "instances": states}
-        summary["dated"] = (detail["params"] or {}).get("dates")
+        own = detail["run"]
+        states = {one["name"]: one["state"] for one in own["instances"]}
+        summary = {**own, "by_task": own["requested_by"].startswith("task:"), "instances": states}
+        summary["dated"] = (detail["params"] or {}).get(view.DATES)
         run = Run(self, self._dag_id, {**summary, "window": detail["window"], "state": "running"})
         run.detail = detail
         run.outputs = given
@@ -281,6 +306,10 @@ class Runs:
             match = next((run for run in found if run.logical_date == date), None)
             if match or any(not run.is_manual and run.logical_date > date for run in found):
                 return match
+        if date < now() and next(self.listed(dag_id, until=date), None) is None:
+            self.warn_once(
+                f"{dag_id} has no run yet; if Airflow has run it for {date.isoformat()}, use `prime run import`"
+            )
         return None
 
     def before(
@@ -300,14 +329,43 @@ class Runs:
         return None
 
     def matching(self, dag_id: str, run_ids: Sequence[str] | None, dates: Sequence[Any] | None) -> list[Run]:
-        """Return the runs with these ids or logical dates; without either, the newest ones."""
-        if run_ids:
+        """Return the runs with these ids or logical dates; without either, the unfinished and the newest ones."""
+        if run_ids and not any(_TWIN in run_id for run_id in run_ids):
             found = [self.with_id(dag_id, run_id) for run_id in run_ids]
         elif dates:
             found = [self.at(dag_id, date) for date in {*map(time_of, dates)}]
         else:
-            found = list(islice(self.listed(dag_id), SEARCHED_MAX))
+            return self._recent(dag_id)
         return [run for run in found if run is not None]
+
+    def _recent(self, dag_id: str) -> list[Run]:
+        found, ended = list[Run](), 0
+        for run in self.listed(dag_id):
+            if (ended := ended + (run.state in _ENDED)) > SEARCHED_MAX:
+                self.warn_once(
+                    f"a query sees only the unfinished runs of {dag_id} and its newest {SEARCHED_MAX} others"
+                )
+                known = {(one.id, one.scheduled_at) for one in found}
+                unfinished = self.listed(dag_id, ended_since=now() + _SPANS[-1])
+                return found + [one for one in unfinished if (one.id, one.scheduled_at) not in known]
+            found.append(run)
+        return found
+
+    def by_run_id(self, runs: Sequence[Run]) -> dict[str, Run]:
+        """Return runs other than the own one. The newest has replaced the ended ones with its id."""
+        found: dict[str, Run] = {}
+        for run in (run for run in runs if run.id != self.own.id):
+            if run.run_id not in found and (run.dag_id, run.run_id) != (self._dag_id, self.own.run_id):
+                found[run.run_id] = run
+            elif run.state not in _ENDED:
+                found[f"{run.run_id}{_TWIN}{run.id or len(found)}"] = run
+        return found
+
+    def warn_once(self, text: str) -> None:
+        """Write a warning to the log, although a sensor asks repeatedly."""
+        if text not in self._warned:
+            self._warned.add(text)
+            warn(f"warning: {text}")
 
     def start(self, dag_id: str, body: Mapping[str, Any], key: str, *, resets: bool = False) -> bool:
         """Start a run. Return False if any caller has used its run_id, unless it resets that run. Raises Failure."""
@@ -334,6 +392,6 @@ def _without_agent() -> tuple[dict[str, Any], dict[str, dict[str, Any]]]:
             instances.append({**usual, "name": f"{step}.{index}", "item_of": step, "item": index})
             outputs[f"{step}.{index}"] = item
     run = {"id": variables["PRIME_RUN_ID"], "scheduled_at": variables["SCHEDULED_AT"], "origin": "manual"}
-    view = {**run, "requested_by": "", "started_at": None, "finished_at": None, "instances": instances}
+    whole = {**run, "requested_by": "", "started_at": None, "finished_at": None, "instances": instances}
     window = {"start": variables["DSTART"], "end": variables["DEND"]}
-    return {"run": view, "params": json.loads(variables[PARAMS_JSON]), "window": window}, outputs
+    return {"run": whole, "params": json.loads(variables[PARAMS_JSON]), "window": window}, outputs

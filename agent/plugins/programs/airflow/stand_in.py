@@ -76,8 +76,8 @@ class StandIn:
         if attempt.role == "callbacks":
             responder, code = self._supervise(callbacks=attempt.begin_callbacks())
             self._lost_files(may_fail=False)
-            if code or responder.cause:
-                raise Failure(responder.cause or f"the callbacks of the DAG have ended with exit code {code}")
+            if (cause := responder.refusal or responder.cause) or code:
+                raise Failure(cause or f"the callbacks of the DAG have ended with exit code {code}")
             return 0
         if not record.deferral:
             record.since, record.xcom, record.not_before = now().isoformat(), {}, ""

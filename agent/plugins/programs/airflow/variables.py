@@ -32,19 +32,20 @@ class Variables:
     def get(self, key: str) -> str | None:
         """Return the value of a Variable; None = it has none. Raises Failure."""
         name = secret_name(VARIABLE, key)
-        if name in self._local:
-            return self._local[name]
-        value = self._stored(name)
+        if key in self._local:
+            return self._local[key]
+        value = self._stored(name, key)
         return self._applied.get(VARIABLE + key.upper(), self._applied.get(name)) if value is None else value
 
-    def _stored(self, name: str) -> str | None:
+    def _stored(self, name: str, key: str) -> str | None:
         runs, at_start = self._attempt.runs, self._attempt.secrets.get(name)
         try:
-            value: str | None = runs.request(_path(name))["value"] if runs.has_agent else at_start
+            found = runs.request(_path(name)) if runs.has_agent else {"value": at_start}
         except Failure as failure:
             if getattr(failure.__cause__, "status", 0) != 404:  # from an agent of an earlier release
                 raise
             return at_start
+        value: str | None = found["value"] if found.get("key") in (None, key) else None
         self._hide(name, value)
         return value
 
@@ -54,16 +55,24 @@ class Variables:
         if lasts and not runs.has_agent:
             warn(f"the change of the Variable {key} ends with this task, because `prime job exec` has no agent")
         if not (lasts and runs.has_agent):
-            self._local[name] = value
+            self._local[key] = value
             return
         if value is None and name in self._applied:
             raise Failure(f"the Variable {key} is in optimus.yaml, so a task cannot delete it; remove it there")
         try:
-            runs.request(_path(name), {"value": value}, key=name)
+            self._send(name, key, value)
         except Failure as failure:
             raise Failure(f"the Variable {key} cannot be changed: {failure}") from failure
-        self._local.pop(name, None)
+        self._local.pop(key, None)
         self._hide(name, value)
+
+    def _send(self, name: str, key: str, value: str | None) -> None:
+        try:
+            self._attempt.runs.request(_path(name), {"value": value, "key": key}, key=name)
+        except Failure as failure:
+            if getattr(failure.__cause__, "code", "") != "invalid":  # an agent of 0.23.0 takes no key
+                raise
+            self._attempt.runs.request(_path(name), {"value": value}, key=name)
 
     def _hide(self, name: str, value: str | None) -> None:
         """Keep a new sensitive value out of the XCom values, as well as the one that it replaces."""

@@ -6,6 +6,7 @@ that send the messages of Airflow 3 to the stand-in. Airflow 2 gets no more rele
 
 from __future__ import annotations
 
+import itertools
 import json
 import logging
 import os
@@ -21,7 +22,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
 
-from . import deferral, home, variables
+from prime._dag_contract import QUERY_IN_IMPORT
+
+from . import deferral, home, queries, variables
 from .names import SKIP_KEY
 from .task_process import (
     BOOKKEEPING,
@@ -37,6 +40,7 @@ from .task_process import (
 
 SUPPORTED: Final = ("2.10", "2.11")
 _PICKLE: Final = "__pickle__"
+_ANSWERED: Final = {queries.ANSWERED: True}
 _MODELS: Final = ("dagrun", "dag", "dataset", "connection", "variable", "xcom", "taskfail", "taskinstancehistory")
 _MORE_MODELS: Final = ("renderedtifields", "tasklog", "taskreschedule", "taskmap", "trigger", "log", "serialized_dag")
 _empty_file: Final = bytearray()  # in a fork server: the scratch file with its tables
@@ -62,6 +66,8 @@ def _create_tables() -> None:
     sqlalchemy.event.listen(settings.engine, "connect", relax)
     if "ab_user" not in Base.metadata.tables:  # notes refer to it, and its real definition needs the web framework
         sqlalchemy.Table("ab_user", Base.metadata, sqlalchemy.Column("id", sqlalchemy.Integer, primary_key=True))
+    runs = Base.metadata.tables["dag_run"]  # in prime, two runs can have one logical date
+    runs.constraints -= {one for one in runs.constraints if one.name == "dag_run_dag_id_execution_date_key"}
     Base.metadata.create_all(settings.engine, checkfirst=False)
 
 
@@ -102,10 +108,18 @@ def load_folder(path: str, note: home.Note) -> Any:
     """Return the DagBag of a folder."""
     from airflow.models import DagBag, Variable
 
+    def note_query(*_arguments: object) -> None:
+        asking.update(frame.f_code.co_filename for frame, _line in traceback.walk_stack(None))
+
+    asking: set[str] = set()
     _create_scratch_file()
     home.find_secrets_by_name(note)
     variables.keep_in_process(note, Variable)
-    return DagBag(path, include_examples=False, safe_mode=True)
+    queries.Queries({}, {}, note_query, note_query).listen()
+    bag = DagBag(path, include_examples=False, safe_mode=True)
+    for dag in bag.dags.values():
+        setattr(dag, QUERY_IN_IMPORT, dag.fileloc in asking)
+    return bag
 
 
 def _create_scratch_file() -> None:
@@ -207,12 +221,14 @@ class _Task:
             found = self.dag.timetable.infer_manual_data_interval(run_after=_time(fields["run_after"]))
             fields |= {"data_interval_start": found.start.isoformat(), "data_interval_end": found.end.isoformat()}
         self.interval = [fields["data_interval_start"], fields["data_interval_end"]]
+        self._queued_at = _time(fields["queued_at"])
         self._add_run(fields)
         self._add_instances()
         self._add_events(fields)
         self._reach_xcom()
         self._reach_earlier_runs()
         _reach_other_dags(self._ask)
+        self._answer_queries(self._run_row(fields))
 
     @property
     def _key(self) -> dict[str, Any]:
@@ -224,34 +240,69 @@ class _Task:
     def _insert(self, model: Any, rows: Iterable[Mapping[str, Any]]) -> None:
         if listed := list(rows):
             table = getattr(model, "__table__", model)
-            self._session().execute(table.insert().prefix_with("OR IGNORE"), listed)
+            self._session().execute(table.insert().prefix_with("OR IGNORE").execution_options(**_ANSWERED), listed)
             self._session().commit()
 
     def _add_run(self, fields: Mapping[str, Any]) -> int:
         """Add the row of a run, unless it exists. Return its number."""
         from airflow.models import DagRun
 
-        key = fields["dag_id"], fields["run_id"]
-        if key not in self._runs:
-            self._runs[key] = len(self._runs) + 1
-            dates = ("data_interval_start", "data_interval_end", "start_date", "end_date")
-            row = {name: fields[name] for name in ("dag_id", "run_id", "run_type", "conf", "state")}
-            row |= {name: _time(fields[name]) for name in dates}
-            row |= {"execution_date": _time(fields["logical_date"]), "queued_at": row["start_date"]}
-            row |= {"external_trigger": row["run_type"] == "manual", "log_template_id": 1}
-            self._insert(DagRun, [{"id": self._runs[key], **row}])
-        return self._runs[key]
+        self._insert(DagRun, [row := self._run_row(fields)])
+        return int(row["id"])
+
+    def _run_row(self, fields: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the row of a run. The own one has the number 1, and all are in the order of their creation."""
+        dates = ("data_interval_start", "data_interval_end", "start_date", "end_date", "queued_at")
+        row = {name: fields[name] for name in ("dag_id", "run_id", "run_type", "conf", "state")}
+        row |= {name: _time(fields[name]) for name in dates}
+        if (key := (fields["dag_id"], fields["run_id"])) not in self._runs:
+            first = 1 + 1000 * round((row["queued_at"] - self._queued_at).total_seconds() * 1000)
+            self._runs[key] = next(itertools.filterfalse({*self._runs.values()}.__contains__, itertools.count(first)))
+        row |= {"id": self._runs[key], "execution_date": _time(fields["logical_date"] or fields["run_after"])}
+        return row | {"external_trigger": row["run_type"] == "manual", "log_template_id": 1}
+
+    def _instance_row(self, dag_id: str, run_id: str, given: Mapping[str, Any]) -> dict[str, Any]:
+        from airflow.models import TaskInstance
+
+        if dag_id == self.dag.dag_id and self.dag.has_task(given["task_id"]):
+            usual = TaskInstance.insert_mapping(run_id, self.dag.get_task(given["task_id"]), -1)
+        else:
+            usual = {"dag_id": dag_id, "run_id": run_id, "pool": ""}
+        start, end = _time(given.get("start_date")), _time(given.get("end_date"))
+        duration = (end - start).total_seconds() if start and end else None
+        return {**usual, **given, "start_date": start, "end_date": end, "duration": duration}
 
     def _add_states(self, run_id: str, instances: Iterable[Mapping[str, Any]]) -> None:
         from airflow.models import TaskInstance
 
-        def row(given: Mapping[str, Any]) -> dict[str, Any]:
-            usual = TaskInstance.insert_mapping(run_id, self.dag.get_task(given["task_id"]), -1)
-            start, end = _time(given.get("start_date")), _time(given.get("end_date"))
-            duration = (end - start).total_seconds() if start and end else None
-            return {**usual, **given, "start_date": start, "end_date": end, "duration": duration}
+        known = (one for one in instances if self.dag.has_task(one["task_id"]))
+        self._insert(TaskInstance, (self._instance_row(self.dag.dag_id, run_id, one) for one in known))
 
-        self._insert(TaskInstance, (row(one) for one in instances if self.dag.has_task(one["task_id"])))
+    def _answer_queries(self, run: Mapping[str, Any]) -> None:
+        own = {name: run[name] for name in ("id", "dag_id", "run_id", "execution_date")}
+        queries.Queries(own, self._runs, self._copy_runs, lambda why: self._ask("Refuse", why=why)).listen()
+
+    def _copy_runs(self, connection: Any, dag_id: str, scope: queries.Scope, tasks: list[str] | None) -> None:
+        """Replace the rows of other runs. It uses the connection of the query, because that can hold SQLite's lock."""
+        from airflow.models import DagRun, TaskInstance
+
+        named = {"run_ids": [*scope.get("run_id", ())], "logical_dates": [*scope.get("execution_date", ())]}
+        found = self._ask("GetOtherRows", dag_id=dag_id, task_ids=tasks, **named)["runs"]
+        was_writing, execute = connection.connection.in_transaction, connection.execution_options(**_ANSWERED).execute
+        runs, instances = DagRun.__table__, TaskInstance.__table__
+        own_id = self._own["run_id"] if dag_id == self.dag.dag_id else ""
+        for table in (runs,) if tasks is None else (runs, instances):
+            is_old = table.c.run_id.in_([run["run_id"] for run in found])
+            is_old |= False if any(named.values()) else table.c.end_date.is_(None)  # it can have left the newest ones
+            execute(table.delete().where(table.c.dag_id == dag_id, table.c.run_id != own_id, is_old))
+        for run in reversed(found):
+            execute(runs.insert(), self._run_row(run))
+            for _keys, rows in itertools.groupby(
+                (self._instance_row(dag_id, run["run_id"], one) for one in run["instances"]), len
+            ):
+                execute(instances.insert(), list(rows))
+        if not was_writing:
+            connection.connection.commit()
 
     def _add_instances(self) -> None:
         from airflow.models import TaskReschedule
@@ -335,7 +386,7 @@ class _Task:
                     self._load_xcom(
                         task_id, dag_id=dag_id, map_index=index if isinstance(index, int) else None, **query
                     )
-            return get_many(*arguments, **named)
+            return get_many(*arguments, **named).execution_options(**_ANSWERED)
 
         def set_and_report(cls: Any, key: str, value: Any, *arguments: Any, **named: Any) -> None:
             set_value(cls, key, value, *arguments, **named)
@@ -401,10 +452,13 @@ class _Task:
         self._report_end()
 
     def _note_events(self, events: Any, **_others: object) -> None:
-        from airflow.datasets import Dataset
+        from airflow.datasets import Dataset, DatasetAlias
 
         outlets = (one for one in self.instance.task.outlets or () if isinstance(one, Dataset))
         self._events = [{"dest_asset_key": {"uri": one.uri}, "extra": events[one].extra} for one in outlets]
+        aliases = (one for one in self.instance.task.outlets or () if isinstance(one, DatasetAlias))
+        added = (event for one in aliases for event in events[one].dataset_alias_events)
+        self._events += ({**event, "dest_asset_key": {"uri": event["dest_dataset_uri"]}} for event in added)
 
     def _resume(self, deferred: Mapping[str, Any]) -> None:
         from airflow.exceptions import AirflowFailException, AirflowSkipException
