@@ -134,6 +134,7 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
 
     Existing files stay as they are. DAG files of Airflow become jobs of the project, with the packages and settings
     of their Dockerfile, compose file or requirements. A folder with DAG files or jobs gets no example job.
+    In any other, a dbt project becomes the first job.
     """
     from agent.project.layout import PROJECT_FILE, find_folder
 
@@ -194,8 +195,21 @@ def _first_files(folder: Path, name: str, owner: str, freeze: Path | None, *, mo
     for note in moved.notes:
         formatting.note(f"note: {plain(note)}")
     if not (has_jobs or has_dags):
-        files |= {HELLO: JOB.format(owner=owner), "jobs/hello/job.test.yaml": TEST}
+        files |= _dbt_files(folder, owner) or {HELLO: JOB.format(owner=owner), "jobs/hello/job.test.yaml": TEST}
     return files
+
+
+def _dbt_files(folder: Path, owner: str) -> dict[str, str]:
+    """Return the files for the dbt projects in a folder, and print the notes on them."""
+    from agent.cli.project.init_dbt import dbt_jobs
+
+    try:
+        found = dbt_jobs(folder, owner)
+    except ValueError as error:
+        fail(f"nothing was created: {plain(str(error))}", USAGE)
+    for note in found.notes:
+        formatting.note(f"note: {plain(note)}")
+    return found.files
 
 
 def _deploying_files(folder: Path, new: dict[str, str], ci: str, package: str, *, image: bool) -> dict[str, str]:

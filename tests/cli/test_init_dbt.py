@@ -1,0 +1,81 @@
+"""`prime init` in a dbt repository. `tests/e2e/test_dbt_repairs.py` runs such a job."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from agent.project.sent_files import Packer
+from tests.cli.terminal import prime
+from tests.plugins.attempts import Files, write
+from tests.plugins.real_packages import DBT_POSTGRES
+
+PROJECT = "\ufeffname: shop\r\nprofile: warehouse\r\n"
+PROFILE = """
+warehouse:
+  target: "{{ env_var('TARGET', 'prod') }}"
+  outputs:
+    prod: {type: postgres, host: "{{ env_var('HOST') }}", password: "{{ env_var('DB_PASSWORD') }}"}
+    dev: {type: duckdb, path: "{{ env_var('UNUSED') }}"}
+"""
+
+
+def made(folder: Path, files: Files) -> tuple[dict[str, Any], str]:
+    """Return the job and the notes."""
+    write(folder, files)
+    done = prime("init", folder=folder, env={"HOME": str(folder / "home")})
+    assert (done.code, [path.name for path in (folder / "jobs").iterdir()]) == (0, ["shop"]), done.err
+    return yaml.safe_load((folder / "jobs/shop/job.yaml").read_text()), done.err
+
+
+def test_the_job_has_the_project_with_its_profile_and_local_packages_and_no_artifacts(tmp_path: Path) -> None:
+    model = "{{ config(materialized='incremental') }} {{ env_var('DSTART') }} {{ env_var('OPTIONAL', 1) }}"
+    sent = {"dbt/dbt_project.yml": PROJECT, "dbt/models/target/a.sql": model, "config/profiles.yml": PROFILE}
+    sent |= {"dbt/packages.yml": "packages: [{local: ../shared}]", "shared/dbt_project.yml": "name: shared"}
+    unsent = dict.fromkeys(("dbt/target/a.json", "dbt/logs/dbt.log", "dbt/env/pyvenv.cfg", "dbt/dev.duckdb"), "")
+    job, notes = made(tmp_path, sent | unsent)
+    packed, _errors = Packer(tmp_path).pack("jobs/shop/job.yaml", job["files"])
+    assert {path for one in packed.values() for path in one.listing.files} == {*sent}
+    assert job["task"]["config"] == {
+        "MODELS": "true",
+        "TABLE_STATS": "true",
+        "DIR": "dbt",
+        "PACKAGES": DBT_POSTGRES,
+        "DBT_PROFILES_DIR": "../config",
+        "DB_PASSWORD": "{{ .secret.DB_PASSWORD }}",
+    }
+    assert [word in notes for word in ("HOST;", "incremental", "OPTIONAL", "UNUSED")] == [True, True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "packages"),
+    [
+        (
+            "requirements.txt",
+            "dbt_postgres==1.9.1 # via dbt-core\r\ndbt-core == 1.9.4\r\n",
+            "==1.9.4 dbt-postgres==1.9.1",
+        ),
+        ("requirements.txt", "dbt-postgres~=1.8".encode("utf-16"), "<1.12 dbt-postgres~=1.8"),
+        ("pyproject.toml", 'dependencies = ["dbt-core>=1.10", "dbt-postgres"]', ">=1.10,<1.12 dbt-postgres"),
+        ("uv.lock", '{ name = "dbt-core" }\nname = "dbt-core"\nversion = "1.11.2"', "==1.11.2 dbt-postgres"),
+        ("requirements.txt", "dbt-core>=1.7.9,<1.8.0", DBT_POSTGRES.removeprefix("dbt-core")),
+    ],
+)
+def test_the_versions_are_those_of_the_repository(tmp_path: Path, file: str, text: str | bytes, packages: str) -> None:
+    job, _notes = made(tmp_path, {"dbt_project.yml": PROJECT, "profiles.yml": PROFILE, file: text})
+    assert (job["files"], job["task"]["config"]["PACKAGES"]) == (["."], f"dbt-core{packages}")
+
+
+def test_the_profile_of_the_home_folder_is_never_used(tmp_path: Path) -> None:
+    job, notes = made(tmp_path, {"dbt/dbt_project.yml": PROJECT, "home/.dbt/profiles.yml": PROFILE})
+    assert (job["files"], "postgres" in str(job), "dbt/profiles.yml, with" in notes) == (["dbt"], False, True)
+
+
+def test_a_file_that_is_no_yaml_creates_nothing_and_is_not_quoted(tmp_path: Path) -> None:
+    write(tmp_path, {"dbt_project.yml": PROJECT, "profiles.yml": "a: 1\npassword: @sesame"})
+    done = prime("init", folder=tmp_path)
+    assert (done.code, "profiles.yml:2" in done.err, "sesame" in done.err) == (2, True, False)
+    assert not (tmp_path / "optimus.yaml").exists()
