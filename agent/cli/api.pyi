@@ -1655,6 +1655,7 @@ class TableAnswer(TypedDict, closed=True):
     jobs: list[TableJobView]
     ticks: list[TableTickView]
     model: ModelView | None
+    causes: list[str]
     description: str
     columns: list[TableColumnView]
     columns_cut: bool

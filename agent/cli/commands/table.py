@@ -165,8 +165,8 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
     if found["ticks"]:
         click.echo()
         _show_ticks(found["ticks"], names)
-    for job in found["jobs"] if found["state"] in ("open", "stale") else ():
-        if job["job"] in found["writers"] and job["state"] in ("open", "stale"):
+    for job in found["jobs"]:
+        if job["job"] in found.get("causes", found["writers"]) and job["state"] in ("open", "stale"):
             formatting.note(f"\n`prime problems --job {job['job']}` shows the cause and what repairs it")
 
 

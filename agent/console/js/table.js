@@ -85,9 +85,11 @@ export default function table() {
     );
 
   function repairButton() {
-    const troubled = jobsOf(found.writers).filter((one) => ["open", "stale"].includes(one.state));
+    const troubled = jobsOf(found.causes ?? found.writers).filter((one) => ["open", "stale"].includes(one.state));
     const jobs = troubled.filter((one) => may("operator", one)).map((one) => `${one.project}/${one.job}`);
-    const click = () => repair(`Repair ${shortName(found.name)}`, { jobs, stale: found.state === "stale" });
+    const isOfSource = jobs.some((key) => !found.writers.includes(key)); // then its build must run again
+    const click = () =>
+      repair(`Repair ${shortName(found.name)}`, { jobs, stale: found.state === "stale" || isOfSource });
     return (
       troubled.length > 0 &&
       el("button", guarded(lacksAll(troubled), { type: "button", class: "first", on: { click } }), "Repair")
@@ -143,6 +145,7 @@ export default function table() {
               ` row${rows === 1 ? "" : "s"} in its last ${model ? "build" : "tick with data"}`,
             ),
           jobFact("Written by ", found.writers),
+          jobFact("Lacks data of ", found.causes?.filter((key) => !found.writers.includes(key)) ?? []),
           jobFact("Read by ", found.readers),
           owners && el("li", { key: "owner" }, "Owner ", owners),
           model && el("li", { key: "model" }, "Model ", el("b", {}, model.id), " ", resultBadge(model.result)),

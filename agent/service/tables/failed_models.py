@@ -7,17 +7,20 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
+from agent.errors import Refusal
+from agent.jobspec.reads import reads
 from agent.jobspec.tables.dbt_models import Model, Node
-from agent.lineage.changes import changed_at
+from agent.lineage.builds import changed_inputs
 from agent.runtable.rows.model import SIDE_KINDS, Instance, InstanceState, Reason, Run
 from agent.runtable.rows.tick_rows import TickState
-from agent.runtable.table import Table
+from agent.runtable.runs import gates
 from agent.runtable.ticks import revisions
-from agent.runtable.ticks.tick_data import awaited, is_stale
+from agent.runtable.ticks.tick_data import is_stale
 from agent.service.auth.reach import UNLIMITED
+from agent.service.jobs.catalog import Catalog
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problem_views import ProblemModelView
-from agent.service.problems.tick_ranges import Ticks
+from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.tables.listings import Listing, Listings
 from agent.service.tables.model_history import model_result
 from agent.service.tables.model_results import Outcome, Outcomes
@@ -45,8 +48,8 @@ class Damage(NamedTuple):
 class FailedModels:
     """The reader of the runs of missing ticks."""
 
-    def __init__(self, listings: Listings, outcomes: Outcomes, runs: TickRuns) -> None:
-        self._listings, self._outcomes, self._runs = listings, outcomes, runs
+    def __init__(self, catalog: Catalog, listings: Listings, outcomes: Outcomes, runs: TickRuns) -> None:
+        self._catalog, self._listings, self._outcomes, self._runs = catalog, listings, outcomes, runs
         self._known = Recent[object, Damage](TABLES_MAX)
 
     async def of_ticks(self, finder: OpenTickFinder, ranges: Iterable[Ticks]) -> dict[int, Damage]:
@@ -54,11 +57,26 @@ class FailedModels:
         ranges = sorted((one for one in ranges if one.state is not TickState.MARKED_FAILED), key=lambda r: -r.last_ms)
         ticks = ((one.key, tick_ms) for one in ranges for tick_ms in finder.timelines.newest(one, TICKS_MAX))
         runs, found = await self._runs.runs([*islice(ticks, TICKS_MAX)], UNLIMITED), {}
-        for (_key, tick_ms), run in sorted(runs.items(), reverse=True):
+        for (key, tick_ms), run in sorted(runs.items(), reverse=True):
             damage = await self.of_run(run)
-            is_valid = bool(damage.spared) and _is_current(finder.table, run)
+            is_valid = bool(damage.spared) and await self._is_current(key, run)
             found[tick_ms] = damage if is_valid else Damage(models=damage.models)
         return found
+
+    async def _is_current(self, key: str, run: Run) -> bool:
+        """Return whether the work of a failed run would be fresh, by its inputs and by the revision of its job."""
+        table, tick_ms = self._catalog.table, run.scheduled_at_ms
+        began = min((one.read_index for one in run.instances if one.read_index), default=0)
+        try:
+            reader = await self._catalog.readers().of_job(job_of(key))
+            if reader is None or changed_inputs(table, reader, tick_ms, began):
+                return False
+            found = reads(reader, tick_ms, gates.TICKS_MAX)
+        except (BlobError, Refusal, ValueError) as error:
+            log.debug("the inputs of a run are not known", extra={"run": run.id, "error": str(error)})
+            return False
+        has_stale_input = any(is_stale(table, *read.job, at_ms) for read in found for at_ms in read.ticks)
+        return not has_stale_input and revisions.outdated_since(table, key, run.revision) is None
 
     async def of_run(self, run: Run) -> Damage:
         """Return what a run without success has made of its models."""
@@ -84,15 +102,6 @@ class FailedModels:
         if instance.state is InstanceState.SUCCESS:
             return PASSED
         return await self._outcomes.of(run, instance.left) or ABSENT
-
-
-def _is_current(table: Table, run: Run) -> bool:
-    """Return whether the work of a failed run would be fresh: its inputs and its job's revision have not changed."""
-    began = min((one.read_index for one in run.instances if one.read_index), default=0)
-    ticks = awaited([gate.plan for gate in run.gates])
-    if any(changed_at(table, tick[:2], tick[2:]) > began or is_stale(table, *tick) for tick in ticks):
-        return False
-    return revisions.outdated_since(table, f"{run.project}/{run.job}", run.revision) is None
 
 
 def _counts_for_all(instance: Instance, outcome: Outcome | str) -> bool:

@@ -7,6 +7,10 @@ import logging
 import sys
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from functools import reduce
+from graphlib import CycleError, TopologicalSorter
+from operator import or_
 from typing import Final, NamedTuple
 
 from agent.jobspec import bundle as bundles
@@ -37,6 +41,8 @@ class Listing:
         of: the models that build each table, one for each step or item that selects it.
         tests: the tests of each table.
         above, below: the tables directly above each of its models, and its models directly below each table.
+        bits: one for each table that its models read and do not build.
+        sources: the bits of those above each model, at any distance.
     """
 
     def __init__(self, project: str, graph: Graph) -> None:
@@ -55,6 +61,19 @@ class Listing:
             for read in test.reads:
                 tests[read].append(test)
         self.tests = {self.table(name): found for name, found in tests.items()}
+        self.bits = {table: 1 << place for place, table in enumerate(self.below.keys() - self.of.keys())}
+        self.sources = self._sources()
+
+    def _sources(self) -> dict[str, int]:
+        above = {
+            table: {*self.above[table], *(self.table(each) for one in own for each in one.after)} - {table}
+            for table, own in self.of.items()
+        }
+        found = dict(self.bits)
+        with suppress(CycleError):  # a source can be a later model's table. Then all sources count for all models
+            for table in TopologicalSorter(above).static_order():
+                found[table] = reduce(or_, (found[one] for one in above.get(table, ())), found.get(table, 0))
+        return found
 
     def table(self, name: str) -> str:
         """Return the identity of a table of the graph."""
@@ -114,6 +133,10 @@ class Listings:
     async def of_run(self, run: Run) -> Listing:
         """Return the listing with which a run was accepted. Raises BlobError, ValueError."""
         return await self._listing(run.project, await self._asset_of(run))
+
+    async def of_bundle(self, bundle: bundles.Bundle) -> Listing:
+        """Return the listing of a bundle that has one. Raises BlobError, ValueError."""
+        return await self._listing(bundle.project, bundle.assets[LISTING])
 
     async def places(self, run: Run) -> Places:
         """Return the positions of the nodes in the results of a run. Raises BlobError, ValueError."""

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Iterable
+from graphlib import CycleError, TopologicalSorter
+from typing import Final
 from weakref import ref
 
+from agent.lineage import job_links
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach, namespace_of
 from agent.service.context import Context
@@ -18,10 +21,22 @@ from agent.service.tables.index import Entry, TableIndex, build_index
 from agent.service.tables.listings import NO_MODELS, Listing, Listings
 from agent.service.tables.model_history import RUNS, History, StoredReports
 from agent.service.tables.model_results import Outcomes
-from agent.service.tables.progress import DataEnds, Progress, TableState, progress_of, state_of
+from agent.service.tables.progress import (
+    LACKING,
+    DataEnd,
+    DataEnds,
+    Progress,
+    TableState,
+    progress_of,
+    state_of,
+    worst,
+)
 from agent.service.tables.row_counts import TickRuns
 from agent.store.history.listing import RunFilter
 from agent.util.pacing import in_slices, paced
+
+_EVERY_SOURCE: Final = -1  # as bits of `Listing.sources`
+_Parts = frozenset[tuple[str, Progress]]  # of some jobs
 
 
 class Shared:
@@ -31,7 +46,7 @@ class Shared:
         self._context, self.queries = context, Queries(context)
         self.ends, self.runs, self.listings = DataEnds(catalog), TickRuns(context, catalog), Listings(context, catalog)
         self.outcomes, self.reports = Outcomes(context, self.listings), StoredReports(context)
-        self.failed = FailedModels(self.listings, self.outcomes, self.runs)
+        self.failed = FailedModels(catalog, self.listings, self.outcomes, self.runs)
         self._index = TableIndex()
         self._made_of: tuple[ref[Table], int] | None = None  # the run table, and its `job_changes`
         self._making = asyncio.Lock()
@@ -55,6 +70,8 @@ class Look:
         self._listings: dict[str, Listing] = {}
         self._damage: dict[str, dict[int, Damage]] = {}
         self._histories: dict[str, History] = {}
+        self._sources: dict[str, dict[_Parts, int]] = {}  # of each build, with the bits of the tables that they write
+        self._ends: dict[tuple[tuple[str, int], ...], DataEnd | None] = {}
 
     async def listings(self, keys: Collection[str]) -> dict[str, Listing]:
         """Return the listing of each of some jobs, which is empty for most."""
@@ -63,11 +80,38 @@ class Look:
         return {key: self._listings[key] for key in keys}
 
     async def read(self, entries: Iterable[Entry]) -> None:
-        """Read what the states of some tables need. Without that, a model has the state of its whole job."""
+        """Read what the states of some tables need. Call it before `progress` and `state`."""
         keys = {key async for entry in in_slices(entries) for key in entry.writers if key not in self._damage}
-        for key, listing in (await self.listings(keys)).items():
-            ticks = self.finder.open_ticks(*job_of(key)) if listing.of else ()
+        above, line = dict[str, list[str]](), [*keys]
+        async for key in in_slices(line):  # grows in the loop
+            if key not in above and key not in self._damage:
+                line += above.setdefault(key, self._above(key))
+        listings = await self.listings(above)
+        async for key in in_slices(one for one in _upstream_first(above) if one in above):
+            ticks = self.finder.open_ticks(*job_of(key)) if listings[key].of else ()
             self._damage[key] = await self.shared.failed.of_ticks(self.finder, ticks) if ticks else {}
+            if above[key]:
+                self._sources[key] = await self._sources_of(key, listings[key], {*above[key]})
+
+    def _above(self, key: str) -> list[str]:
+        """Return the upstream jobs of a build, whose missing days its tables lack too. Other jobs wait for theirs."""
+        table, job = self.finder.table, job_of(key)
+        return [*map("/".join, job_links.upstreams(table, job))] if job_links.may_be_build(table, job) else []
+
+    async def _sources_of(self, key: str, listing: Listing, upstreams: set[str]) -> dict[_Parts, int]:
+        read = [(job, entry) for entry in self.index.read.get(key, ()) for job in entry.writers if job in upstreams]
+        found = {self._parts(job, None): _EVERY_SOURCE for job in upstreams - {job for job, _entry in read}}
+        async for job, entry in in_slices(read):
+            parts = self._parts(job, entry)
+            found[parts] = found.get(parts, 0) | listing.bits.get(entry.identity, _EVERY_SOURCE)
+        return found
+
+    def _parts(self, key: str, entry: Entry | None) -> _Parts:
+        """Return the progress of a job or one of its tables, and that of the jobs from which a build makes it."""
+        sources = self._listings.get(key, NO_MODELS).sources
+        own = _EVERY_SOURCE if entry is None else sources.get(entry.identity, _EVERY_SOURCE)
+        above = (parts for parts, bits in self._sources.get(key, {}).items() if bits & own or bits == _EVERY_SOURCE)
+        return frozenset({(key, self.progress_of(key, entry))}).union(*above)
 
     def spared(self, key: str, entry: Entry) -> tuple[int, ...]:
         """Return the missing ticks of a job that do not count for one of its tables."""
@@ -81,12 +125,23 @@ class Look:
         return self._progress[key, spared]
 
     def progress(self, entry: Entry) -> dict[str, Progress]:
-        """Return the progress of a table by each of its writers."""
-        return {key: self.progress_of(key, entry) for key in entry.writers}
+        """Return the progress of a table by each of its writers, and by the source jobs of the builds among them."""
+        found: dict[str, Progress] = {}
+        for key, one in (part for writer in entry.writers for part in self._parts(writer, entry)):
+            found[key] = worst(one, found[key]) if key in found else one
+        return found
 
     def state(self, entry: Entry) -> TableState:
         """Return the state of a table."""
-        return state_of(list(self.progress(entry).values()))
+        return state_of(
+            [one for key, one in self.progress(entry).items() if key in entry.writers or one.state in LACKING]
+        )
+
+    async def end(self, ticks: dict[str, int]) -> DataEnd | None:
+        """Return the earliest end of the data of some ticks, by job. Many models have the same."""
+        if (key := tuple(ticks.items())) not in self._ends:
+            self._ends[key] = await self.shared.ends.earliest(self.finder, ticks)
+        return self._ends[key]
 
     def sees(self, entry: Entry) -> bool:
         """Return whether the caller may know a table."""
@@ -118,3 +173,10 @@ class Look:
             runs = (await self.shared.queries.page(self.runs_of(key), RUNS)).runs
             self._histories[key] = History(listings[key], runs, self.shared.outcomes, self.shared.reports)
         return key, self._histories[key]
+
+
+def _upstream_first(above: dict[str, list[str]]) -> Iterable[str]:
+    try:
+        return [*TopologicalSorter(above).static_order()]
+    except CycleError:  # jobs were applied while it was read
+        return reversed(above)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import date, time
 from enum import StrEnum
 from itertools import islice, pairwise
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataDays, DataWindows, data_of
@@ -32,6 +32,9 @@ class TableState(StrEnum):
     EMPTY = "empty"  # no tick of a writer has succeeded yet
     UNSCHEDULED = "unscheduled"  # no writer has a schedule
     EXTERNAL = "external"  # no job writes it
+
+
+LACKING: Final = frozenset({TableState.OPEN, TableState.STALE})
 
 
 class Progress(NamedTuple):
@@ -86,6 +89,11 @@ def state_of(writers: Sequence[Progress]) -> TableState:
     """Return the state of a table from the progress of its writers."""
     states = {writer.state for writer in writers}
     return next((state for state in TableState if state in states), TableState.EXTERNAL)
+
+
+def worst(one: Progress, other: Progress) -> Progress:
+    """Return the progress of two tables of one job together."""
+    return Progress(state_of((one, other)), min(one.through_ms, other.through_ms, key=lambda at_ms: at_ms or NEVER))
 
 
 def complete_ticks(writers: Mapping[str, Progress]) -> dict[str, int]:

@@ -26,7 +26,7 @@ from agent.service.tables.index import Entry, place_of
 from agent.service.tables.last_ticks import LastTicks
 from agent.service.tables.lineage import Lineage
 from agent.service.tables.look import Look, Shared
-from agent.service.tables.progress import TableState, complete_ticks
+from agent.service.tables.progress import LACKING, TableState, complete_ticks
 from agent.service.tables.row_counts import Written
 from agent.util.pacing import in_batches, in_slices
 from agent.util.table_names import SQL, whole_name
@@ -38,7 +38,6 @@ LINKS_MAX: Final = 200  # P12: neighbours of a table that have their state
 WRITERS_MAX: Final = 10  # P12: of one table, whose ticks are shown
 SERIES_MAX: Final = 1000  # P12: tables in the metrics
 MATCHED_MAX: Final = 5  # columns that a search names
-_TROUBLED: Final = frozenset({TableState.OPEN, TableState.STALE})
 _URGENCY: Final = {state: place for place, state in enumerate(TableState)}
 
 
@@ -77,7 +76,7 @@ class Tables:
             await look.read(some if wanted.only_problems else ())
             written |= await self._written(look, some if words else ())
             async for entry in in_slices(some):
-                if wanted.only_problems and look.state(entry) not in _TROUBLED:
+                if wanted.only_problems and look.state(entry) not in LACKING:
                     continue
                 rest = [word for word in words if word not in entry.name.lower()]
                 matched = _matched((await columns.of(entry)).names, rest, in_names) if rest else []
@@ -118,7 +117,9 @@ class Tables:
         ticks = [tick for key in writers for tick in await self._ticks.of(look, key, entry)]
         facts = await Columns(look, {} if builder else await self._written_last(look, writers)).of(entry)
         links_below = await _links(look, below)
-        jobs = dict.fromkeys((*entry.writers, *view.readers[:LINKS_MAX], *(link.job for link in links_below)))
+        lacking = (key for key, one in look.progress(entry).items() if one.state in LACKING)
+        causes = sorted(key for key in lacking if key in entry.writers or look.own([key]))[:LINKS_MAX]
+        jobs = dict.fromkeys((*entry.writers, *causes, *view.readers[:LINKS_MAX], *(link.job for link in links_below)))
         return v.TableDetails(
             **asdict(view),
             upstream=sorted({one.name for _key, one in above}, key=place_of),
@@ -128,6 +129,7 @@ class Tables:
             jobs=[self._job(look, key) async for key in in_slices(jobs)],
             ticks=sorted(ticks, key=lambda tick: tick.scheduled_at, reverse=True),
             model=await builder[1].view(entry.identity, builder[0]) if builder else None,
+            causes=causes,
             description=facts.declared.text,
             columns=facts.columns[:COLUMNS_MAX],
             columns_cut=len(facts.names) > COLUMNS_MAX,
@@ -143,12 +145,12 @@ class Tables:
             look, found = Look(self._shared, await self._shared.index(), census.finder, UNLIMITED), []
             await look.read(look.index.entries)
             async for entry in in_slices(look.index.entries):
-                ticks, is_well = complete_ticks(look.progress(entry)), look.state(entry) not in _TROUBLED
+                ticks, is_well = complete_ticks(look.progress(entry)), look.state(entry) not in LACKING
                 if ticks or not is_well:
                     found.append((is_well, min(ticks.values(), default=NEVER), entry.name, ticks))
             ends_ms: dict[str, float] = {}
             async for _is_well, tick_ms, name, ticks in in_slices(heapq.nsmallest(SERIES_MAX, found)):
-                end = await self._shared.ends.earliest(look.finder, ticks)
+                end = await look.end(ticks)
                 ends_ms[name] = end.until_ms if end else tick_ms if ticks else -math.inf
             self._measured = census, ends_ms, len(found) - len(ends_ms)
         now_ms, (_census, ends_ms, left_out) = self._context.now_ms(), self._measured
@@ -176,10 +178,9 @@ class Tables:
         written = await self._written(look, entries)
         views = []
         async for entry in in_slices(entries):
-            writers = look.progress(entry)
-            ticks = complete_ticks(writers)
-            end = await self._shared.ends.earliest(look.finder, ticks)
-            scheduled = (key for key, one in writers.items() if one.state is not TableState.UNSCHEDULED)
+            ticks = complete_ticks(look.progress(entry))
+            end = await look.end(ticks)
+            scheduled = (key for key in entry.writers if look.progress_of(key).state is not TableState.UNSCHEDULED)
             counts = [written.get(key, Written()).rows(entry, is_only=look.has_one_table(key)) for key in scheduled]
             if builder := await look.builder(entry):
                 counts = [await builder[1].rows(entry.identity)]

@@ -16,7 +16,8 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
     - `name`: the whole name, as its writer spells it.
     - `writers`, `readers`: as `project/job`. Readers of other teams are listed only for a table that the caller writes.
     - `state`: the first that applies: `open` (a writer has a missing tick), `stale`, `complete`, `empty` (no tick has
-      succeeded yet), `unscheduled` (no writer has a schedule), `external` (no job writes it).
+      succeeded yet), `unscheduled` (no writer has a schedule), `external` (no job writes it). For the table of a
+      job with `needs_ticks: latest`, the jobs from which it is built count too, also in `complete_through`.
     - `complete_through`: the newest successful tick such that no tick up to it is open, stale or in its first run. Of
       several writers, the earliest. Null if there is none.
     - `complete_until`: the end of that tick's window, or the tick if the job has no window.
@@ -159,7 +160,8 @@ class TableDetails(TableView, frozen=True, kw_only=True):
 
     - `upstream`, `downstream`: what its writers read, and what its readers write.
     - `above`, `below`: the same with their jobs and states, at most 200 of each, the most urgent first.
-    - `jobs`: its writers, its first 200 readers, and the jobs of `below`.
+    - `jobs`: its writers, its first 200 readers, and the jobs of `below` and `causes`.
+    - `causes`: the jobs whose missing or stale ticks count for it: writers, and the caller's jobs above a build.
     - `ticks`: the newest 20 of each writer that the caller may read, the newest first; of at most 10 writers.
     - `model`: null unless it is a model of a dbt job.
     - `description`: what a dbt project says about it, at most 1,000 characters.
@@ -174,6 +176,7 @@ class TableDetails(TableView, frozen=True, kw_only=True):
     jobs: list[TableJobView]
     ticks: list[TableTickView]
     model: ModelView | None
+    causes: list[str]
     description: str
     columns: list[TableColumnView]
     columns_cut: bool

@@ -11,7 +11,7 @@ from prime._dbt_contract import SELECT, SQL_BYTES_MAX
 from tests.api.asking import JOBS
 from tests.api.dbt_jobs import HOOK, Dbt, dbt_house
 from tests.api.harness import in_loop
-from tests.api.repairing import BAD, day, job
+from tests.api.repairing import BAD, LATEST, day, job
 
 TABLE, RUNS = "/api/v1/table", "/api/v1/projects/p/jobs/models/runs"
 ALL = {"costs", "margin", "orders", "stage"}
@@ -44,6 +44,23 @@ async def test_a_failed_model_affects_only_itself_and_the_tables_below_it(tmp_pa
         assert "prime job run sales --day 2024-01-02" in problem["advice"][-1]
         ticks = (await agent.ok("GET", f"{TABLE}?name=m.orders"))["ticks"]
         assert [(one["cell"], one["rows"]) for one in ticks] == [("complete", 7)] * 2
+
+
+@in_loop
+async def test_p13_a_missing_day_of_a_source_counts_for_the_models_below_it_in_a_full_build(tmp_path: Path) -> None:
+    async with dbt_house(tmp_path) as dbt:
+        agent, dbt.house.down = dbt.house.agent, {"costs 2"}
+        await dbt.house.apply(*(job(name, days=3, writes=[f"raw.{name}"]) for name in ("orders", "costs")))
+        await dbt.ended(6)
+        await dbt.apply(
+            job("copy", days=3, behavior=LATEST, reads=["m.margin"], writes=["m.copy"]), days=3, behavior=LATEST
+        )
+        for number, name in enumerate(("models", "copy")):
+            await agent.ok("POST", "/api/v1/replays", {"project": "p", "job": name, "start": day(3)})
+            await dbt.ended(7 + number)
+        assert await lacking(dbt) == {"copy", "costs", "margin"}
+        assert [*(await models(dbt, "complete_through")).values()] == [day(1)] * 3 + [day(3)] * 2
+        assert (await agent.ok("GET", f"{TABLE}?name=m.copy"))["causes"] == ["p/costs"]
 
 
 @pytest.mark.parametrize("doubt", ["hook", "mark", "input", "revision"])
