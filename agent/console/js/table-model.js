@@ -7,7 +7,7 @@ import { count, sentence, withCode } from "./format.js";
 import { highlighted } from "./highlight.js";
 import { session } from "./session.js";
 import { badge, runPath } from "./states.js";
-import { jobOf, resultBadge, shortName } from "./table-names.js";
+import { jobOf, resultWord, shortName } from "./table-names.js";
 import { buildChart } from "./table-ticks.js";
 import { PAGE, showMore } from "./tabs.js";
 
@@ -167,7 +167,7 @@ export function tableContent() {
   /** @param {Model["builds"]} all */
   function builds(all) {
     const newest = el("a", { href: runPath(all[0].run) }, "the newest run");
-    return section("Builds", [resultBadge(all[0].result), " in ", newest], buildChart(all));
+    return section("Builds", [resultWord(all[0].result), " in ", newest], buildChart(all));
   }
   return (/** @type {Table} */ table) => {
     const [tested, built] = [table.model?.tests ?? [], table.model?.builds ?? []];

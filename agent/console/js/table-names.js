@@ -16,15 +16,9 @@ export const STATES = {
 };
 /** @param {string} state */
 export const tableBadge = (state) => badge(STATES[state][0], STATES[state][1]);
-/** The look and the word of a dbt model's result. @type {Record<string, [string, string]>} */
-const RESULTS = {
-  built: ["success", "Built"],
-  failed: ["failed", "Failed"],
-  skipped: ["skipped", "Skipped"],
-  unknown: ["none", "Not run"],
-};
-/** @param {string} result */
-export const resultBadge = (result) => badge(...RESULTS[result]);
+/** The result of a dbt model. @param {string} result */
+export const resultWord = (result) =>
+  result === "failed" ? el("b", { class: "is-failed" }, result) : result.replace("unknown", "not run");
 /** @param {string} name */
 export const tablePath = (name) => `/ui/table${query({ name, project: session.chosen })}`;
 

@@ -1,7 +1,7 @@
 // One table: how complete it is, its lineage, its content, and the newest ticks of its writers.
 import { get, query } from "./api.js";
 import { crown, el } from "./dom.js";
-import { count } from "./format.js";
+import { count, withCommands } from "./format.js";
 import { repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { parameters, session } from "./session.js";
@@ -13,7 +13,7 @@ import {
   completeThrough,
   firstOf,
   jobOf,
-  resultBadge,
+  resultWord,
   rowCount,
   shortName,
   tableBadge,
@@ -126,13 +126,15 @@ export default function table() {
   function head() {
     const [through, { model, rows }] = [completeThrough(found), found];
     const failed = model?.failed_tests.length ?? 0;
+    const error = model && found.ticks.find((tick) => tick.cell === "missing")?.output;
+    const why = error || STATES[found.state][2];
     const owners = [...new Set(jobsOf(found.writers).map((one) => one.owner))].join(", ");
     return crown(
       [el("a", { href: `/ui/tables${query({ project: session.chosen })}` }, "Tables"), found.name],
       [el("h1", {}, shortName(found.name)), tableBadge(found.state)],
       [
         found.description && el("p", { class: "prose" }, found.description),
-        STATES[found.state][2] && el("p", { class: "soft" }, STATES[found.state][2]),
+        why && el("p", { class: "soft prose" }, withCommands(why)),
         el(
           "ul",
           { class: "facts" },
@@ -148,7 +150,7 @@ export default function table() {
           jobFact("Lacks data of ", found.causes?.filter((key) => !found.writers.includes(key)) ?? []),
           jobFact("Read by ", found.readers),
           owners && el("li", { key: "owner" }, "Owner ", owners),
-          model && el("li", { key: "model" }, "Model ", el("b", {}, model.id), " ", resultBadge(model.result)),
+          model && el("li", { key: "model" }, "Model ", el("b", {}, model.id), ": ", resultWord(model.result)),
           failed > 0 && el("li", { key: "tests", class: "is-failed" }, count(failed, "failed test")),
         ),
       ],

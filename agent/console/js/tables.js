@@ -3,7 +3,7 @@ import { getNewer } from "./api.js";
 import { el, thead } from "./dom.js";
 import { pagedList } from "./paged-list.js";
 import { parameters } from "./session.js";
-import { completeThrough, firstOf, jobLink, resultBadge, rowCount, tableBadge, tableLink } from "./table-names.js";
+import { completeThrough, firstOf, jobLink, resultWord, rowCount, tableBadge, tableLink } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas["TablesAnswer"]} Answer */
 
@@ -23,7 +23,8 @@ const line = (table) =>
       "td",
       { class: "what" },
       tableLink(table.name),
-      (table.result === "failed" || table.result === "skipped") && [" ", resultBadge(table.result)],
+      (table.result === "failed" || table.result === "skipped") &&
+        el("div", { class: "quiet small" }, "Model ", resultWord(table.result)),
       table.matched_columns?.length > 0 && el("div", { class: "quiet small" }, table.matched_columns.join(", ")),
     ),
     cell("through", "Complete through", completeThrough(table)),
