@@ -27,7 +27,6 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 from agent.cli.terminal.suggestions import completed
 from agent.util.table_names import short_name
-from agent.util.text import listed
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -238,7 +237,7 @@ def _models(problem: api.ProblemGroupView) -> Iterator[str]:
     models = problem.get("models", [])  # older agents do not send them
     failed = [one["id"] for one in models if one["result"] == "failed"]
     if failed := [*failed, *{test: None for one in models for test in one["failed_tests"]}]:
-        yield _line("failed", formatting.cell(listed(failed, NAMES_MAX)))
+        yield _line("failed", formatting.cell(", ".join(failed[:NAMES_MAX])) + " and more" * (len(failed) > NAMES_MAX))
 
 
 def _tables(group: Group, project: str) -> Iterator[str]:
