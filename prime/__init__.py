@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from typing import Any, TypeAlias, TypeVar, overload
 
     from prime._client import Client, RequestFailed, RunFailed
+    from prime._wrote import wrote
 
     _Function = TypeVar("_Function", bound=Callable[..., Any])
     _Value = TypeVar("_Value")
@@ -47,6 +48,7 @@ __all__ = [
     "job",
     "spec",
     "step",
+    "wrote",
 ]
 
 
@@ -211,8 +213,8 @@ def spec(name: str, /, **keys: Any) -> Job:
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
-        if name not in ("Client", "RequestFailed", "RunFailed"):
+        if name not in ("Client", "RequestFailed", "RunFailed", "wrote"):
             raise AttributeError(f"module 'prime' has no attribute {name!r}")
         from importlib import import_module
 
-        return getattr(import_module("prime._client"), name)
+        return getattr(import_module("prime._wrote" if name == "wrote" else "prime._client"), name)

@@ -7,9 +7,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from os import PathLike
     from pathlib import Path
+    from typing import Any
 
 WATCHERS: list[Callable[[File], None]] = []
 """In a task: called with each new `File`."""
+TABLES: list[dict[str, Any]] = []
+"""In a task: one dict, in which `prime.wrote` collects the output `tables`."""
 
 
 class Fail(Exception):

@@ -9,7 +9,7 @@ import json
 import os
 import sys
 
-from prime._basics import Fail, Skip
+from prime._basics import TABLES, Fail, Skip
 from prime._contract import INPUTS_FILE, RUN_FILE, VALUE_ROOM, VALUES_FOLDER
 from prime._packed import BYTES_MAX, MAGIC, Packed, decode, dumps, encode, save
 
@@ -71,12 +71,25 @@ def load(file: IO[bytes], folder: Path | None = None) -> Any:
 
 def write(folder: Path, value: object) -> set[str]:
     """Leave the value of a task for its agent, and return the real paths of the files in it. Raises OSError."""
-    packed = _leave(folder, whole := pack(value))
+    packed = _leave(folder, whole := _with_tables(pack(value)))
     for warning in packed.header.get("warnings", ()):
         sys.stderr.write(f"warning: {warning}\n")
     if "gone" in packed.header:
         sys.stderr.write(f"warning: the return value is not kept: {packed.header['gone']}\n")
     return {os.path.realpath(part.path) for part in whole.parts if hasattr(part, "path")}
+
+
+def _with_tables(packed: Packed) -> Packed:
+    """Return a value with what `prime.wrote` has reported. That never takes it beyond what a pod can return."""
+    if not any(TABLES):
+        return packed
+    from prime import _wrote
+
+    room = _wrote.BYTES_MAX
+    if VALUE_ROOM in os.environ and not os.environ.get("OPTIMUS_HOST"):  # a part may become base64
+        room = min(room, int(os.environ[VALUE_ROOM]) * 2 // 3 - packed.size)
+    tables = _wrote.within(TABLES[-1], room)
+    return Packed({**packed.header, "tables": tables}, packed.tree, packed.parts) if tables else packed
 
 
 def write_items(folder: Path, values: Sequence[object], skipped: Collection[int] = ()) -> None:

@@ -27,6 +27,7 @@ programs:
   - lib/prime/_task.py
   - lib/prime/_transfer.py
   - lib/prime/_values.py
+  - lib/prime/_wrote.py
 plugin_versions:
   default:
     image: ghcr.io/astral-sh/uv

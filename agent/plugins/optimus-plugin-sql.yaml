@@ -23,6 +23,7 @@ programs:
   - programs/sql/task.py
   - programs/sql/transaction.py
   - programs/sql/url.py
+  - programs/sql/written_table.py
   - programs/sql/warehouses.py
   - lib/prime/__init__.py
   - lib/prime/_basics.py

@@ -121,7 +121,7 @@ def collect(
         notes.append("its compiled SQL is not kept: the file is damaged")
     values_sought = secrets() if values else ()
     hidden = containing_secret(values, values_sought)
-    if hidden:
+    if hidden - ({"tables"} if _reports_tables(values.get("tables")) else set()):
         notes.append(_note_on_secrets(hidden, containing_secret(dict.fromkeys(hidden), values_sought)))
     kept = {name: value for name, value in values.items() if name not in hidden}
     if isinstance(kept.get(WARNING_KEY), str):
@@ -131,6 +131,13 @@ def collect(
     except OutputsRefused as refused:
         return CollectedOutputs(None, "; ".join([*notes, f"out/ {refused}: the outputs were ignored"]))
     return CollectedOutputs(encoded, "; ".join(notes), report=report)
+
+
+def _reports_tables(output: object) -> bool:
+    """Return whether an output only describes tables. A note on its loss would fail the readers of the others."""
+    return isinstance(output, dict) and all(
+        isinstance(one, dict) and {*one} == {"rows", "columns"} for one in output.values()
+    )
 
 
 def read_value(

@@ -262,6 +262,15 @@ def test_a_locked_file_is_waited_for_and_a_stop_frees_it(warehouse: Warehouse) -
     assert outputs_of(warehouse.host) == {"rows": 1}
 
 
+@on(*EMBEDDED, "postgresql")
+def test_a_load_reports_the_rows_and_the_columns_of_its_table(warehouse: Warehouse) -> None:
+    load = "create table if not exists t (a bigint, b date); insert into t values (1, null)"
+    for table, columns in (("T", ["a bigint", "b date"]), ("only_a_label", [])):
+        assert finish(warehouse.start(load, TABLE=table, JOB_DESTINATION="sql://p/t"))[0] == 0
+        found = outputs_of(warehouse.host)["tables"]["sql://p/t"]
+        assert (found["rows"], [" ".join(one.values()).lower() for one in found["columns"]]) == (1, columns)
+
+
 @on("duckdb")
 def test_an_attached_file_that_is_locked_is_waited_for(warehouse: Warehouse) -> None:
     attach = f"attach '{warehouse.host.root / 'mart.duckdb'}' as mart;\n"

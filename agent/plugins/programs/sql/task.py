@@ -30,6 +30,7 @@ from .files import WrittenFiles
 from .script import Statement
 from .url import DUCKDB, POSTGRESQL, SQLITE, Url, parse_url
 from .warehouses import BY_SCHEME
+from .written_table import outputs_with_table
 
 ROWS_SHOWN: Final = 5
 VALUE_CHARACTERS_MAX: Final = 200
@@ -162,8 +163,9 @@ class Load:
     def run(self) -> None:
         """Do all work, and set `failure`."""
         try:
-            write_outputs({"rows": self._work()})
-            self.failure = None
+            write_outputs({"rows": (rows := self._work())})
+            self.failure = None  # the load is committed, so a stop during the next query is no failure
+            write_outputs(outputs_with_table(self._database, rows))
         except Exception as error:  # a traceback could show the URL
             self.failure = error if isinstance(error, Failure) else self._explained(error)
             if self._undoable:
