@@ -109,7 +109,7 @@ class Values:
     """The large values of this agent, and access to those of the others. calls: None = the agent is alone.
 
     Attributes:
-        producers: the projects and jobs of the values that this agent has had or was offered.
+        sizes: by project and job, that of the largest value that this agent has had or was offered.
         demand: returns how much a value is still wanted.
     """
 
@@ -120,7 +120,7 @@ class Values:
         self._held = {held.id: held for held in stored}
         self._coming: dict[str, Held] = {}  # values that are being written; their room is reserved
         self._offered: dict[str, Callable[[int, int], bytes]] = {}  # values that the others pull from a task's file
-        self.producers = {(held.project, held.job) for held in stored}
+        self.sizes = {(held.project, held.job): held.size for held in sorted(stored, key=lambda held: held.size)}
         self.demand: DemandOf = _unknown_demand
         self._pulling: set[str] = set()
         self._fetching = asyncio.Lock()
@@ -147,7 +147,7 @@ class Values:
 
     async def put(self, held: Held, pieces: AsyncIterable[bytes]) -> Held:
         """Store a value on this disk, and return it with its hashes. Raises ValueGone, and what `pieces` raises."""
-        self.producers.add((held.project, held.job))
+        self.sizes[held.project, held.job] = max(held.size, self.sizes.get((held.project, held.job), 0))
         try:
             async with self._evicting:
                 await self._make_room(held)

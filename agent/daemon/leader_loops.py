@@ -13,6 +13,7 @@ from typing import Any
 from agent.leader.dispatcher import lead
 from agent.leader.http_sensors import HttpGates
 from agent.leader.notify.notifier import Notifier
+from agent.leader.repairs.headway import Stock
 from agent.leader.repairs.reconciler import run_repairs
 from agent.leader.replay_scheduler import run_replays
 from agent.leader.schedules.record_fills import run_record_fills
@@ -29,11 +30,15 @@ def leader_loops(
 ) -> dict[str, Loop]:
     """Return the loops by name. Each ends when cancelled. silent: returns the nodes that get no work now."""
     context, replica = service.context, service.context.replica
-    producers = () if context.values is None else context.values.producers
+
+    def stock() -> Stock:
+        values = context.values
+        return Stock() if values is None else Stock(values.stored, values.sizes, values.limits.bytes_max)
+
     acting: dict[str, Loop] = {
         "http gates": HttpGates(replica, context.renderer, context.fetch_missing, context.proxy).run_forever,
         "planner": partial(lead, replica, silent),
-        "repairs": partial(run_repairs, replica, service.repairs.ticks, service.stale.hurry, producers),
+        "repairs": partial(run_repairs, replica, service.repairs.ticks, service.stale.hurry, stock),
         "replays": partial(run_replays, replica, service.replays.gates_of),
         "schedules": partial(run_schedules, replica, service.scheduled_runs),
         "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),

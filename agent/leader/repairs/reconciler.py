@@ -15,8 +15,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.leader.repairs.goal_ticks import InputsAt, NoStart, TickSource, judge
-from agent.leader.repairs.headway import Headway
+from agent.leader.repairs.goal_ticks import InputsAt, NoStart, TickInputs, TickSource, judge
+from agent.leader.repairs.headway import Headway, Stock
 from agent.leader.repairs.watermarks import MovingWork, awaits_ticks
 from agent.leader.replay_scheduler import ticks_after
 from agent.leader.schedules.timelines import previous_ms
@@ -50,14 +50,14 @@ Part = tuple[str, int, int]  # a replay, the position of a job in it, and its ro
 
 
 async def run_repairs(
-    replica: Replica, source: TickSource, examine: Callable[[], Awaitable[int]], producers: Container[JobKey] = ()
+    replica: Replica, source: TickSource, examine: Callable[[], Awaitable[int]], stock: Callable[[], Stock] = Stock
 ) -> None:
     """Reconcile the repairs while this agent leads. Ends when cancelled.
 
     examine: finds the ticks that results have made stale, and returns the number of the last result that it has seen.
-    producers: the jobs that are known to return large values.
+    stock: returns the large values of this agent.
     """
-    reconciler = Reconciler(source, producers)
+    reconciler = Reconciler(source, stock)
 
     def has_work() -> bool:
         return replica.leads and bool(replica.table.replaying.repairs) and replica.is_recent
@@ -65,7 +65,7 @@ async def run_repairs(
     while True:
         changed, term = replica.changed_if(has_work), replica.term
         if not has_work():
-            reconciler = Reconciler(source, producers)
+            reconciler = Reconciler(source, stock)
             await asyncio.shield(changed)
             continue
         examined = await examine()
@@ -115,6 +115,7 @@ class _Pass:
     Attributes:
         free: by repair, how many more runs it may have.
         active: by job, the number of runs that repairs have made and that have not ended.
+        is_surveyed: the pass before has known all its repairs and all producers of large values.
         insists: a repair without a run starts a producer although that is ahead of its readers.
         has_held: a producer has not started for that reason.
     """
@@ -124,8 +125,9 @@ class _Pass:
     free: dict[str, int]
     active: Counter[JobKey]
     insists: bool
+    headway: Headway
+    is_surveyed: bool = False
     has_held: bool = False
-    headway: Headway = field(default_factory=Headway)
     commands: list[Command] = field(default_factory=list)
 
     def has_room(self, replay: Replay, position: int) -> bool:
@@ -150,19 +152,21 @@ class Reconciler:
         upstreams: of the jobs of the repairs and of all jobs above these, in the order of their dependencies.
     """
 
-    def __init__(self, source: TickSource, producers: Container[JobKey] = ()) -> None:
-        self._source, self._producers = source, producers
+    def __init__(self, source: TickSource, stock: Callable[[], Stock] = Stock) -> None:
+        self._source, self._stock = source, stock
         self.upstreams: dict[JobKey, list[JobKey]] = {}
         self._goals: dict[JobKey, _Goal] = {}
         self._job_changes = -1  # of the table, when `upstreams` was made
         self._repairs: set[str] = set()  # whose jobs it has
-        self._headway = Headway()  # of the last pass
+        self._headway = Headway(Stock())  # of the last pass
+        self._surveyed = set[str](), set[JobKey]()  # its repairs and producers
 
     async def proposals(self, table: Table, now_ms: int, examined: int) -> list[Command]:
         """Return what to propose now. Proposing it twice is harmless. examined: as in `MovingWork`."""
-        now = await self._pass(table, now_ms, examined, insists=False)
-        if now.has_held and not now.commands:  # the readers have moved on since the last pass, or need the producer
-            now = await self._pass(table, now_ms, examined, insists=True)
+        for insists in (False, False, True):  # a pass holds producers by the readers' ticks of the pass before
+            now = await self._pass(table, now_ms, examined, insists=insists)
+            if now.commands or not now.has_held:
+                break
         return now.commands
 
     async def _pass(self, table: Table, now_ms: int, examined: int, *, insists: bool) -> _Pass:
@@ -170,8 +174,11 @@ class Reconciler:
             await self._read_graph(table)
         repairs = [table.rows.replays[replay_id] for replay_id in table.replaying.repairs]
         runs = map(table.rows.runs.__getitem__, table.replaying.of_repairs())
+        stock = self._headway.stock = self._stock()
         free = {replay.parts[0]: free_places(table, replay) for replay in repairs}
-        now = _Pass(table, now_ms, free, Counter((run.project, run.job) for run in runs), insists)
+        now = _Pass(table, now_ms, free, Counter((run.project, run.job) for run in runs), insists, Headway(stock))
+        known = {*free}, {*stock.sizes}
+        now.is_surveyed, self._surveyed = known == self._surveyed, known
         planned_ms = max((replay.created_at_ms for replay in repairs), default=NEVER)
         moving, watermarks = MovingWork(table, examined), dict[JobKey, int]()
         async for key, above in in_slices(self.upstreams.items()):
@@ -219,12 +226,14 @@ class Reconciler:
             return NEVER
         try:
             next_ms, own_ms = await self._start_ticks(now, goal, parts, above_ms, own_ms)
+            if above_ms != NEVER and next_ms != FOR_EVER:  # with NEVER it waits for all ticks above it
+                for part, replay in parts.items() if any(map(now.headway.has_values, self.upstreams[key])) else ():
+                    oldest = await self._inputs(goal, part, replay, max(goal.times[0], min(own_ms, next_ms)))
+                    now.headway.note(replay, part[1], next_ms, oldest.gates)
         except (Refusal, BlobError, ValueError) as error:  # the other jobs go on
             log.warning("a repair's next tick is not known", extra={"job": "/".join(key), "error": str(error)})
             goal.failed_ms = now.now_ms
             return NEVER
-        if above_ms != NEVER:  # else it waits for all ticks above it
-            now.headway.note((replay.parts[0] for replay in parts.values()), key, self.upstreams[key], next_ms)
         for part, replay in parts.items():
             if next_ms <= replay.plan.jobs[part[1]].stretches[-1][1]:
                 goal.quiet_ms.pop(part, None)
@@ -267,10 +276,7 @@ class Reconciler:
             if not now.has_room(replay, position) or self._holds(now, goal, replay, position, tick_ms):
                 next_ms, own_ms = min(next_ms, tick_ms), min(own_ms, tick_ms)
                 break
-            if part not in goal.inputs:
-                is_backfill = terms_of(replay).backfill is not None
-                goal.inputs[part] = await self._source.inputs_of(replay.plan.jobs[position], backfill=is_backfill)
-            above = await goal.inputs[part](tick_ms)
+            above = await self._inputs(goal, part, replay, tick_ms)
             if any(read.until_ms >= above_ms for read in above.reads):  # an input is due after the tick
                 next_ms, own_ms = min(next_ms, tick_ms), min(own_ms, tick_ms)
                 break
@@ -284,15 +290,24 @@ class Reconciler:
             del goal.ticks[each]
         return next_ms, own_ms
 
+    async def _inputs(self, goal: _Goal, part: Part, replay: Replay, tick_ms: int) -> TickInputs:
+        if part not in goal.inputs:
+            is_backfill = terms_of(replay).backfill is not None
+            goal.inputs[part] = await self._source.inputs_of(replay.plan.jobs[part[1]], backfill=is_backfill)
+        return await goal.inputs[part](tick_ms)
+
     def _holds(self, now: _Pass, goal: _Goal, replay: Replay, position: int, tick_ms: int) -> bool:
         """Return whether a producer of large values leaves its place to the jobs below it."""
         job, repair, parallel = replay.plan.jobs[position], replay.parts[0], replay.plan.parallel
         key = job.project, job.job
-        if key not in self._producers or (now.insists and now.free[repair] == parallel):
+        if now.insists and now.free[repair] == parallel:
             return False
-        is_ahead = self._headway.unread(repair, key, goal.times, tick_ms, now.active) >= parallel
-        now.has_held |= is_ahead
-        return is_ahead
+        if now.is_surveyed:
+            holds = self._headway.holds(replay, key, goal.times, tick_ms, now.active)
+        else:
+            holds = any(map(now.headway.has_values, (key, *self.upstreams[key])))
+        now.has_held |= holds
+        return holds
 
 
 def _parts(now: _Pass, key: JobKey) -> dict[Part, Replay]:
