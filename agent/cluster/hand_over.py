@@ -151,7 +151,7 @@ class HandOver:
     async def _fetch(self) -> int:
         """Fetch what the other agents have, and return the log index for which that holds. Raises StoreError."""
         replica, self._fetching = self._replica, "the log and the history"
-        while replica.applied_index < self._wanted_index or replica.history.missing:
+        while replica.applied_index < self._wanted_index or replica.history.missing or not self._has_joined():
             await asyncio.wait((replica.changed(),), timeout=AGAIN_S)
         index = replica.applied_index
         if len(replica.table.rows.agents) > 1:
@@ -160,3 +160,7 @@ class HandOver:
             self._fetching = "large values"
             await self._values.fetch_all()
         return index
+
+    def _has_joined(self) -> bool:
+        """Return whether this agent has the log up to its own join. Its first snapshot can be much older."""
+        return any(row.node == self._replica.driver.node.id for row in self._replica.table.rows.agents.values())

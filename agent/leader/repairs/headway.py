@@ -72,6 +72,8 @@ class Headway:
                 held.size
                 for held in self.stock.values
                 if held.at_ms >= replay.created_at_ms
-                if any(held.tick_ms >= one.awaited[0] for one in self._below.get((repair, (held.project, held.job)), ()))
+                if any(
+                    held.tick_ms >= one.awaited[0] for one in self._below.get((repair, (held.project, held.job)), ())
+                )
             )
         return self._unread_bytes[repair]
