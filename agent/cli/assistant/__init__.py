@@ -1,0 +1,1 @@
+"""What `prime mcp` offers an assistant. Like every command, it uses only the public API."""

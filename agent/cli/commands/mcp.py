@@ -1,0 +1,29 @@
+"""`prime mcp`: a server of the Model Context Protocol on standard input and output."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from agent.cli.common import USAGE, fail, job_of, online, project_option
+from agent.cli.lazy import Command
+
+if TYPE_CHECKING:
+    from agent.cli import api
+
+
+@click.command(cls=Command)
+@click.option("--allow-runs", is_flag=True, help="Also let the assistant start and retry runs.")
+@project_option
+@online
+def mcp(client: api.Client, project: str | None, *, allow_runs: bool) -> None:
+    """Let an assistant read problems, runs, logs and tables, through the Model Context Protocol.
+
+    The assistant starts this command. It gets the rights of your token, so give it one with the role viewer.
+    """
+    try:
+        from agent.cli.assistant.server import serve
+    except ImportError as error:
+        fail(f"this command needs the package mcp ({error}); install prime-engine[mcp]", USAGE)
+    serve(client, project or job_of("")[0], allow_runs=allow_runs)
