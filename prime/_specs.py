@@ -24,6 +24,8 @@ _KEYS: Final = {
 }
 """The top-level keys of a job.yaml."""
 _MOVED: Final = {
+    "interval": 'write cron="0 2 * * *"',
+    "schedule_interval": 'write cron="0 2 * * *"',
     "config": 'a function gets variables by args={"schema": "{{ .proj.schema }}"}, and config belongs into `task`',
     "timeout": 'write task={"timeout": "1h"}',
 }
@@ -56,6 +58,9 @@ def lacking(job: prime.Job) -> list[str]:
 
 
 def _check_keywords(keys: Spec) -> None:
+    if isinstance(schedule := keys.get("schedule"), str | list | timedelta):
+        cron = f"@every {plain(schedule)}" if isinstance(schedule, timedelta) else schedule
+        raise TypeError(f'schedule: write cron={json.dumps(cron, default=plain)}, with start="YYYY-MM-DD"')
     if unknown := sorted(keys.keys() - _SHORT - _KEYS):
         from difflib import get_close_matches
 

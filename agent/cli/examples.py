@@ -66,6 +66,7 @@ EXAMPLES: Final = {
     "backfill": (
         "prime backfill --from 2026-11-01 --to 2026-11-30 --wait",
         "prime backfill 'ingest.*' --downstream --from 2026-11-17 --to 2026-11-17 --again",
+        "prime backfill list",
     ),
     "repair": (
         "prime repair --dry-run",

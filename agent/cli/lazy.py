@@ -60,6 +60,38 @@ class Command(click.Command):
         super().format_epilog(ctx, formatter)
 
 
+class CommandOrGroup(Command):
+    """A command that is a group if its first word names a command of that group, and it gets no required option."""
+
+    def __init__(self, *args: Any, group: click.Group, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.group = group
+
+    def chosen(self, args: Sequence[str]) -> click.Command:
+        """Return the command or the group that takes some arguments."""
+        required = {flag for param in self.params if param.required for flag in param.opts}
+        is_own = any(word.partition("=")[0] in required for word in args)
+        return self.group if not is_own and self.group.commands.keys() & words_of(args)[:1] else self
+
+    def make_context(self, info_name: str | None, args: list[str], *more: Any, **extra: Any) -> click.Context:
+        """Create the context of the command or of the group."""
+        return click.Command.make_context(self.chosen(args), info_name, args, *more, **extra)
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the options, and the commands of the group."""
+        super().format_options(ctx, formatter)
+        self.group.format_commands(ctx, formatter)
+
+
+def words_of(arguments: Sequence[str]) -> list[str]:
+    """Return the words of a command line, without options and without the values of the shared options."""
+    return [
+        word
+        for before, word in zip(["", *arguments], arguments, strict=False)
+        if not word.startswith("-") and before not in SHARED
+    ]
+
+
 class LazyGroup(click.Group):
     """A command group with a table of `module:attribute` and a help line for each command. Takes the shared options.
 
@@ -94,14 +126,6 @@ class LazyGroup(click.Group):
         assert isinstance(command, click.Command)
         return command
 
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the command list of `--help` without importing the commands."""
-        if not self.lazy:
-            super().format_commands(ctx, formatter)
-            return
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, self.lazy[name][1]) for name in self.lazy])
-
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the examples, then the epilog."""
         _write_examples(ctx, formatter)
@@ -119,16 +143,23 @@ class LazyGroup(click.Group):
         name = args[0] if args else ""
         is_typed = not ctx.resilient_parsing  # during shell completion a message would disturb the user
         if is_typed and name and not name.startswith("-") and name not in self.list_commands(ctx):
-            from agent.jobspec.yaml_document import closest, nearest
+            from agent.jobspec.yaml_document import nearest
 
             if matches := [f"`{found}`" for found in _elsewhere(ctx.find_root(), name)]:
                 ctx.fail(f"there is no command {name!r}; did you mean {' or '.join(matches)}?")
             near = nearest(name, self.list_commands(ctx))
-            if self.otherwise and closest(name, sorted(self.list_commands(ctx))) is None:
+            if self.otherwise and not _is_misspelt(name, self.list_commands(ctx)):
                 matches = [f"`{ctx.find_root().command_path} {words} {name}`" for words in self.otherwise]
                 near = f"; did you mean {' or '.join(matches)}?"
             ctx.fail(f"there is no command {name!r}{near}")
         return super().resolve_command(ctx, args)
+
+
+def _is_misspelt(name: str, commands: Sequence[str]) -> bool:
+    """Return whether a word is so close to a command that it is hardly a job: `shwo` is, and `report` is not."""
+    from difflib import get_close_matches
+
+    return any(one.startswith(name) for one in commands) or bool(get_close_matches(name[:200], commands, 1, 0.74))
 
 
 def _elsewhere(root: click.Context, name: str) -> list[str]:

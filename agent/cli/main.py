@@ -14,45 +14,63 @@ from typing import Any, Final
 import click
 
 from agent import __version__
-from agent.cli.lazy import SHARED, LazyGroup
+from agent.cli.lazy import LazyGroup, words_of
 from agent.cli.systems import WORDS, explained
 from agent.cli.terminal.streams import ending, guarded
 
 USAGE: Final = 2
 PASSED: Final = "PRIME_OPTIMUS_PASSED"  # paths of the `optimus` programs that did not know this command
-COMMANDS: Final = {
-    "init": ("agent.cli.commands.init:init", "Create a project folder with a job and its test"),
-    "job": ("agent.cli.commands.job:job", "Check, apply and run jobs"),
-    "run": ("agent.cli.commands.run:run", "Show, cancel and retry runs"),
-    "problems": ("agent.cli.commands.problems:problems", "Show what is wrong, and what repairs it"),
-    "table": ("agent.cli.commands.table:table", "Tables: how complete they are, and their lineage"),
-    "schedule": ("agent.cli.commands.schedule:schedule", "When jobs run: states and ticks"),
-    "test": ("agent.cli.commands.test:test", "Test the jobs of a project folder"),
-    "schema": ("agent.cli.commands.schema:schema", "Print the JSON Schema of job files, for editors"),
-    "open": ("agent.cli.commands.open:open_console", "Open the web console in the browser"),
-    "backfill": ("agent.cli.commands.backfill:backfill", "Load the data of past days, in order"),
-    "repair": ("agent.cli.commands.repair:repair", "Run the missing ticks again, in order"),
-    "replay": ("agent.cli.commands.replay:replay", "Run a job again for past ticks"),
-    "event": ("agent.cli.commands.notification:event", "Undelivered notifications"),
-    "secret": ("agent.cli.commands.catalog:secret", "Secrets for templates"),
-    "project": ("agent.cli.commands.catalog:project", "Projects: variables, presets, namespaces"),
-    "plugin": ("agent.cli.commands.catalog:plugin", "Plugins for tasks and hooks"),
-    "pool": ("agent.cli.commands.pool:pool", "Pools: slots that the jobs of a project share"),
-    "cluster": ("agent.cli.commands.cluster:cluster", "Agents, limits, snapshots and the cluster key"),
-    "login": ("agent.cli.commands.login:login", "Sign in at your company's provider"),
-    "logout": ("agent.cli.commands.login:logout", "End your sign-in"),
-    "session": ("agent.cli.commands.session:session", "Sign-ins of people and CI jobs"),
-    "token": ("agent.cli.commands.token:token", "API tokens"),
-    "access": ("agent.cli.commands.access:access", "What you may do; the policy of namespaces"),
-    "context": ("agent.cli.commands.context:context", "Clusters that you use, with their tokens"),
-    "audit": ("agent.cli.commands.audit:audit", "Audit log: who changed what"),
-    "agent": ("agent.cli.commands.agent:agent", "Run an agent"),
-    "config": ("agent.cli.commands.config:config", "Agent settings"),
-    "dev": ("agent.cli.commands.dev:dev", "Run a development cluster with the current project"),
-    "wal": ("agent.cli.commands.wal:wal", "Inspect the durable log of a stopped agent"),
-    "completion": ("agent.cli.main:completion", "Print a shell completion script"),
-    "version": ("agent.cli.main:version", "Print the version"),
+EXIT_CODES: Final = (
+    "Exit codes: 0 ok, 1 the run failed, 2 usage error, 3 no agent can be reached, 4 an agent refused the request, "
+    "5 a plan has changes, 74 the output cannot be written, 130 interrupted, 141 output pipe closed."
+)
+SECTIONS: Final = {
+    "Everyday commands": {
+        "init": ("agent.cli.commands.init:init", "Create a project folder with a job and its test"),
+        "dev": ("agent.cli.commands.dev:dev", "Run a development cluster with the current project"),
+        "job": ("agent.cli.commands.job:job", "Check, apply and run jobs"),
+        "run": ("agent.cli.commands.run:run", "Show, cancel and retry runs"),
+        "problems": ("agent.cli.commands.problems:problems", "Show what is wrong, and what repairs it"),
+        "repair": ("agent.cli.commands.repair:repair", "Run the missing ticks again, in order"),
+        "backfill": ("agent.cli.commands.backfill:backfill", "Load the data of past days, in order"),
+    },
+    "Look at data and schedules": {
+        "open": ("agent.cli.commands.open:open_console", "Open the web console in the browser"),
+        "table": ("agent.cli.commands.table:table", "Tables: how complete they are, and their lineage"),
+        "schedule": ("agent.cli.commands.schedule:schedule", "When jobs run: states and ticks"),
+        "event": ("agent.cli.commands.notification:event", "Undelivered notifications"),
+        "mcp": ("agent.cli.commands.mcp:mcp", "Let an assistant read problems, runs, logs and tables"),
+    },
+    "Work on a project": {
+        "test": ("agent.cli.commands.test:test", "Test the jobs of a project folder"),
+        "secret": ("agent.cli.commands.catalog:secret", "Secrets for templates"),
+        "project": ("agent.cli.commands.catalog:project", "Projects: variables, presets, namespaces"),
+        "plugin": ("agent.cli.commands.catalog:plugin", "Plugins for tasks and hooks"),
+        "pool": ("agent.cli.commands.pool:pool", "Pools: slots that the jobs of a project share"),
+        "schema": ("agent.cli.commands.schema:schema", "Print the JSON Schema of job files, for editors"),
+        "replay": ("agent.cli.commands.replay:replay", "Run a job again for past ticks"),
+    },
+    "Sign in and manage access": {
+        "login": ("agent.cli.commands.login:login", "Sign in at your company's provider"),
+        "logout": ("agent.cli.commands.login:logout", "End your sign-in"),
+        "context": ("agent.cli.commands.context:context", "Clusters that you use, with their tokens"),
+        "token": ("agent.cli.commands.token:token", "API tokens"),
+        "session": ("agent.cli.commands.session:session", "Sign-ins of people and CI jobs"),
+        "access": ("agent.cli.commands.access:access", "What you may do; the policy of namespaces"),
+        "audit": ("agent.cli.commands.audit:audit", "Audit log: who changed what"),
+    },
+    "Operate a cluster": {
+        "agent": ("agent.cli.commands.agent:agent", "Run an agent"),
+        "cluster": ("agent.cli.commands.cluster:cluster", "Agents, limits, snapshots and the cluster key"),
+        "config": ("agent.cli.commands.config:config", "Agent settings"),
+        "wal": ("agent.cli.commands.wal:wal", "Inspect the durable log of a stopped agent"),
+    },
+    "Other commands": {
+        "completion": ("agent.cli.main:completion", "Print a shell completion script"),
+        "version": ("agent.cli.main:version", "Print the version"),
+    },
 }
+COMMANDS: Final = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 
 FOREIGN: Final = frozenset({"init"})  # commands of Optimus that do something else than those of prime
 EQUIVALENTS: Final = {
@@ -111,6 +129,18 @@ class Program(LazyGroup):
         ctx.meta[WORDS] = list(args)
         return super().parse_args(ctx, args)
 
+    def format_commands(self, _ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the command list of `--help` in sections, without importing the commands."""
+        width = max(map(len, COMMANDS))
+        for title, commands in SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), text) for name, (_place, text) in commands.items()])
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the commands before the options, which a newcomer does not need."""
+        self.format_commands(ctx, formatter)
+        click.Command.format_options(self, ctx, formatter)
+
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command as click does. See `make_context`."""
         with ending():
@@ -118,14 +148,11 @@ class Program(LazyGroup):
             return super().invoke(ctx)
 
 
-@click.group(cls=Program, lazy=COMMANDS, context_settings={"help_option_names": ["-h", "--help"]})
+@click.group(cls=Program, lazy=COMMANDS, epilog=EXIT_CODES, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(__version__, message="prime %(version)s")
 def cli() -> None:
     """prime is a scheduler for data jobs. It runs Python, SQL, dbt, scripts and containers on a schedule and in the
     order of their dependencies, retries failures, and repairs past days.
-
-    Exit codes: 0 ok, 1 the run failed, 2 usage error, 3 no agent can be reached, 4 an agent refused the request, 5 a
-    plan has changes, 74 the output cannot be written, 130 interrupted, 141 output pipe closed.
     """
 
 
@@ -155,19 +182,10 @@ def main(name: str = "prime") -> None:
 
 def optimus() -> None:
     """The entry point `optimus`. Unknown commands go to the next `optimus` on PATH, the original client."""
-    words = _words(sys.argv[1:])
+    words = words_of(sys.argv[1:])
     if words and not knows(words):
         _hand_over(words)
     main("optimus")
-
-
-def _words(arguments: list[str]) -> list[str]:
-    """Return the words of a command line, without options and without the values of the shared options."""
-    return [
-        word
-        for before, word in zip(["", *arguments], arguments, strict=False)
-        if not word.startswith("-") and before not in SHARED
-    ]
 
 
 def knows(words: list[str]) -> bool:

@@ -127,6 +127,7 @@ class Folder(Reader):
     dag_importing: Importing | None = field(default=None, repr=False, compare=False)
     listings: dict[str, bytes | str] = field(default_factory=dict, repr=False, compare=False)
     _names: set[str] | None = field(default=None, repr=False, compare=False)
+    _modules: dict[str, None] = field(default_factory=dict)  # the Python files that were seen beside jobs
     packer: Packer = field(init=False, repr=False, compare=False)
     importer: jobs_files.Importer | None = field(init=False, repr=False, compare=False)
     followers: Followers = field(init=False, repr=False, compare=False)
@@ -168,6 +169,8 @@ class Folder(Reader):
             self._read_ahead(Path(path) for found in files.values() for path, _ in found if path.endswith(".py"))
         for name, base in bases.items():
             yield from self._jobs_in(name, base, files[name], chosen)
+        if chosen is None and below is None:
+            self._warn_of_unread_modules()
         yield from dags
 
     def keep_imports(self, named: Collection[str] = (), *, is_read: bool = True) -> None:
@@ -189,6 +192,16 @@ class Folder(Reader):
             texts = {name: quiet.read(path) for path in paths if (name := self.name(path)) not in self.importer.results}
             files = {name: text for name, text in texts.items() if jobs_files.imports_prime(text)}
             self.importer.read_ahead(files, self._job_folders())
+
+    def _warn_of_unread_modules(self) -> None:
+        """Warn of each Python file that defines jobs, although it is no jobs file and none imports it."""
+        if self.importer is None or self.unread:
+            return
+        read, quiet = {name for one in self.importer.results.values() for name in one.read}, Reader(self.root)
+        for path in map(Path, self._modules):
+            is_read = jobs_files.NAME.fullmatch(path.name) or self.name(path) in read
+            if not is_read and jobs_files.defines_jobs(quiet.read(path)):
+                self.ignore(path, f"its jobs are ignored because of its name; rename it to {path.stem}_jobs.py")
 
     def _job_folders(self) -> list[str]:
         assert self.project is not None
@@ -340,6 +353,7 @@ class Folder(Reader):
             is_wanted = os.path.join(directory, "").startswith(wanted)
             if is_wanted and ASSETS not in directory[len(str(base)) :].split(os.sep):
                 found += [(entry.path, False) for entry in files if jobs_files.NAME.fullmatch(entry.name)]
+                self._modules |= {entry.path: None for entry in files if entry.name.endswith(".py")}
             if not is_wanted:
                 folders = [entry for entry in folders if wanted.startswith(entry.path + os.sep)]
             elif is_job:

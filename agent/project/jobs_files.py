@@ -28,6 +28,7 @@ NAME: Final = re.compile(r"([^.].*_)?jobs\.py")
 IMPORT_S: Final = 60.0
 PACKAGES_ASSET: Final = "prime-packages.py"  # has the block `# /// script` of the jobs file
 _IMPORTS_PRIME: Final = re.compile(r"^\ufeff?(from\s+prime\b|import\s+([\w. ]+,\s*)*prime\b)", re.MULTILINE)
+_DEFINES: Final = re.compile(r"^(@prime\.job\b|prime\.(job|spec)\()", re.MULTILINE)
 _BLOCK: Final = re.compile(r"^# /// script\n(?:#(?: .*)?\n)*?# ///$", re.MULTILINE)  # PEP 723
 _ESCAPED: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")  # JSON allows these, YAML not
 _PATH: Final = re.compile(r"(.*\.(?:py|zip))#[^/]*")  # also of a DAG
@@ -89,6 +90,11 @@ class _Packages:
 def imports_prime(text: str) -> bool:
     """Return whether a Python file imports `prime` at its top level."""
     return _IMPORTS_PRIME.search(text) is not None
+
+
+def defines_jobs(text: str) -> bool:
+    """Return whether a Python file looks as if it defined jobs at its top level."""
+    return _DEFINES.search(text) is not None
 
 
 def file_of(path: str) -> str:

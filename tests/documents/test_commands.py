@@ -23,6 +23,7 @@ from markdown_it import MarkdownIt
 
 from agent.api.app import ROUTES
 from agent.cli import main
+from agent.cli.lazy import CommandOrGroup
 from agent.cli.other_tools import translated
 from tests.e2e.documents.reader import BESIDE, commands_of
 from tests.reference.keys import JOB
@@ -97,6 +98,7 @@ def _check(words: list[str], *, whole: bool) -> None:
     context = click.Context(command, info_name="prime")
     words = translated(words)
     while True:
+        command = command.chosen(words) if isinstance(command, CommandOrGroup) else command
         given, words, _order = command.make_parser(context).parse_args(args=list(words))
         for one in command.params:
             value = given.get(one.name or "")

@@ -9,12 +9,14 @@ from collections.abc import Iterator
 import click
 
 from agent.cli.examples import examples_of
+from agent.cli.lazy import CommandOrGroup
 from agent.cli.main import cli
 
 
 def walk(command: click.Command, context: click.Context) -> Iterator[tuple[click.Command, click.Context]]:
     """A command and all below it, each with a context that knows its full name."""
     yield command, context
+    command = command.group if isinstance(command, CommandOrGroup) else command
     if isinstance(command, click.Group):
         for name in command.list_commands(context):
             below = command.get_command(context, name)
@@ -29,7 +31,7 @@ def commands(_now: str) -> str:
 
 
 def _section(command: click.Command, context: click.Context) -> str:
-    level = "##" if isinstance(command, click.Group) else "###"
+    level = "##" if isinstance(command, click.Group | CommandOrGroup) else "###"
     usage = " ".join([context.command_path, *command.collect_usage_pieces(context)])
     told = {"--help"} if command is cli else {"--help", *(name for one in cli.params for name in one.opts)}
     options = [
@@ -41,7 +43,19 @@ def _section(command: click.Command, context: click.Context) -> str:
     name = f"{level} {context.command_path}"
     examples = [f"    {example}" for example in examples_of(context.command_path)]
     examples = ["", "Examples:", "", *examples] if examples else []
-    return "\n".join([name, "", _text(command.help or ""), "", f"    {usage}", *head, *table, *examples, ""])
+    return "\n".join(
+        [
+            name,
+            "",
+            _text(command.help or "") + (f"\n\n{cli.epilog}" if command is cli else ""),
+            "",
+            f"    {usage}",
+            *head,
+            *table,
+            *examples,
+            "",
+        ]
+    )
 
 
 def _text(text: str) -> str:

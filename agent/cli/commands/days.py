@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from datetime import date, datetime
 from typing import TYPE_CHECKING, Any
 
@@ -44,6 +44,24 @@ def period_of_days(first: date | None, last: date | None) -> Any:
     if first is not None and last is not None and first > last:
         fail(f"--from {first} is after --to {last}", USAGE)
     return {key: day.isoformat() for key, day in (("from", first), ("to", last)) if day is not None}
+
+
+def note_period(period: Mapping[str, object]) -> None:
+    """Print the days of data that a request selects by its keys `from` and `to`, if it has any.
+
+    Commands read the same two dates in different ways, so each names its result.
+    """
+    first, last = period.get("from"), period.get("to")
+    if first and last:
+        formatting.note(f"day of data: {first}" if first == last else f"days of data: {first} to {last}")
+    elif first or last:
+        formatting.note(f"days of data: from {first}" if first else f"days of data: up to {last}")
+
+
+def note_data(selected: Iterable[formatting.WithData]) -> None:
+    """Do as `note_period` for some runs or ticks. Without a window they have no days."""
+    if days := [data for one in selected if (data := one.get("data"))]:
+        note_period({"from": min(data["from"] for data in days), "to": max(data["to"] for data in days)})
 
 
 def applied_time(client: api.Client, project: str, job: str, at: str | None, day: date | None) -> str | None:

@@ -151,7 +151,7 @@ def _show(response: api.StartedRepairAnswer) -> None:
     if started["finished_at"] is None:
         click.echo(started["id"])
         formatting.note(
-            f"see `prime replay show {started['id']}`, or stop it with `prime replay cancel {started['id']}`"
+            f"see `prime backfill show {started['id']}`, or stop it with `prime backfill cancel {started['id']}`"
         )
         return
     click.echo(_result(started))

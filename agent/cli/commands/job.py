@@ -9,7 +9,7 @@ from typing import IO, TYPE_CHECKING, Any, Final
 
 import click
 
-from agent.cli.commands.days import applied_time, day_option, local_data, local_time, refuse_with_day
+from agent.cli.commands.days import applied_time, day_option, local_data, local_time, note_data, refuse_with_day
 from agent.cli.commands.job_choice import as_query, choice_options, jobs_argument, take_choice
 from agent.cli.commands.job_exec import exec_
 from agent.cli.commands.job_install import install
@@ -198,6 +198,7 @@ def run(
         body["config"] = config_of(config, "--config", names)
         url: Final = ("projects", project, "namespaces", namespace or in_namespace, "runs")
         started = submit_once(lambda key: post_jobs(lambda sent: client.post(url, sent, key=key), body), request_id)
+        note_data([started["run"]] if "window" in body else [])
         _after_submit(client, started["run"], wait=wait, follow=follow)
         return
     assert name is not None
@@ -208,6 +209,7 @@ def run(
     body |= {"check_dependencies": True} if check_dependencies else {}
     if scope is None:
         started = submit_once(lambda key: client.post((*job_url, "runs"), body, key=key), request_id)
+        note_data([started["run"]] if "window" in body else [])
         _after_submit(client, started["run"], wait=wait, follow=follow)
         return
     body |= {"scope": scope, **({"depth": depth} if depth is not None else {})}

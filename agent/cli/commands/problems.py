@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
-from agent.cli.commands.days import period_of_days, period_options
+from agent.cli.commands.days import note_period, period_of_days, period_options
 from agent.cli.commands.job_choice import as_query, choice_options, take_choice
 from agent.cli.common import (
     RUN_FAILED,
@@ -91,6 +91,7 @@ def _list(client: api.Client, selection: dict[str, Any], *, check: bool) -> None
         project, _, selection["job"] = choice.pop("jobs")[0].rpartition("/")  # without a project, of any
         selection["project"] = project or selection["project"]
     selection |= as_query(choice) | period_of_days(selection.pop("first"), selection.pop("last"))
+    note_period(selection)
     until_s = time.monotonic() + UNREAD_S
     response = client.get(("problems",), consistent=True, **selection)
     while response["unread"] and time.monotonic() < until_s:  # each request waits for more causes

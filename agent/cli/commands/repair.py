@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from agent.cli.commands import goals
-from agent.cli.commands.days import period_of_days, period_options
+from agent.cli.commands.days import note_period, period_of_days, period_options
 from agent.cli.commands.job_choice import choice_options, jobs_argument, take_choice, within
 from agent.cli.common import USAGE, fail, job_of, moment, online, period_of_ticks
 from agent.cli.lazy import Command
@@ -52,6 +52,7 @@ def repair(
         "problems": problem,
         "match": options.pop("match"),
     }
+    note_period(body)
     goals.start(client, body, **options)
 
 

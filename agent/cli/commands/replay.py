@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 import click
 
 from agent.cli.api_choices import REPLAY_STATES, REPROCESS
+from agent.cli.commands.days import note_data
 from agent.cli.commands.submission import applied_names, config_of, param_option, params_of, submit_once
 from agent.cli.common import (
     REFUSED,
     RUN_FAILED,
+    F,
     fail,
     format_option,
     list_format_option,
@@ -36,10 +38,12 @@ if TYPE_CHECKING:
     Progress = api.ReplayView | api.RepairView | api.ReplayedJobView
 
 Whole = TypeVar("Whole", bound="api.ReplayView | api.RepairView")
-IDS: Final = "A replay id can be shortened to its first 6 or more characters."
+LISTED_MAX: Final = 1000  # more than a cluster keeps
+PART_JOBS: Final = 200  # of a backfill or repair in one replay
+IDS: Final = "An id can be shortened to its first 6 or more characters."
 
 replay_argument = click.argument(
-    "replay_id", callback=lambda _ctx, _param, text: text.lower(), shell_complete=replay_ids
+    "replay_id", metavar="ID", callback=lambda _ctx, _param, text: text.lower(), shell_complete=replay_ids
 )
 
 
@@ -76,7 +80,7 @@ def replay() -> None:
 @click.option("--dry-run", is_flag=True, help="Show what would run, and change nothing.")
 @click.option("--request-id", help="A repeated request with the same id returns the same replay.", metavar="ID")
 @reason_option
-@click.option("--wait", is_flag=True, help="Wait for the end. The exit code is the replay's result.")
+@click.option("--wait", is_flag=True, help="Wait for the end. The exit code is its result.")
 @project_option
 @format_option
 @online
@@ -114,11 +118,14 @@ def create(
         "params": params_of(param),
     }
     if dry_run:
-        formatting.output(client.post(("replay-plans",), body), _show_plan)
+        plan = client.post(("replay-plans",), body)
+        note_data(tick for tick in plan["ticks"] if (tick["project"], tick["job"]) == (project, name))
+        formatting.output(plan, _show_plan)
         return
     response = submit_once(
         lambda key: client.post(("replays",), with_reason(body, reason), key=key), request_id, "replay"
     )
+    note_data(response["replay"]["jobs"][:1])
     _after(client, response, wait=wait, new=True)
 
 
@@ -157,24 +164,54 @@ def _show_plan(plan: api.PlanAnswer) -> None:
         formatting.note(f"note: an agent would refuse this replay now: {plan['refused']}")
 
 
+def list_options(command: F) -> F:
+    """Add the options that filter a list of replays, backfills or repairs."""
+    options = (
+        click.option("-p", "--project", help="Only those of this project."),
+        click.option("--job", shell_complete=applied_jobs, help="Only those with this job."),
+        click.option("--state", type=click.Choice(REPLAY_STATES), help="Only those in this state."),
+        click.option(
+            "--limit", default=20, show_default=True, type=click.IntRange(1, LISTED_MAX), help="Lines, at most."
+        ),
+    )
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
 @replay.command("list")
-@click.option("-p", "--project", help="Only replays of this project.")
-@click.option("--job", shell_complete=applied_jobs, help="Only replays of this job.")
-@click.option("--state", type=click.Choice(REPLAY_STATES), help="Only replays in this state.")
-@click.option(
-    "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Number of replays, at most."
-)
+@list_options
 @list_format_option
 @online
 def list_replays(client: api.Client, **selection: Any) -> None:
-    """List replays, newest first."""
+    """List replays, backfills and repairs, newest first."""
+    show_list(client, selection, of_goals=False)
+
+
+def show_list(client: api.Client, selection: dict[str, Any], *, of_goals: bool) -> None:
+    """Print the replays that `list_options` select. of_goals: only backfills and repairs."""
+    limit = selection["limit"]
+    selection["limit"] = LISTED_MAX if of_goals else limit
     response = client.get(("replays",), **selection)
+    response["replays"] = [one for one in response["replays"] if one["repair"] or not of_goals][:limit]
     if not response["replays"] and selection["project"]:  # an unknown project is an error, not an empty list
         url: Final = ("projects", selection["project"])
         client.get((*url, "jobs", selection["job"])) if selection["job"] else client.get(url)
-    formatting.output(
-        response, lambda _: _show_replays(response, filtered=bool(selection["job"] or selection["state"]))
-    )
+    table, filtered = _show_goals if of_goals else _show_replays, bool(selection["job"] or selection["state"])
+    formatting.output(response, lambda _: table(response, filtered=filtered))
+
+
+def _show_goals(response: api.ReplaysAnswer, *, filtered: bool) -> None:
+    rows = [
+        (
+            *(one["id"], kind_of(one), _jobs(one), _days(one) or next(map(formatting.day, one["jobs"]), None)),
+            *(one["state"], f"{_ended(one)}/{one['ticks']}", _bad(one) or None, one["created_at"], one["requested_by"]),
+        )
+        for one in response["replays"]
+    ]
+    formatting.table(["ID", "KIND", "JOB", "DATA", "STATE", "DONE", "FAILED", "CREATED", "BY"], rows)
+    if not rows:
+        formatting.note("no backfills or repairs match" if filtered else "there are no backfills or repairs")
 
 
 def _show_replays(response: api.ReplaysAnswer, *, filtered: bool) -> None:
@@ -227,11 +264,20 @@ def _counted(progress: Progress) -> str:
 @format_option
 @online
 def show(client: api.Client, replay_id: str) -> None:
-    """Show a replay: its progress, what it waits for, and its notifications."""
+    """Show its progress, what it waits for, and its notifications."""
     response = client.get(("replays", replay_id))
     formatting.output(response, lambda _: _show(response["replay"]))
     if not formatting.wants_document():
         formatting.show_notifications(response)
+
+
+@replay.command("wait", epilog=IDS)
+@replay_argument
+@format_option
+@online
+def wait_for(client: api.Client, replay_id: str) -> None:
+    """Wait for its end. The exit code is its result."""
+    _after(client, client.get(("replays", replay_id)), wait=True)
 
 
 @replay.command(epilog=IDS)
@@ -242,7 +288,7 @@ def show(client: api.Client, replay_id: str) -> None:
 @format_option
 @online
 def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool, reason: str) -> None:  # noqa: FBT001
-    """Cancel a replay: create no more runs, and cancel the unfinished ones."""
+    """Cancel it: create no more runs, and cancel the unfinished ones."""
     body: api.CancelReplayBody = {"assume_stopped": assume_stopped}
     response = client.post(("replays", replay_id, "cancel"), with_reason(body, reason))
     if wait:
@@ -257,12 +303,12 @@ def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool,
 @click.option(
     "--latest", is_flag=True, help="Use the jobs as they are applied now. Default: as they were at its start."
 )
-@click.option("--wait", is_flag=True, help="Wait for the end. The exit code is the replay's result.")
+@click.option("--wait", is_flag=True, help="Wait for the end. The exit code is its result.")
 @reason_option
 @format_option
 @online
 def resume(client: api.Client, replay_id: str, reason: str, *, failed: bool, latest: bool, wait: bool) -> None:
-    """Resume a replay that has ended, with the remaining ticks and those that were cancelled.
+    """Resume one that has ended, with the remaining ticks and those that were cancelled.
 
     If its jobs have changed since it began, the command says so. In a terminal it asks which version to use.
     """
@@ -284,7 +330,9 @@ def _wants_latest(client: api.Client, replay_id: str) -> bool:
     return click.confirm("Use them as they are applied now (--latest)? No: as they were", default=True, err=True)
 
 
-def _after(client: api.Client, response: api.AcceptedReplayAnswer, *, wait: bool, new: bool = False) -> None:
+def _after(
+    client: api.Client, response: api.AcceptedReplayAnswer | api.ReplayAnswer, *, wait: bool, new: bool = False
+) -> None:
     """Print a replay, or wait for its end first. new: it was just created, so its id is printed at once."""
     if not wait:
         formatting.output(response, lambda _: (_show_id if new else _show)(response["replay"]))
@@ -332,9 +380,10 @@ def until_ended(client: api.Client, replay: Whole) -> Whole:
                 if replay["finished_at"] is None:
                     progress.show(_ended(replay), _bad(replay), replay["why"])
     except KeyboardInterrupt:
+        command = "prime backfill" if is_repair else "prime replay"
         formatting.note(
-            f"\nthe {kind_of(replay)} continues; see `prime replay show {replay_id}`, "
-            f"or cancel it with `prime replay cancel {replay_id}`"
+            f"\nthe {kind_of(replay)} continues; see `{command} show {replay_id}`, "
+            f"or cancel it with `{command} cancel {replay_id}`"
         )
         raise SystemExit(INTERRUPTED) from None
     return replay
@@ -377,7 +426,6 @@ def _show(replay: api.ReplayView) -> None:
         else ""
     )
     formatting.advice(f"{replay['why']}{until}")
-    if replay["repair"]:
-        days = " of {from} to {to}".format_map(period) if (period := replay.get("backfill")) else ""
-        click.echo(f"part of the {kind_of(replay)} {replay['repair']}{days}; cancel and resume act on all its replays")
+    if replay["repair"] and (replay["repair"] != replay["id"] or len(replay["jobs"]) >= PART_JOBS):
+        click.echo(f"this is one part of the {kind_of(replay)} {replay['repair']}; cancel and resume act on all parts")
     formatting.show_audit(replay["audit"])

@@ -12,7 +12,7 @@ import click
 
 from agent.cli.api_choices import MARKED_STATES, ORIGINS, RUN_STATES
 from agent.cli.commands import pipeline as pipelines
-from agent.cli.commands.days import option_of_a_day, period_of_days
+from agent.cli.commands.days import note_data, option_of_a_day, period_of_days
 from agent.cli.commands.import_run import import_run
 from agent.cli.commands.named_run import IDS, on_a_run, on_the_run_of_a_tick, run_argument, stripped
 from agent.cli.commands.problems import show_outlook
@@ -400,7 +400,7 @@ def clear(
     keeps the results of the other instances that have succeeded.
     """
     if latest and job is not None:
-        fail("--latest is for one run; `prime replay create` runs a period with the applied job", USAGE)
+        fail("--latest is for one run; `prime backfill --again` runs a period with the applied job", USAGE)
     if (run_id is None) == (job is None):
         fail("expected either the id of a run or --job", USAGE)
     if (job is None) != (start is None) or (job is None and (end or dry_run or project)):
@@ -423,7 +423,9 @@ def clear(
     assert job is not None
     assert start is not None
     period: api.PeriodClearBody = {**body, "start": start, "end": end, "dry_run": dry_run}
-    formatting.output(client.post(("projects", project_name(project), "jobs", job, "clear"), period), _show_period)
+    cleared = client.post(("projects", project_name(project), "jobs", job, "clear"), period)
+    note_data(cleared["runs"])
+    formatting.output(cleared, _show_period)
 
 
 def _clear_latest(client: api.Client, run_id: str, body: api.ClearBody) -> None:

@@ -138,22 +138,16 @@ export default function job(project, name) {
             { class: "row" },
             el(
               "button",
-              action(row, () => runNow(detail, row), "first"),
+              action(row, () => runNow(detail, row, record?.ranges[0]?.data?.to), "first"),
               "Run now",
             ),
             row.schedule &&
               el(
                 "button",
                 action(row, () =>
-                  backfill(`Backfill ${name}`, { jobs: [`${project}/${name}`] }, lastWeek(record), true),
+                  backfill(`Backfill ${name}`, { jobs: [`${project}/${name}`] }, lastWeek(record), () => replay(row)),
                 ),
                 "Backfill",
-              ),
-            row.schedule &&
-              el(
-                "button",
-                action(row, () => replay(row)),
-                "Replay a range",
               ),
             hasSwitch(row) &&
               el(
@@ -224,7 +218,7 @@ export default function job(project, name) {
       started = true;
       if (location.hash === "#run" && may("operator", row)) {
         history.replaceState(history.state, "", location.pathname + location.search);
-        runNow(detail, row);
+        runNow(detail, row, record?.ranges[0]?.data?.to);
       }
     },
     concerns: (change) =>

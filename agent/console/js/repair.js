@@ -105,18 +105,19 @@ async function timesOf({ project, job, first, last, count }) {
 /**
  * Show the plan of a backfill, start it, and open its progress.
  * @param {string} title @param {Record<string, any>} jobs as the agent takes them @param {string[]} days of data
- * @param {boolean} [asksDays] whether the user can choose other days
+ * @param {() => void} [replay] opens the form for a replay of its one job. With it, the user can choose other days
  */
-export const backfill = (title, jobs, days, asksDays = false) =>
-  repair(title, { ...jobs, backfill: { from: days[0], to: days.at(-1) } }, [], asksDays);
+export const backfill = (title, jobs, days, replay = undefined) =>
+  repair(title, { ...jobs, backfill: { from: days[0], to: days.at(-1) } }, [], replay);
 
 /**
  * Show the plan of a repair, start it, and open its progress.
  * @param {string} title @param {Record<string, any>} selection as the agent takes it
  * @param {string[]} [closed] problems with closed roots. A repair of only these includes the roots, others offer them.
- * @param {boolean} [asksDays] as for `backfill`
+ * @param {() => void} [replay] as for `backfill`
  */
-export function repair(title, selection, closed = [], asksDays = false) {
+export function repair(title, selection, closed = [], replay = undefined) {
+  const asksDays = Boolean(replay);
   const kind = selection.backfill ? "Backfill" : "Repair";
   /** @param {Tick[]} ticks */
   const named = (ticks) =>
@@ -217,7 +218,11 @@ export function repair(title, selection, closed = [], asksDays = false) {
       el("span", {}, text),
       el("input", { type: "date", name, value: selection.backfill[name], required: true }),
     );
-  ask({
+  const asReplay = () => {
+    box.close();
+    replay?.();
+  };
+  const box = ask({
     title,
     word: kind,
     wide: true,
@@ -238,6 +243,13 @@ export function repair(title, selection, closed = [], asksDays = false) {
         "Parallel runs",
         el("input", { type: "number", name: "parallel", min: 1, max: 100, value: 10, required: true }),
       ),
+      replay &&
+        el(
+          "p",
+          { class: "row" },
+          el("button", { type: "button", on: { click: asReplay } }, "Replay ticks instead"),
+          el("span", { class: "small quiet" }, "Selects ticks by their scheduled time, and asks no safety questions."),
+        ),
     ],
     effect: async (form) => {
       await ready;

@@ -78,8 +78,47 @@ async function others(row, scope) {
   const own = `${row.project}/`;
   return ids.filter((id) => id !== own + row.name).map((id) => (id.startsWith(own) ? id.slice(own.length) : id));
 }
-/** @param {Schemas["JobDetailView"]} detail @param {Job} row */
-export function runNow(detail, row) {
+/** The fields for the day of the data, or else for a time. @param {string | undefined} day */
+function timeFields(day) {
+  /** @param {string} text @param {import("./dom.js").Child[]} more */
+  const field = (text, ...more) => el("label", { class: "field" }, el("span", {}, text), more);
+  if (day)
+    return [
+      field("Day of data", el("input", { type: "date", name: "day", value: day, required: true })),
+      el("div", { hidden: true }, field("Window", el("select", { name: "at" }))),
+    ];
+  const value = local(Math.floor(now() / MINUTE) * MINUTE);
+  return field(
+    "Scheduled time",
+    el("input", { type: "datetime-local", name: "at", value, required: true }),
+    el("small", {}, `${ZONE}. Sets the data window of the run.`),
+  );
+}
+/**
+ * Offer the ticks with the data of the form's day, and return the chosen one in words.
+ * @param {Job} row @param {HTMLFormElement} form
+ */
+async function offerTicks(row, form) {
+  const day = form.day.value;
+  if (!day) throw new Error("Choose a day.");
+  if (form.at.dataset.day !== day) {
+    const path = `/projects/${part(row.project)}/jobs/${part(row.name)}/ticks`;
+    /** @type {{of_day: {scheduled_at: string, due: boolean, data: {label: string} | null}[]}} */
+    const { of_day } = await get(path, { day, limit: 1, next: 0 });
+    if (form.day.value !== day) return ""; // a later call follows
+    const options = of_day.map(({ scheduled_at, data, due }) =>
+      el("option", { value: scheduled_at }, `${data?.label ?? day}${due ? "" : " (not due yet)"}`),
+    );
+    form.at.replaceChildren(...options);
+    form.at.selectedIndex = Math.max(0, of_day.filter((tick) => tick.due).length - 1);
+    form.at.dataset.day = day;
+    form.at.closest("div").hidden = options.length < 2;
+  }
+  if (!form.at.value) throw new Error(`The schedule of ${row.name} has no tick with the data of ${day}.`);
+  return ` for ${form.at.selectedOptions[0].text}`;
+}
+/** @param {Schemas["JobDetailView"]} detail @param {Job} row @param {string} [day] its latest day of data, if any */
+export function runNow(detail, row, day) {
   /** @type {[string, Param][]} */
   const params = Object.entries(detail.spec.params ?? {});
   /** Free text can become part of a script, so it is an override. @param {Param} param */
@@ -107,18 +146,7 @@ export function runNow(detail, row) {
     title: `Run ${row.name} now`,
     word: "Run now",
     body: [
-      el(
-        "label",
-        { class: "field" },
-        el("span", {}, "Scheduled time"),
-        el("input", {
-          type: "datetime-local",
-          name: "at",
-          value: local(Math.floor(now() / MINUTE) * MINUTE),
-          required: true,
-        }),
-        el("small", {}, `${ZONE}. Sets the data window of the run.`),
-      ),
+      timeFields(day),
       params.map(([name, param]) =>
         param.type === "boolean" && !isComputed(param)
           ? check({ name: `param ${name}`, checked: param.default === "true" }, name, param.description)
@@ -160,7 +188,7 @@ export function runNow(detail, row) {
       const changed = Object.entries(values(form)).filter(([name, value]) => String(value) !== (given.get(name) ?? ""));
       const more = scope ? await others(row, scope) : [];
       return (
-        `Starts a run of ${row.name}` +
+        `Starts a run of ${row.name}${day ? await offerTicks(row, form) : ""}` +
         (detail.spec.steps ? ` (${count(Object.keys(detail.spec.steps).length, "step")})` : "") +
         (changed.length ? ` with ${listed(changed.map(([name, value]) => `${name} = ${value}`))}` : "") +
         (more.length

@@ -90,9 +90,18 @@ _NOTES: Final = {
     },
 }
 
-# Keys that users put at the top level, where Optimus silently ignores them.
+# Keys that users put at the top level, where Optimus silently ignores them, and keywords of `@prime.job`.
 _MOVED = {
+    "after": "schedule.after",
     "catch_up": "behavior.catch_up",
+    "catchup": "behavior.catch_up",
+    "cron": "schedule.interval",
+    "for_each": "task.for_each",
+    "needs": "dependencies",
+    "retries": "behavior.retry.count",
+    "retry_delay": "behavior.retry.delay",
+    "start": "schedule.start_date",
+    "timezone": "schedule.location",
     "config": "task.config",
     "depends_on_past": "behavior.depends_on_past",
     "end_date": "schedule.end_date",
@@ -266,7 +275,8 @@ def _schedule(reader: Reader) -> ScheduleSpec:
         reader.problem(key, f"contradicts `after`: the job runs for each successful run of {after}; use one")
         interval = ""
     if interval and (not reader.has("start_date") or reader.is_blank("start_date")):
-        reader.missing("start_date", f"a job with {'times' if times else 'an interval'} needs one, as YYYY-MM-DD")
+        cure = 'write its first day as `start_date: YYYY-MM-DD`, or in Python as start="YYYY-MM-DD"'
+        reader.missing("start_date", f"a job with {'times' if times else 'an interval'} needs one; {cure}")
     if start and end and end <= start:
         reader.problem("end_date", f"the end {end} must be after the start {start}")
     if interval and location:
@@ -280,7 +290,7 @@ def _schedule(reader: Reader) -> ScheduleSpec:
             interval = ""
     if after:
         _warn_of_timetable(reader, after)
-    reader.close()
+    reader.close(_MOVED)
     return ScheduleSpec(
         start_date=start,
         end_date=end,
@@ -346,7 +356,7 @@ def _behavior(reader: Reader) -> BehaviorSpec:
     elif behavior.needs_ticks is NeedsTicks.LATEST and catch_up:
         message = "latest contradicts catch_up: true, which can run an older tick after a newer one; use one of them"
         reader.problem("needs_ticks", message)
-    reader.close()
+    reader.close(_MOVED)
     return behavior
 
 

@@ -258,6 +258,11 @@ class Replay(msgspec.Struct, array_like=True, gc=False, frozen=True):
         return "repair" if self.plan.repair.backfill is None else "backfill"
 
     @property
+    def command(self) -> str:
+        """The command that shows, cancels and resumes it."""
+        return "prime replay" if self.plan.repair is None else "prime backfill"
+
+    @property
     def parts(self) -> tuple[str, ...]:
         """The ids of the replays that are cancelled and resumed together: those of its repair, or its own."""
         return (self.id,) if self.plan.repair is None else self.plan.repair.parts

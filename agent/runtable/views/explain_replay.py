@@ -68,7 +68,7 @@ def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> Repl
     if all(part.final for part in parts):
         ended_ms = max(part.finished_at_ms or 0 for part in parts)
         if cancelled_by is not None:
-            why = f"cancelled by {cancelled_by}; `prime replay resume {repair_id}` continues it"
+            why = f"cancelled by {cancelled_by}; `prime backfill resume {repair_id}` continues it"
             return ReplayExplanation(why, ended_ms)
         failed, blocked = sum(part.count(*RUN_UNSUCCESSFUL) for part in parts), sum(part.blocked for part in parts)
         unrun = "of its ticks could not run, as an input is missing or a later tick ran first"
@@ -108,12 +108,14 @@ def _why_no_run(table: Table, replay: Replay) -> str:
 
 def _why_final(replay: Replay) -> str:
     if replay.cancelled_by is not None:
-        return f"cancelled by {replay.cancelled_by}; `prime replay resume {replay.id}` continues it"
+        return f"cancelled by {replay.cancelled_by}; `{replay.command} resume {replay.id}` continues it"
     if replay.stopped:
-        return f"stopped after a failure, as requested; `prime replay resume {replay.id}` continues it"
+        return f"stopped after a failure, as requested; `{replay.command} resume {replay.id}` continues it"
     failed = replay.count(*RUN_UNSUCCESSFUL)
     if failed:
-        return f"{failed} of its ticks have not succeeded; `prime replay resume {replay.id} --failed` runs these again"
+        return (
+            f"{failed} of its ticks have not succeeded; `{replay.command} resume {replay.id} --failed` runs these again"
+        )
     return "all its ticks have been run"
 
 

@@ -279,7 +279,8 @@ class Exclusions:
             return LeftOut.SUPERSEDED, "a later tick has run or is next, and the job needs only its latest one"
         replayed_ms, other = self._last_replayed(job.key)
         if job.latest and tick.tick_ms < replayed_ms:
-            advice = f"to run this one first, use `prime replay cancel {other}`"
+            command = row.command if (row := self._table.rows.replays.get(other)) else "prime replay"
+            advice = f"to run this one first, use `{command} cancel {other}`"
             return LeftOut.SUPERSEDED, f"the job needs only its latest tick, and other work has a later one; {advice}"
         found: list[tuple[LeftOut, str, str]] = []
         if (doubt := self._doubt(case)) and not self._selection.names(tick.key, tick.tick_ms):

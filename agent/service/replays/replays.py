@@ -198,7 +198,8 @@ class Replays:
                 "ambiguous_replay", f"several replays begin with {replay_id!r}: {candidates}; give more characters", 409
             )
         if not matches:
-            raise Refusal("unknown_replay", f"there is no replay {replay_id!r}; `prime replay list` shows all", 404)
+            text = f"there is no backfill, repair or replay {replay_id!r}"
+            raise Refusal("unknown_replay", f"{text}; see `prime backfill list` or `prime replay list`", 404)
         return next(iter(matches.values()))
 
     def _row(self, replay_id: str) -> Replay:
@@ -264,7 +265,7 @@ class Replays:
         return await self._latest.renewed(await self._latest.changed(parts, UNLIMITED), caller)
 
     async def _notes(self, replay: Replay, caller: Caller) -> tuple[str, ...]:
-        cure = f"to use the applied ones, cancel it and run `prime replay resume {replay.id} --latest`"
+        cure = f"to use the applied ones, cancel it and run `{replay.command} resume {replay.id} --latest`"
         try:
             names = await self.changed(replay, Reach.of(caller.rights))
         except Refusal as refusal:

@@ -65,8 +65,22 @@ def test_the_plan_of_a_replay_shows_the_windows(agent: AgentProcess, browser: Br
     apply(agent, {"windowed": "true"}, WEDNESDAY, catch_up=False)
     with clean_page(browser, "status of 422", timezone_id="UTC") as page:  # the first days are after the schedule's end
         page.goto(f"{agent.url}/ui/jobs/p/windowed")
-        page.get_by_role("button", name="Replay a range").click()
+        page.get_by_role("button", name="Backfill").click()
+        page.get_by_role("button", name="Replay ticks instead").click()
         for label in ("First tick on", "Last tick on"):
             page.get_by_label(label).fill(TUESDAY)
         times = ["8 Jan 2024 00:00", "9 Jan 2024 00:00", "9 Jan 2024 02:00"]
         expect(page.get_by_role("list", name="Windows").locator("time")).to_have_text(times)
+
+
+def test_run_now_asks_for_the_day_of_the_data(agent: AgentProcess, page: Page) -> None:
+    apply(agent, {"daily": "echo loads $DSTART"}, WEDNESDAY, catch_up=False)
+    page.goto(f"{agent.url}/ui/jobs/p/daily")
+    page.get_by_role("button", name="Run now").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Day of data").fill("2020-01-01")
+    expect(dialog.locator(".effect")).to_contain_text("no tick")
+    dialog.get_by_label("Day of data").fill("2024-01-08")
+    expect(dialog.locator(".effect")).to_contain_text("2024-01-08")
+    dialog.get_by_role("button", name="Run now").click()
+    expect(page.get_by_role("log")).to_contain_text("loads 2024-01-08")
