@@ -147,6 +147,7 @@ class AttemptView(TypedDict, closed=True):
     outputs: str | None
     waited: bool
     lends_slot: bool
+    lends_pool: bool
 
 class AuditView(TypedDict, closed=True):
     at: str
@@ -557,6 +558,7 @@ class InstanceView(TypedDict, closed=True):
     item: Any
     for_each: bool
     dropped: bool
+    cleared_attempts: int
     after: list[str]
     decides: bool
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from datetime import date
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from agent.cli.assistant.results import BYTES_MAX, as_json, log_end
+from agent.cli.assistant.results import as_json, log_end
 from agent.cli.commands.days import applied_time
 from agent.cli.commands.named_run import find
 from agent.cli.commands.submission import submit_once
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from agent.cli import api
 
 TABLES_MAX: Final = 200
+LINES_MAX: Final = 10_000
 Tool = Callable[..., str]
 
 
@@ -83,8 +84,8 @@ class Tools:
             fail(f"no instance of the run {found['id']} has started; run_explain shows why", REFUSED)
         failed = (one for one in started if one["state"] in {"failed", "up_for_retry"})
         name = instance or next(failed, started[-1])["name"]
-        pieces = self._client.text(("runs", found["id"], "instances", name, "logs"), tail=BYTES_MAX)
-        return log_end(f"[the log of {name} in the run {found['id']}]", pieces)
+        pieces = self._client.text(("runs", found["id"], "instances", name, "logs"), tail=LINES_MAX)
+        return log_end(f"[the end of the log of {name} in the run {found['id']}]", pieces)
 
     def job_run(self, job: str, request_id: str, params: dict[str, Any] | None = None, day: date | None = None) -> str:
         """Start a manual run, for a day of data if one is given. The same request_id never starts a second run."""

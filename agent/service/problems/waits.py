@@ -65,7 +65,7 @@ def strict_gates(run: Run) -> Iterator[GatePlan]:
 def _at_gate(table: Table, plan: GatePlan) -> Iterator[Ticks]:
     key, ticks = f"{plan.project}/{plan.job}", sorted(plan.ticks_ms)
     record, row = table.rows.records.get(key), table.rows.schedules.get(key)
-    lenient = plan.rule is not TriggerRule.ALL_SUCCESS
+    lenient = plan.rule not in (TriggerRule.ALL_SUCCESS, TriggerRule.NONE_FAILED)
     may_open = lenient and decide(plan.rule, awaited_tick_states(table, plan)) is Decision.WAIT
     as_recorded = not lenient and row is not None and not supersedes(table, plan)
     for after_ms, through_ms, recorded in (record or TickRecord()).states.within(ticks[0] - 1, ticks[-1]):
