@@ -451,11 +451,27 @@ class ParamSpec:
 EVENT: Final = "event"  # the param that has the body of a webhook's request
 
 
+class SignatureEncoding(StrEnum):
+    """How a sender writes its signature."""
+
+    HEX = "hex"
+    BASE64 = "base64"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SignatureSpec:
+    """The header in which a sender has the HMAC-SHA256 of the body."""
+
+    header: str
+    encoding: SignatureEncoding = SignatureEncoding.HEX
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WebhookTriggerSpec:
     """A webhook that starts runs. secret: the name of the secret that its sender proves."""
 
     secret: str
+    signature: SignatureSpec | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,7 @@ from agent.jobspec.jobspec import ParamType
 from agent.jobspec.template import render
 
 HEAD = "version: 3\nname: order\nowner: me\n"
-HOOK = "trigger: {webhook: {secret: HOOK}}\n"
+HOOK = "trigger: {webhook: {secret: HOOK, signature: {header: X-Signature, encoding: base64}}}\n"
 TASK = "task: {name: shell}\n"
 
 
@@ -40,6 +40,8 @@ def test_the_event_needs_no_declaration_and_the_job_is_written_back() -> None:
     [
         ("trigger: {webhook: {}}", "trigger.webhook.secret"),
         ("trigger: {webhook: {secret: '{{ .secret.HOOK }}'}}", "trigger.webhook.secret"),
+        ("trigger: {webhook: {secret: A, signature: {header: 'X-A: b'}}}", "trigger.webhook.signature.header"),
+        ("trigger: {webhook: {secret: A, signature: {header: A, encoding: b}}}", "trigger.webhook.signature.encoding"),
         ("trigger: {file: a}", "trigger.file"),
         (HOOK + "params: {event: {type: string}}", "trigger.webhook"),
         (HOOK + "params: {day: {type: date}}", "trigger.webhook"),

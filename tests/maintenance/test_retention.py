@@ -16,7 +16,7 @@ from agent.maintenance import retention
 from agent.runtable import commands as c
 from agent.store import finished_blobs
 from agent.store.blobs import YOUNG_MS
-from agent.store.errors import BlobDamaged, StoreError
+from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, StoreError
 from agent.store.log_tombstones import LogTombstones
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.blobs import damage, grow_old, lose, stored
@@ -380,3 +380,21 @@ async def test_p12_an_ephemeral_agent_keeps_only_recent_runs_and_the_blobs_of_th
         await housekeeper(agent, fetch=None).sweep((0, 0))
         assert agent.replica.history.get(runs[1].id) is None
         assert [agent.service.context.blobs.has(run.bundle) for run in runs] == [True, False]
+
+
+@in_loop
+async def test_a_hand_over_waits_for_the_blobs_of_finished_runs_unless_no_agent_has_them(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        _running, finished = await three_kinds(agent)
+        manifest = (await agent.service.queries.run(finished)).instances[0].attempts[0].compiled
+        lose(tmp_path / "blobs", manifest)
+        errors = [BlobLost, BlobMissing]
+
+        async def fetch(_kind: str, digest: str) -> None:
+            raise errors.pop()(digest)
+
+        keeper = housekeeper(agent, fetch=fetch)
+        with pytest.raises(BlobMissing, match=manifest):
+            await keeper.fetch_all()
+        await keeper.fetch_all()
+        assert not errors

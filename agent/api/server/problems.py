@@ -27,6 +27,7 @@ EXPECTED: Final = {
 }
 """Headers of a 415 response, by error code (RFC 9110, 12.5)."""
 
+CHALLENGES: Final = {"bad_proof": 'Basic realm="webhook", Bearer'}  # Amazon SNS sends its password only after that
 NO_ROUTE: Final = "unknown"
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -48,7 +49,7 @@ def response(refusal: Refusal, headers: dict[str, str] | None = None) -> web.Res
     )
     headers = {**EXPECTED.get(refusal.code, {}), **(headers or {})}
     if refusal.status == http.HTTPStatus.UNAUTHORIZED:
-        headers["WWW-Authenticate"] = "Bearer"
+        headers["WWW-Authenticate"] = CHALLENGES.get(refusal.code, "Bearer")
     if refusal.retry_after_s is not None:
         headers["Retry-After"] = str(max(1, round(refusal.retry_after_s)))
     return web.Response(

@@ -6,9 +6,19 @@ import re
 from dataclasses import replace
 
 from agent.jobspec.files.node_reader import Reader
-from agent.jobspec.jobspec import EVENT, JobSpec, ParamSpec, ParamType, TriggerSpec, WebhookTriggerSpec
+from agent.jobspec.jobspec import (
+    EVENT,
+    JobSpec,
+    ParamSpec,
+    ParamType,
+    SignatureEncoding,
+    SignatureSpec,
+    TriggerSpec,
+    WebhookTriggerSpec,
+)
 
 _SECRET_NAME = re.compile(r"[^\s{}]+")
+_HEADER = re.compile(r"[A-Za-z0-9_.-]+")
 _EVENT = ParamSpec(type=ParamType.JSON, description="the body of the webhook's request")
 
 
@@ -20,6 +30,7 @@ def with_trigger(job: JobSpec, reader: Reader) -> JobSpec:
         return job
     webhook = trigger.child("webhook")
     secret = webhook.required("secret", "the name of a secret, such as SHOP_HOOK", pattern=_SECRET_NAME)
+    signature = _signature(webhook.child("signature")) if webhook.has("signature") else None
     webhook.close()
     trigger.close()
     params = {**job.params, EVENT: job.params.get(EVENT, _EVENT)}
@@ -28,4 +39,13 @@ def with_trigger(job: JobSpec, reader: Reader) -> JobSpec:
     for name, param in params.items():
         if name != EVENT and param.must_be_set:
             trigger.problem("webhook", f"a webhook sets only the param {EVENT}; give the param {name} a default")
-    return replace(job, params=params, trigger=TriggerSpec(webhook=WebhookTriggerSpec(secret=secret)))
+    return replace(
+        job, params=params, trigger=TriggerSpec(webhook=WebhookTriggerSpec(secret=secret, signature=signature))
+    )
+
+
+def _signature(reader: Reader) -> SignatureSpec:
+    header = reader.required("header", "the name of a header, such as X-Signature", pattern=_HEADER)
+    encoding = reader.choice("encoding", SignatureEncoding, SignatureEncoding.HEX)
+    reader.close()
+    return SignatureSpec(header=header, encoding=encoding)

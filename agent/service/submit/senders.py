@@ -14,6 +14,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from agent.jobspec.jobspec import SignatureEncoding, SignatureSpec
+
 SIGNED_AGE_MAX_S: Final = 300  # as in the senders' own libraries
 
 
@@ -119,6 +121,17 @@ def _authorization(delivery: Delivery, secret: bytes) -> bool:
     scheme, _space, text = delivery.header("authorization").partition(b" ")
     given = {b"bearer": text.strip(), b"basic": _decoded(text.strip()).partition(b":")[2]}
     return _among(secret, given.get(scheme.lower(), b""))
+
+
+def signing(signature: SignatureSpec) -> Sender:
+    """Return the sender that signs the body as a job describes it."""
+
+    def proves(delivery: Delivery, secret: bytes) -> bool:
+        given = delivery.header(signature.header.lower()).removeprefix(b"sha256=")
+        as_hex = given.lower() if signature.encoding is SignatureEncoding.HEX else _decoded(given).hex().encode()
+        return _among(_hex(secret, delivery.body), as_hex)
+
+    return Sender(signature.header, proves)
 
 
 SENDERS: Final = (

@@ -19,7 +19,7 @@ from agent.service.auth.caller import Caller
 from agent.service.context import Context, RunRequest
 from agent.service.jobs.catalog import Catalog
 from agent.service.submit.runs import Runs
-from agent.service.submit.senders import SENDERS, SIGNED_AGE_MAX_S, Delivery, Sender
+from agent.service.submit.senders import SENDERS, SIGNED_AGE_MAX_S, Delivery, Sender, signing
 from agent.store.errors import BlobError
 
 SECRET_CHARACTERS_MIN: Final = 16  # a right proof is never limited, so only its length keeps a secret from guesses
@@ -66,7 +66,8 @@ class Webhooks:
             return str(error)
         if len(secret) < SECRET_CHARACTERS_MIN:
             return f"the secret {trigger.webhook.secret} is missing, or shorter than {SECRET_CHARACTERS_MIN} characters"
-        sender = next((sender for sender in SENDERS if sender.proves(delivery, secret.encode())), None)
+        senders = (*SENDERS, signing(own)) if (own := trigger.webhook.signature) else SENDERS
+        sender = next((sender for sender in senders if sender.proves(delivery, secret.encode())), None)
         if sender is not None and not sender.is_recent(delivery, self._context.now_ms() / 1000):
             return f"the time that {sender.name} has signed is more than {SIGNED_AGE_MAX_S} s from the cluster's"
         return sender or "the proof is wrong"

@@ -2,7 +2,9 @@
 
 import asyncio
 import base64
+import hmac
 import json
+import urllib.request
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -103,3 +105,30 @@ async def test_a_burst_of_300_events_loses_none(tmp_path: Path) -> None:
         answers = await asyncio.gather(*(send(agent, body, signed(body, SECRET)) for body in bodies))
         assert {status for status, _answer in answers} == {202}
         assert len({answer["run_id"] for _status, answer in answers}) == 300
+
+
+@in_loop
+async def test_a_job_names_the_header_and_the_encoding_of_a_signed_body(tmp_path: Path) -> None:
+    mac = hmac.digest(SECRET.encode(), b"{}", "sha256")
+    async with prime(tmp_path) as agent:
+        for header, encoding, text in (
+            ("Authorization", "hex", mac.hex()),
+            ("X-Fivetran-Signature-256", "hex", mac.hex().upper()),
+            ("X-Shopify-Hmac-Sha256", "base64", base64.b64encode(mac).decode()),
+        ):
+            assert (await send(agent, b"{}", {header: text}))[0] == 401
+            await apply(agent, secret=f"HOOK, signature: {{header: {header}, encoding: {encoding}}}")
+            await agent.ok("PUT", "/api/v1/projects/p/secrets/HOOK", {"value": SECRET})
+            assert [(await send(agent, body, {header: text}))[0] for body in (b"{}", b"[]")] == [202, 401]
+
+
+@in_loop
+async def test_a_sender_that_needs_a_challenge_gets_one_for_basic(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await with_job(agent)
+        async with agent.client.post("/api/v1/projects/p/jobs/order/webhook", data=b"{}") as refused:
+            url, passwords = str(refused.url), urllib.request.HTTPPasswordMgrWithDefaultRealm()
+        passwords.add_password(None, url, "sns", SECRET)
+        client = urllib.request.build_opener(urllib.request.HTTPBasicAuthHandler(passwords))
+        with await asyncio.to_thread(client.open, url, b"{}") as response:
+            assert response.status == 202
