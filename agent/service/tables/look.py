@@ -71,6 +71,7 @@ class Look:
         self._damage: dict[str, dict[int, Damage]] = {}
         self._histories: dict[str, History] = {}
         self._sources: dict[str, dict[_Parts, int]] = {}  # of each build, with the bits of the tables that they write
+        self._read_at: dict[tuple[_Parts, int], _Parts] = {}
         self._ends: dict[tuple[tuple[str, int], ...], DataEnd | None] = {}
 
     async def listings(self, keys: Collection[str]) -> dict[str, Listing]:
@@ -111,7 +112,19 @@ class Look:
         sources = self._listings.get(key, NO_MODELS).sources
         own = _EVERY_SOURCE if entry is None else sources.get(entry.identity, _EVERY_SOURCE)
         above = (parts for parts, bits in self._sources.get(key, {}).items() if bits & own or bits == _EVERY_SOURCE)
-        return frozenset({(key, self.progress_of(key, entry))}).union(*above)
+        progress = self.progress_of(key, entry)
+        return frozenset({(key, progress)}).union(*(self._as_read(parts, progress.through_ms) for parts in above))
+
+    def _as_read(self, parts: _Parts, built_ms: int | None) -> _Parts:
+        """Return the progress of some sources without their ticks after that of a build."""
+        if built_ms is None:
+            return parts
+        if (parts, built_ms) not in self._read_at:
+            ends = ((key, one, self.finder.timelines.before_ms(key, built_ms + 1)) for key, one in parts)
+            self._read_at[parts, built_ms] = frozenset(
+                (key, Progress(one.state, one.through_ms and min(one.through_ms, end_ms))) for key, one, end_ms in ends
+            )
+        return self._read_at[parts, built_ms]
 
     def spared(self, key: str, entry: Entry) -> tuple[int, ...]:
         """Return the missing ticks of a job that do not count for one of its tables."""

@@ -69,6 +69,8 @@ def progress_of(finder: OpenTickFinder, key: str, spared: Sequence[int] = ()) ->
     through_ms = max(
         (*islice(_fresh_before(finder, key, lacking_ms), 1), *(one for one in spared if one < lacking_ms)), default=None
     )
+    if stale and not finder.needs(project, name).all:  # its stale run has replaced the data of all earlier ones
+        through_ms = None
     if open_ticks or stale:
         return Progress(TableState.OPEN if open_ticks else TableState.STALE, through_ms)
     is_empty = finder.succeeded_ms(key) == NEVER and not spared

@@ -155,7 +155,5 @@ class Project:
             }
             assert not (is_well and wrong), f"no problem at {self.now}, but {name} has {min(wrong.items())}"
             early = [hour for hour in wrong if until and hour.isdigit() and int(hour) < hours(until)]
-            assert not early or self.jobs[name].kind == "build", (
-                f"{name} is complete until {until}, but has {wrong[early[0]]} for hour {early[0]}"
-            )
+            assert not early, f"{name} is complete until {until}, but has {wrong[early[0]]} for hour {early[0]}"
         return is_well
