@@ -80,6 +80,7 @@ SYSTEM: Final = (
     "e2e/dags/*[*2.1",
     "e2e/dags/test_moving.py",
     "e2e/test_dbt_models.py",
+    "e2e/test_dbt_repairs.py",
     "plugins/test_dbt.py",
     "plugins/test_sql.py",
     "plugins/test_sql_mariadb.py",

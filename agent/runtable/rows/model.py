@@ -366,7 +366,7 @@ class Instance(Row):
         items_began_ms: of such a task: when the first item started, since the task's last clear.
         dropped: of an item: its value is no longer in the list. It is kept for its attempts, and decides nothing.
         read_index: in the run of a tick: the log index at which its work began (`stale_ticks.assigned`); 0 = none.
-        kept: it has its result from an earlier run, until it is cleared.
+        kept: it has its result from an earlier run, until it is cleared. If it has not ended, it continues that work.
     """
 
     plan: InstancePlan
@@ -443,16 +443,17 @@ class Instance(Row):
     @property
     def outputs(self) -> str | None:
         """The hash of its outputs, while it is succeeded. A clear invalidates them until it has run again."""
-        if self.kept is not None:
+        if self.kept is not None and self.final:
             return self.kept.outputs
         last = self.last if self.state is InstanceState.SUCCESS and self.number > self.clears else None
         return last.outputs if last is not None and last.state is AttemptState.SUCCESS else None
 
     @property
     def left(self) -> str | None:
-        """The hash of the outputs that its earlier attempts have left for the next one."""
+        """The hash of the outputs that its earlier attempts, or an earlier run, have left for the next one."""
         before = [attempt for attempt in self.current if not attempt.open]
-        return before[-1].outputs if before else None
+        inherited = None if self.kept is None or self.final else self.kept.outputs
+        return before[-1].outputs if before else inherited
 
     @property
     def unproven(self) -> bool:

@@ -10,6 +10,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.model import INSTANCE_FINAL, INSTANCE_SUCCESSFUL, Instance, InstanceState, Run
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs import items
+from agent.runtable.table import Table
 
 
 def inherit(run: Run, kept: Sequence[c.KeptInstance], workspace: Workspace | None) -> bool:
@@ -29,5 +30,14 @@ def inherit(run: Run, kept: Sequence[c.KeptInstance], workspace: Workspace | Non
             run.instances.insert(place + 1, instance)
             task.items, task.relist = (task.items or 0) + (not each.dropped), not task.final
         instance.state, instance.kept, instance.read_index = each.state, each.kept, each.read_index
-        instance.message = f"kept from run {each.kept.run_id}" if each.kept is not None else ""
+        instance.message = f"kept from run {each.kept.run_id}" if each.kept is not None and instance.final else ""
     return len({instance.plan.name for instance in run.instances}) == len(run.instances)
+
+
+def start_over_unless_next(table: Table, run: Run) -> None:
+    """Let a new run continue no unfinished work if another run of its job can come first, and overwrite that (P13)."""
+    key = run.project, run.job
+    if run.behind or table.concurrency.active(key) or table.concurrency.held(key):
+        for instance in run.instances:
+            if not instance.final:
+                instance.kept, instance.read_index = None, 0

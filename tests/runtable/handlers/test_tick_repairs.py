@@ -849,6 +849,22 @@ def test_a_run_keeps_the_results_and_items_of_the_earlier_one_until_they_are_cle
     assert driver.instance("get", run.id).outputs is None
 
 
+@pytest.mark.parametrize("alone", [True, False])
+def test_p13_a_run_continues_unfinished_work_unless_another_run_can_come_first(alone: bool) -> None:
+    driver = cluster()
+    plans = (hook("get", InstanceKind.PRE), task(after=("get",)))
+    unfinished = c.KeptInstance("bq2bq", InstanceState.PENDING, Kept("old", "left"), read_index=3)
+    driver.earlier = c.Inheritance(kept=(c.KeptInstance("get", InstanceState.SUCCESS, Kept("old")), unfinished))
+    other = "" if alone else driver.accept("a", 1)
+    driver.repair(repaired("a", 0, run=template(*plans, job="a")))
+    driver.lead()
+    (run,) = (one for one in driver.going() if one.id != other)
+    assert (run.instances[1].left, run.instances[1].outputs) == ("left" if alone else None, None)
+    driver.go("bq2bq", None, run.id)
+    ended = driver.instance("bq2bq", run.id)
+    assert (ended.kept, ended.outputs, ended.read_index == 3) == (None, None, alone)
+
+
 def test_the_new_run_watches_the_deadline_of_the_waiting_one_and_resolves_its_incidents() -> None:
     driver = cluster()
     deadline = NotificationRule(EventKind.SLA_MISS, "chat", "1", deadline="12h")

@@ -1,0 +1,75 @@
+"""A failed dbt model in the console: from the overview to its SQL, its repair, and a build of its own."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from tests.api.dbt_jobs import Dbt, dbt_house
+from tests.e2e.console.browser import cramped
+from tests.waiting import until
+
+SQL = "select '<b>' as misspelt"
+
+
+@pytest.fixture
+def dbt(tmp_path: Path) -> Iterator[Dbt]:
+    """An agent in another thread, on which the model `costs` has failed."""
+    ready, done = Future[Dbt](), Future[None]()
+
+    async def serve() -> None:
+        async with dbt_house(tmp_path) as found:
+            found.broken, found.code = {"costs"}, {"a_macro.sql": "", "costs": SQL}
+            await found.apply(config={"MOCK_ERRORS": "Database Error in model costs (costs)"})
+            await found.ended(1)
+            ready.set_result(found)
+            await asyncio.wrap_future(done)
+
+    with ThreadPoolExecutor(1) as thread:
+        serving = thread.submit(asyncio.run, serve())
+        serving.add_done_callback(lambda one: ready.done() or ready.set_exception(one.exception()))
+        yield ready.result()
+        done.set_result(None)
+        serving.result()
+
+
+def test_a_failed_model_leads_to_its_sql_and_its_repair(dbt: Dbt, page: Page) -> None:
+    page.set_viewport_size({"width": 390, "height": 900})
+    page.goto(str(dbt.house.agent.client.make_url("/ui/")))
+    expect(affected := page.locator("p", has_text="Affects")).to_have_text("Affects m.costs, m.margin")
+    affected.get_by_role("link", name="m.costs").click()
+    expect(page.locator(".crown")).to_contain_text("<b>{{ all }}</b>")
+    expect(page.locator(".stage .node text")).to_have_text(["m.costs", "raw.costs", "m.margin"])
+    expect(page.get_by_role("button", name="m.costs: Missing data")).to_be_in_viewport(ratio=1)
+    assert cramped(page) == []
+    page.get_by_role("button", name="Compiled SQL").click()
+    expect(page.get_by_role("group", name="SQL")).to_have_text(SQL)
+    page.get_by_role("dialog").get_by_role("link").click()
+    page.get_by_role("button", name="lib/costs").click()
+    expect(page.get_by_role("group", name="Source text")).to_have_text(SQL)
+
+    dbt.broken = set()
+    page.get_by_label("Search jobs, tables and runs").fill("m.costs")
+    page.get_by_role("option", name="m.costs").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("m.costs")
+    page.get_by_role("button", name="Repair").click()
+    expect(page.get_by_role("dialog")).to_contain_text("2 of 4 models")
+    page.get_by_role("dialog").get_by_role("button", name="Repair").click()
+    until(lambda: page.title() and dbt.built == ["costs", "margin"], "the repair")
+
+    page.get_by_label("Search jobs, tables and runs").fill("sum_orders")
+    page.get_by_role("option", name="m.orders.sum_orders").click()
+    expect(page.get_by_role("region", name="Columns").get_by_role("row")).to_contain_text(["idintthe key"])
+    expect(page.get_by_role("region", name="Tests")).to_contain_text("1 passed")
+    page.get_by_role("button", name="Build").click()
+    page.get_by_label("With its children").check()
+    expect(page.get_by_role("dialog")).to_contain_text("orders+")
+    page.get_by_label("With its children").uncheck()
+    page.get_by_role("dialog").get_by_role("button", name="Build").click()
+    expect(page.get_by_role("region", name="dbt nodes")).to_contain_text("2 passed")
+    assert dbt.built == ["orders"]
