@@ -84,6 +84,8 @@ def test_the_totals_count_each_batch_and_give_the_reasons_of_skips(tmp_path: Pat
 
 def test_the_checks_announce_each_package_that_a_test_installs() -> None:
     files = [file for file in Path(__file__).parent.rglob("*.py") if "bench" not in file.parent.parent.name]
-    texts = [text for file in files if "\nfrom tests.packages import install" in (text := file.read_text())]
-    installed = {name for text in texts for name in re.findall(r'\binstall\("([\w.-]+)"\)', text)}
-    assert {"nginx"} < installed <= set(re.findall(r"[\w.-]+", SCRIPT.with_name("system-packages").read_text()))
+    texts = [text for file in files if "\nfrom tests.packages import " in (text := file.read_text())]
+    installed = {name for text in texts for name in re.findall(r'\b(?:install\(|need\("\w+", )"([\w.-]+)"\)', text)}
+    assert (
+        {"nginx", "procps"} < installed <= set(re.findall(r"[\w.-]+", SCRIPT.with_name("system-packages").read_text()))
+    )

@@ -18,7 +18,7 @@ from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.project import ProjectConfig
 from agent.plugins.programs.airflow import version2, version3
 from agent.project import children
-from agent.project.airflow.versions import PYTHONS, RELEASES
+from agent.project.airflow.versions import OLDEST, PYTHONS, RELEASES
 from agent.project.folder import load_folder
 from agent.project.sent_files import Packer
 from tests.cli.terminal import prime
@@ -134,6 +134,7 @@ def index() -> Iterator[str]:
 @pytest.fixture(autouse=True)
 def _airflow_runs_on_this_python(monkeypatch: pytest.MonkeyPatch) -> None:
     """The machine may have no older Python, and the packages of these tests need none."""
+    monkeypatch.setitem(OLDEST, sys.version_info.minor, OLDEST[min(sys.version_info.minor, 12)])
     for major, (lowest, highest) in PYTHONS.items():
         monkeypatch.setitem(PYTHONS, major, (lowest, max(highest, sys.version_info.minor)))
 

@@ -19,6 +19,7 @@ from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import cluster, run_list
 from tests.e2e.documents.reader import commands_of
+from tests.packages import need
 from tests.waiting import until
 
 ROOT: Final = Path(__file__).parents[2]
@@ -75,6 +76,7 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
         (folder / name).write_text(text)
     user = User(agent, folder, "shop", "SHOP_HOOK")
 
+    need("curl", "curl")
     for shown in 2 * [one for one in commands_of(page) if one.command.startswith("curl")]:
         subprocess.run(["sh", "-c", f"SHOP_HOOK={SECRET}; {shown.command}"], check=True, capture_output=True)
     (order,), (invoice,) = user.runs("order"), user.runs("invoice")

@@ -11,6 +11,7 @@ from tests.e2e.agents import AgentProcess, submit_file
 from tests.e2e.cluster import carry_out, cluster, submit, wait_final
 from tests.e2e.conftest import Start
 from tests.e2e.large_outputs import check_api_and_outputs
+from tests.packages import need
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -89,6 +90,7 @@ def test_what_an_airflow_image_returns_is_found_by_the_next_container(start_agen
 
 
 def test_a_local_task_starts_a_run_and_hands_on_a_mebibyte(start_agent: Start) -> None:
+    need("curl", "curl")
     check_api_and_outputs(start_agent("a"), "process")
 
 

@@ -33,6 +33,7 @@ from tests.executors.contract import (
     run,
     until_seen,
 )
+from tests.packages import need
 
 LOOP = "sh -c \"trap '' TERM; while :; do echo alive; sleep 0.02; done\" > out/child &"
 WITH_CHILD = f"{LOOP}\nuntil [ -s out/child ]; do sleep 0.02; done; echo ready"
@@ -107,9 +108,9 @@ async def test_p3_what_a_task_leaves_in_its_group_ends_with_it(under_test: Plain
         assert_silent(spec, "child")
 
 
-@pytest.mark.skipif(not Path("/bin/ps").exists(), reason="no ps; run: sudo apt-get install procps")
 @in_loop
 async def test_p3_a_stop_reaches_a_child_in_another_session(under_test: Plain) -> None:
+    need("ps", "procps")
     setsid = shlex.join([sys.executable, "-Sc", "import os, sys; os.setsid(); os.execvp('sh', sys.argv[1:])"])
     async with opened(under_test) as executor:
         await begin(executor, spec := under_test.spec(Work(f"{setsid} {WITH_CHILD}; wait")))

@@ -45,7 +45,11 @@ def opened(directory: Path, *, io: RealFileSystem | None = None, snapshot_bytes:
     )
     found_log(durable)
     history = History.open(directory / "history.db")
-    return Replica(durable, Peers(1), history, clock_ms=lambda: START_MS, snapshot_bytes=snapshot_bytes)
+    try:
+        return Replica(durable, Peers(1), history, clock_ms=lambda: START_MS, snapshot_bytes=snapshot_bytes)
+    except AgentStopped:
+        history.close()
+        raise
 
 
 def drive(directory: Path, body: Body, *, snapshot_bytes: int = 2**30, leading: bool = False) -> None:

@@ -21,6 +21,7 @@ from agent.testing.expected_values import OF_INSTANCE, OF_RUN, OF_TEST
 from agent.testing.sandbox import NotPossible, Sandbox
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM, AgentProcess
+from tests.packages import need
 from tests.project.trees import write
 from tests.testing.project import make_project, with_items
 from tests.waiting import until
@@ -454,6 +455,7 @@ def test_an_agent_that_does_not_start_says_why(tmp_path: Path, monkeypatch: pyte
 
 
 def test_nothing_is_left_of_a_command_that_is_killed(tmp_path: Path) -> None:
+    need("pgrep", "procps")
     mark = f"sleep 61{os.getpid()}"
     folder = make_project(tmp_path / "project", f"- name: a\n  {SECRET}\n  given: {{/load: real}}\n")
     (folder / "plugins/load.yaml").write_text(f"name: load\nplugintype: task\nexecutor: process\ncommand: {mark}\n")
