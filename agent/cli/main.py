@@ -39,7 +39,7 @@ SECTIONS: Final = {
         "table": ("agent.cli.commands.table:table", "Tables: how complete they are, and their lineage"),
         "schedule": ("agent.cli.commands.schedule:schedule", "When jobs run: states and ticks"),
         "event": ("agent.cli.commands.notification:event", "Undelivered notifications"),
-        "mcp": ("agent.cli.commands.mcp:mcp", "Let an assistant read problems, runs, logs and tables"),
+        "mcp": ("agent.cli.assistant.command:mcp", "Let an assistant read problems, runs, logs and tables"),
     },
     "Work on a project": {
         "test": ("agent.cli.commands.test:test", "Test the jobs of a project folder"),
