@@ -41,6 +41,7 @@ CHECK_S: Final = 2.0  # between two checks of the limits
 CATCH_UP_S: Final = 60.0  # between two searches for missing values
 RESERVE_BYTES: Final = (64 * MIB, 1024 * MIB)  # the bounds of the free space that values leave: a 20th of the disk
 STORE_MS: Final = 300_000  # how long a value waits for unreachable agents, if others have no room for it
+SPARE_MAX: Final = 5000  # P12: spare files can be tiny, and `ListValues` names every file
 LISTED_MAX: Final = 100
 CAUSES_MAX: Final = 10_000  # deleted values whose cause is remembered
 CURE: Final = "raise that, lower the --parallel of a backfill, or give the job a store"
@@ -440,7 +441,9 @@ class Values:
             await self._remove(evicted(self._held.values(), lacking, Needs()), f"{cause} on the disk of an agent")
 
     async def expire(self) -> None:
-        """Delete the values beyond `values-keep` that no unfinished run needs. Raises OSError."""
+        """Delete the expired values that no unfinished run needs, and surplus spare files. Raises OSError."""
+        spare = sorted((held for held in self._held.values() if held.spare), key=lambda held: held.at_ms)
+        await self._remove(spare[:-SPARE_MAX], f"the agents keep only the newest {SPARE_MAX} such files")
         oldest_ms = self._oldest_ms
         if old := [held for held in self._held.values() if held.at_ms < oldest_ms]:
             needs = await self._needs()

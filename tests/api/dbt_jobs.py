@@ -44,6 +44,10 @@ class Dbt:
     broken: set[str] = field(default_factory=set)
     built: list[str] = field(default_factory=list)
 
+    def __post_init__(self) -> None:
+        noted = self.house.noted
+        self.house.noted = lambda spec: self.attempted(noted(spec))  # type: ignore[method-assign]
+
     def _graph(self) -> Graph:
         models, tests = list[Model](), list[Node]()
         for name, reads in self.parents.items():
@@ -117,6 +121,4 @@ def _name(node: str) -> str:
 async def dbt_house(root: Path) -> AsyncIterator[Dbt]:
     """An agent that runs schedules, with the stand-in for dbt."""
     async with warehouse(root) as house:
-        found, noted = Dbt(house), house.noted
-        house.noted = lambda spec: found.attempted(noted(spec))  # type: ignore[method-assign]
-        yield found
+        yield Dbt(house)

@@ -150,6 +150,14 @@ async def test_values_give_way_when_the_disk_fills(tmp_path):
                 await put(values, "later")
 
 
+def test_spare_files_go_before_any_value_and_displace_none():
+    value = held_of("value", 90, age_ms=9)
+    old, new = (msgspec.structs.replace(held_of(str(age), 1, "small", age), spare=True) for age in (2, 1))
+    assert evicted([value, new, old], 1, lambda _held: True) == [old]
+    assert evicted([value, new, old], 9, lambda _held: False) == [old, new, value]
+    assert evicted([value, old], 9, lambda _held: False, new) == [old]
+
+
 def test_the_largest_namespace_loses_its_oldest_values_that_are_not_needed():
     small, needed = held_of("s", 10, "small", 9), held_of("needed", 10, age_ms=8, run="r")
     old, new = held_of("old", 10, age_ms=5), held_of("new", 10)

@@ -10,7 +10,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from agent.service.alerts.alert_causes import reach_of_alerts
+from tests.api.dbt_jobs import Dbt
 from tests.api.harness import in_loop
 from tests.api.repairing import Warehouse, day, dismiss, job, settle, warehouse
 from tests.leader.receivers import Receiver, delivering, receiver, secret, waiting
@@ -75,6 +78,17 @@ async def test_alerts_have_the_error_line_and_a_blocked_job_names_the_root(tmp_p
         assert blocked["upstream"].startswith(f"p/load 2024-01-01 (tick {day(1)})")
         assert [DOWN in one["text"] for one in await told.news("/slack")] == [True, True]
         assert [DOWN in one["payload"]["summary"] for one in await told.news("/pager")] == [True, True]
+
+
+@pytest.mark.parametrize("on", ["failure", "problem"])
+@in_loop
+async def test_the_alert_of_a_dbt_job_names_only_the_affected_tables(tmp_path: Path, on: str) -> None:
+    async with alerted(tmp_path) as told:
+        dbt = Dbt(told.house, broken={"costs"})
+        await dbt.apply(behavior=told.job("models", on=on)["behavior"])
+        await dbt.ended(1)
+        (slack,) = await told.news("/slack")
+        assert ("m.costs, m.margin" in slack["text"], "m.orders" in slack["text"]) == (True, False)
 
 
 @in_loop

@@ -130,7 +130,7 @@ class Attempt:
         if files and os.environ.get(CACHE):
             self._parse = KeptParse(self._scratch, files, arguments)
             self._parse.restore()
-        if self._wants_stats and self._listed is None:
+        if self._wants_stats and not environment.flag("MODELS", default=False):
             warn('warning: TABLE_STATS has no effect without MODELS: "true"')
         started = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S")
         ending = dbtRunner(callbacks=[self._on_event]).invoke(list(arguments))
