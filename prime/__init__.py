@@ -24,11 +24,15 @@ if TYPE_CHECKING:
     _Value = TypeVar("_Value")
     _Upstream: TypeAlias = "str | Job | Callable[..., Any]"
     Secret: TypeAlias = str
+    State: TypeAlias = dict[str, Any]
     Ticks: TypeAlias = list[_Value]
 else:
 
     class Secret(str):
         """The annotation of an argument that gets the secret with its name in capitals."""
+
+    class State(dict):
+        """The annotation of an argument that gets the job's state. Its changes are saved if the run succeeds."""
 
     class Ticks(list):
         """The annotation of an argument that gets the value of each upstream tick in the run's window, oldest first."""
@@ -44,6 +48,7 @@ __all__ = [
     "RunFailed",
     "Secret",
     "Skip",
+    "State",
     "Ticks",
     "job",
     "spec",
@@ -133,6 +138,7 @@ if TYPE_CHECKING:
         steps: Sequence[Callable[..., Any]] = ...,
         for_each: Iterable[Any] | _Upstream = ...,
         args: Mapping[str, Any] = ...,
+        state: Mapping[str, Any] = ...,
         store: str = ...,
         reads: Sequence[str] = ...,
         writes: Sequence[str] = ...,
@@ -158,6 +164,7 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         for_each: the function is called for each of these values, with the argument `item`. It can also be a step or
             an upstream job that returns the values.
         args: constants for the function's arguments. A text can have variables, such as "{{ .proj.schema }}".
+        state: the keys that last between runs, with their first values. An argument of the type `State` gets them.
         store: the fsspec URL of a folder for values above 1 MiB. Default: the agents keep them.
         reads, writes: the names of tables. A job waits for the jobs that write what it reads.
         keys: any top-level key of a job.yaml.

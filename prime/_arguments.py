@@ -46,6 +46,7 @@ def sources_of(
         if argument.kind is argument.POSITIONAL_ONLY:
             raise ValueError(f"the argument {name!r} cannot be passed by its name; remove the / behind it")
         source = {"run": True} if name == "run" else given.get(name, {})
+        source = {"state": True} if hint is prime.State else source
         if name in args and source and "item" not in source:
             raise ValueError(f"args: the argument {name!r} gets the {next(iter(source))} of that name; rename it")
         if name not in args:

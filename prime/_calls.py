@@ -143,6 +143,8 @@ class Calls:
             reads = {"item": split} if split else {}
         declared = [*self._keys.get("params", ()), *(["event"] if "webhook" in self._keys.get("trigger", ()) else [])]
         sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared)
+        if any("state" in source for source in sources.values()) and not self._keys.get("state"):
+            raise ValueError('prime.State needs the keyword `state` with the first values, such as state={"last": ""}')
         merge(step, self._task(function, sources, reads))
         merge(step, retry_of(keys))
         self._steps[name] = merge(step, {key: value for key, value in keys.items() if key not in _OF_STEP})

@@ -50,6 +50,7 @@ LEFT_FILE: Final = ".outputs.json"  # in `in/`: the outputs that an attempt has 
 VALUES_FOLDER: Final = ".values"  # in `in/`: the values that a function reads
 RUN_FILE: Final = f"{VALUES_FOLDER}/run.json"  # which of them belong to the steps of its run, and to its item
 COPY_FOLDER: Final = ".prime-job"  # beside `in/`: has the copy of it in which some Python tasks start
+STATE_FILE: Final = ".state.json"  # in `in/` of a job with `state`: what its run has loaded
 OUTPUTS_FILE: Final = "outputs.json"  # in `out/`
 KEPT_MARK: Final = ".prime-mark"  # in a kept folder
 
@@ -66,6 +67,7 @@ STOPPED: Final = 143  # as after SIGTERM
 ITEMS_MAX: Final = 1024  # values of a `for_each`
 ITEMS_BYTES_MAX: Final = 64 * 1024  # of all of them: the run table keeps them
 OUTPUTS_BYTES_MAX: Final = 1024 * 1024  # per file, and for all outputs of an attempt
+STATE_BYTES_MAX: Final = 64 * 1024  # of the state of a job or an asset, as JSON
 DEPTH_MAX: Final = 32  # of nested lists and maps in outputs
 VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # of a value that the agents keep
 
@@ -73,6 +75,9 @@ VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # of a value that the agents keep
 
 RETURN_KEY: Final = "return_value"  # the output with a value that is no mapping. The name is Airflow's
 WARNING_KEY: Final = "_prime_warning"  # no output: its text becomes the message of the attempt
+STATE_KEY: Final = "_state"  # the output with the changes of the state
+STATE_LOAD: Final = "state-load"  # the generated hooks of a job with state
+STATE_SAVE: Final = "state-save"
 IDLE: Final = {"position": -1, "label": "no items", "hash": ""}  # the only item of an empty list
 _HEAD: Final = ('{"function": ', ', "split": ')
 

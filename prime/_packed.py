@@ -41,7 +41,9 @@ class Packed:
 
     def gone(self, cause: str) -> Packed:
         """Return what stands for this value if it cannot be kept."""
-        return Packed({key: self.header[key] for key in ("about", "tables") if key in self.header} | {"gone": cause})
+        return Packed(
+            {key: self.header[key] for key in ("about", "tables", "state") if key in self.header} | {"gone": cause}
+        )
 
 
 def dumps(tree: object) -> bytes:

@@ -12,13 +12,14 @@ from pathlib import PurePath
 from typing import Any, Final
 
 import prime
+from prime._arguments import is_json
 from prime._calls import RETRY, Calls, Spec, Upstreams, constant_items, layers, listed, merge, retry_of
 from prime._dag_contract import TIMES_MAX
 
 _SCHEDULE: Final = {"cron": "interval", "times": "times", "start": "start_date"}
 _SHORT: Final = {*_SCHEDULE, *RETRY, "after", "needs", "window", "timezone", "for_each", "args", "assets", "store"}
 _KEYS: Final = {
-    *("revision", "revision_since", "requires_prime"),
+    *("revision", "revision_since", "requires_prime", "state"),
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
     *("metadata", "params", "files", "inputs", "trigger", "api", "steps", "reads", "writes"),
 }
@@ -61,6 +62,10 @@ def _check_keywords(keys: Spec) -> None:
     if isinstance(schedule := keys.get("schedule"), str | list | timedelta):
         cron = f"@every {plain(schedule)}" if isinstance(schedule, timedelta) else schedule
         raise TypeError(f'schedule: write cron={json.dumps(cron, default=plain)}, with start="YYYY-MM-DD"')
+    if not is_json(keys.get("state")):
+        raise TypeError(
+            "state: expected a dict with texts, numbers, booleans, None, lists and dicts; write a date as text"
+        )
     if unknown := sorted(keys.keys() - _SHORT - _KEYS):
         from difflib import get_close_matches
 
@@ -179,4 +184,5 @@ def _timing(keys: Spec, *, has_steps: bool) -> Spec:
     window = {"preset": size} if size == "incremental" else {"size": size, "location": keys.get("timezone")}
     if window := {key: value for key, value in window.items() if value is not None}:
         spec |= {"window": window} if has_steps else {"task": {"window": window}}
-    return spec | ({"behavior": {"needs_ticks": "all", "wait_for_window": True}} if size is not None else {})
+    needs = {} if "state" in keys else {"needs_ticks": "all"}
+    return spec | ({"behavior": {**needs, "wait_for_window": True}} if size is not None else {})

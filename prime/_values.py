@@ -69,9 +69,13 @@ def load(file: IO[bytes], folder: Path | None = None) -> Any:
     return _encoding.unpack(tree, file, folder)
 
 
-def write(folder: Path, value: object) -> set[str]:
-    """Leave the value of a task for its agent, and return the real paths of the files in it. Raises OSError."""
-    packed = _leave(folder, whole := _with_tables(pack(value)))
+def write(folder: Path, value: object, state: dict[str, Any] | None = None) -> set[str]:
+    """Leave the value of a task for its agent, and return the real paths of the files in it. Raises OSError.
+
+    state: the changes of its job's state.
+    """
+    whole = _with_tables(pack(value))
+    packed = _leave(folder, Packed({**whole.header, "state": state}, whole.tree, whole.parts) if state else whole)
     for warning in packed.header.get("warnings", ()):
         sys.stderr.write(f"warning: {warning}\n")
     if "gone" in packed.header:

@@ -33,9 +33,10 @@ from agent.api.server.routing import (
 )
 from agent.errors import Refusal
 from agent.jobspec.render.printed_params import unquoted
+from agent.runtable.rows.audit import BY_TASK
 from agent.runtable.rows.catalog_rows import Job, Role, tested_project
 from agent.runtable.rows.grant_rows import Grant
-from agent.runtable.rows.model import Attempt, Instance, InstanceState, Reason, Run
+from agent.runtable.rows.model import Attempt, Instance, InstanceState, Reason, Run, RunState
 from agent.runtable.table import Table
 from agent.service import Caller, Page, dag_variables, slots
 from agent.service.auth.rights import Rights
@@ -52,7 +53,6 @@ from prime._dag_runs import DATES
 
 NO_ATTEMPT: Final = "no running attempt has this capability"
 SLOT_WAIT_S: Final = 20.0  # of one request for a slot
-_TASK: Final = "task:"  # before the name of such a caller
 _OF_RUN_IDS: Final = ("run-id:", "reset:")  # before keys with which a DAG claims the param `run_id`
 _EVER: Final = 2**62  # milliseconds
 _OWN: Final[ContextVar[Run]] = ContextVar("own run")
@@ -147,6 +147,25 @@ class VariableAnswer(s.View, frozen=True):
     key: str | None = None
 
 
+class AssetQuery(s.ReadQuery, frozen=True):
+    """An asset of Airflow, by its name."""
+
+    asset: str = ""
+
+
+class AssetStateBody(s.Request, frozen=True):
+    """New values for keys of an asset's state. A null value deletes its key, and null `changes` delete all."""
+
+    asset: Annotated[str, msgspec.Meta(min_length=1, max_length=1500)]
+    changes: dict[str, Any] | None
+
+
+class AssetStateAnswer(s.View, frozen=True):
+    """The state of an asset."""
+
+    value: dict[str, Any]
+
+
 def add_to(app: web.Application) -> None:
     """Add the routes to the application of the callback listener."""
     app[sse.WAITING] = sse.StreamLimiter(sse.WAITING_MAX, "waits")
@@ -225,7 +244,7 @@ def refuse_unknown(worker: Worker) -> NoReturn:
 def _caller(own: Run, role: Role) -> Caller:
     """Return the caller for a run's attempts. All runs of a job share their request keys (P2)."""
     grant = Grant(role, tested_project(own.project) or own.project, own.namespace)
-    return Caller(f"{_TASK}{own.namespace}/{own.job}", f"{_TASK}{own.job}/{own.id}", Rights.of([grant]))
+    return Caller(f"{BY_TASK}{own.namespace}/{own.job}", f"{BY_TASK}{own.job}/{own.id}", Rights.of([grant]))
 
 
 def _beyond(what: str) -> Refusal:
@@ -292,6 +311,17 @@ async def _refuse_code(request: web.Request, job: Job, sent: StartBody) -> None:
         raise Refusal("not_allowed", text, 403)
 
 
+async def _wait(request: web.Request, asked: s.WaitQuery) -> r.RunAnswer:
+    answer = await runs.wait_for_run(request, asked)
+    if answer.run.state == RunState.FAILED and not sse.has_left(request):
+        await _got_result(request, await context_of(request).service.queries.run(answer.run.id))
+    return answer
+
+
+async def _got_result(request: web.Request, run: Run) -> None:
+    await context_of(request).service.failed_events.awaited(run, _caller(_own_run(request), Role.VIEWER))
+
+
 async def _list(request: web.Request, asked: r.RunsQuery) -> r.RunsAnswer:
     own, context = _OWN.get(), context_of(request)
     if asked.project not in {None, own.project} or asked.namespace not in {None, own.namespace}:
@@ -324,6 +354,8 @@ async def _states(request: web.Request, asked: StatesQuery) -> StatesAnswer:
             page = await context_of(request).service.queries.page(like, asked.limit, asked.cursor)
         else:
             page = await _with_run_id(request, asked.run_id)
+            for run in page.runs:  # as `wait_for_completion` asks
+                await _got_result(request, run)
     states = [_state(run, await context_of(request).service.dag_runs.inputs(run)) async for run in in_slices(page.runs)]
     if asked.ended_since is not None:
         both = zip(states, page.runs, strict=True)
@@ -353,7 +385,7 @@ def _state(run: Run, inputs: Inputs) -> StateView:
         finished_at=views.maybe(run.finished_at_ms),
         scheduled_at=moment(run.scheduled_at_ms),
         origin=run.origin.value,
-        by_task=run.requested_by.startswith(_TASK),
+        by_task=run.requested_by.startswith(BY_TASK),
         dated=bool(params.get(DATES)),
         window=None if window is None else r.RunWindowView(start=window.start, end=window.end),
         state=run.state.value,
@@ -389,8 +421,23 @@ async def _write_variable(request: web.Request, sent: VariableBody) -> VariableA
     return VariableAnswer(value=sent.value)
 
 
+async def _read_asset(request: web.Request, asked: AssetQuery) -> AssetStateAnswer:
+    await _catch_up(request)
+    service = context_of(request).service
+    await dag_variables.require_dag(service.context, _OWN.get())
+    return AssetStateAnswer(value=service.states.of_asset(_OWN.get(), asked.asset))
+
+
+async def _write_asset(request: web.Request, sent: AssetStateBody) -> AssetStateAnswer:
+    service = context_of(request).service
+    await dag_variables.require_dag(service.context, _OWN.get())
+    await service.states.change_asset(_OWN.get(), _own_key(request), sent.asset, sent.changes)
+    return AssetStateAnswer(value=service.states.of_asset(_OWN.get(), sent.asset))
+
+
 ROUTES: Final = (
-    *(_PUBLIC[name] for name in ("showRun", "waitForRun", "runOutputs", "runValue")),
+    *(_PUBLIC[name] for name in ("showRun", "runOutputs", "runValue")),
+    replace(_PUBLIC["waitForRun"], handler=_wait),
     replace(_PUBLIC["listRuns"], handler=_list),
     replace(_PUBLIC["submitRun"], handler=_start, body_bytes_max=BODY_BYTES_MAX),
     Route(
@@ -410,6 +457,24 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.ANY,
         handler=_write_variable,
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/asset-state",
+        name="readAssetState",
+        summary="The state of an asset in the namespace of a DAG",
+        role=Role.VIEWER,
+        scope=Within.ANY,
+        handler=_read_asset,
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/asset-state",
+        name="writeAssetState",
+        summary="Set or delete keys in the state of an asset in the namespace of a DAG",
+        role=Role.VIEWER,
+        scope=Within.ANY,
+        handler=_write_asset,
     ),
     Route(
         method="GET",

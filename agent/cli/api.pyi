@@ -1624,6 +1624,18 @@ class StartedRepairAnswer(TypedDict, closed=True):
     index: int | None
     duplicate: bool
 
+class StateValueAnswer(TypedDict, closed=True):
+    value: dict[str, Any]
+    version: int
+    run: str | None
+    updated_at: str | None
+    meta: MetaView
+
+class StateValueBody(TypedDict):
+    value: Mapping[str, Any]
+    version: int
+    reason: str
+
 class StatusAnswer(TypedDict, closed=True):
     status: str
     reason: str | None
@@ -2147,6 +2159,10 @@ class ListPoolsQuery(TypedDict):
 class ResetPoolQuery(TypedDict):
     pass
 
+class ShowJobStateQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+
 class ShowAccessQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
@@ -2308,6 +2324,8 @@ class Client(client.Client):
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["pools"]], **query: Unpack[ListPoolsQuery]) -> PoolsAnswer: ...
     @overload
+    def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["state"]], **query: Unpack[ShowJobStateQuery]) -> StateValueAnswer: ...
+    @overload
     def get(self, path: tuple[Literal["access"]], **query: Unpack[ShowAccessQuery]) -> AccessAnswer: ...
     @overload
     def get(self, path: tuple[Literal["access"], Literal["file"]], **query: Unpack[ShowAccessFileQuery]) -> AccessFileAnswer: ...
@@ -2339,6 +2357,8 @@ class Client(client.Client):
     def put(self, path: tuple[Literal["projects"], str, Literal["secrets"], str], body: SecretBody) -> AppliedView: ...
     @overload
     def put(self, path: tuple[Literal["projects"], str, Literal["pools"], str], body: PoolBody) -> AppliedView: ...
+    @overload
+    def put(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["state"]], body: StateValueBody) -> StateValueAnswer: ...
     @overload
     def put(self, path: tuple[Literal["access"], Literal["file"]], body: AccessFileBody) -> AccessAppliedView: ...
     @overload

@@ -22,6 +22,7 @@ EXAMPLES: Final = {
         "prime job run load.yaml                 # without applying it",
     ),
     "job apply": ("prime job apply", "prime job apply jobs/load", "prime job apply --prune --environment production"),
+    "job state": ("prime job state load", """prime job state load --set '{"last": 0}' --reason "load all again\""""),
     "job plan": ("prime job plan", "prime job plan --environment production -o markdown"),
     "job exec": (
         "prime job exec load --day 2026-01-04",

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
-from typing import Final
+from typing import Any, Final
 
 from msgspec import UNSET, UnsetType
 
@@ -512,3 +512,4 @@ class JobSpec:
     reads: tuple[str, ...] | UnsetType = UNSET  # templates of the names of tables, besides those that plugins find
     writes: tuple[str, ...] | UnsetType = UNSET
     requires_prime: str | UnsetType = UNSET  # the oldest release that can run it. Those before 0.23 refuse the key
+    state: dict[str, Any] | UnsetType = UNSET  # the keys that last between runs, with their first values as in JSON

@@ -32,10 +32,12 @@ def can_be_stale(table: Table, key: str, state: TickState) -> bool:
     """Return whether a tick with data can become stale. A success of another scheduler would stay so for ever.
 
     A failed run of this cluster can, whoever has its job now. A repair would keep its outdated work otherwise.
+    No tick of a job with state can, because no repair repeats it.
     """
     row = table.rows.schedules.get(key)
     elsewhere = row is not None and row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER
-    return row is not None and not (elsewhere and state is TickState.SUCCESS)
+    is_final = elsewhere and state is TickState.SUCCESS
+    return row is not None and not (is_final or row.terms.has_state)
 
 
 def changed_at(table: Table, job: JobKey, ticks: Iterable[int]) -> int:

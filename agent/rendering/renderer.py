@@ -299,6 +299,8 @@ class Renderer:
     def lacks_output(self, run: Run, instance: Instance) -> bool:
         """Return whether a template of an instance reads an output that the run lacks. Raises BlobError."""
         plan, outputs = instance.plan, task_outputs.outputs_of_run(run)
+        if plan.is_generated:
+            return False
         try:
             if plan.at_once is None or plan.item_of:
                 self._compile(run, plan.name, Masked(), outputs)

@@ -47,6 +47,7 @@ from agent.runtable.rows.model import (
 from agent.runtable.rows.notification_rows import Endpoint, Event
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Schedule, shared
+from agent.runtable.rows.state_rows import StoredState
 from agent.runtable.rows.tick_rows import TickRecord
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.snapshot import Image, ImageReader
@@ -513,6 +514,14 @@ class Table:
         self.put_record(key, None)
         del self.rows.high_water[key]
 
+    def put_state(self, key: str, row: StoredState | None) -> None:
+        """Store the state of a job or an asset. None deletes it."""
+        if row is None:
+            self.rows.states.pop(key, None)
+        else:
+            self.rows.states[key] = row
+        self.size(f"state/{key}", row)
+
     def put_record(self, key: str, row: TickRecord | None) -> None:
         """Set the tick record of a job; None removes it."""
         records = self.rows.records
@@ -630,6 +639,8 @@ class Table:
             self._index_schedule(key, schedule)
         for key, record in rows.records.items():
             self._index_record(key, None, record)
+        for key, state in rows.states.items():
+            self.size(f"state/{key}", state)
         for name, token in rows.tokens.items():
             self.size(f"token/{name}", token)
 

@@ -50,6 +50,7 @@ from agent.service.replays.replays import Replays
 from agent.service.replays.request import ReplayRequest
 from agent.service.run_specs import RunSpecs
 from agent.service.stale.stale_ticks import StaleTicks
+from agent.service.states import States
 from agent.service.submit.runs import Runs
 from agent.service.submit.scheduled_runs import ScheduledRuns
 from agent.service.submit.tick_alerts import TickAlerts
@@ -75,6 +76,7 @@ class Service:
         self.tests = Tests(context)
         self.notifications = Notifications(context)
         self.catalog = Catalog(context)
+        self.states = States(context, self.catalog)
         self.access = AccessFiles(context, self.catalog)
         self.job_plans = JobPlans(context, self.catalog)
         self.stale = StaleTicks(context, self.catalog)

@@ -26,7 +26,7 @@ _LEVEL_OF_KEYS: Final = 20
 
 async def read(context: Context, run: Run, name: str) -> str | None:
     """Return the present value of a Variable for a run; None = no secret has it. Raises Refusal."""
-    await _require_dag(context, run)
+    await require_dag(context, run)
     renderer = context.renderer
     opened = renderer.opened(renderer.secrets(context.replica.table, run.project, run.namespace))
     try:
@@ -47,7 +47,7 @@ async def write(context: Context, run: Run, name: str, value: str | None, key: s
     A DAG can write in every run. So the audit list gets no entry, and blocked instances do not use up their attempts.
     key: as the task has written it. Keys such as `a-b` and `a.b` have one name, and only the first gets it.
     """
-    await _require_dag(context, run)
+    await require_dag(context, run)
     if value is None and key and key_of(context, run, name) not in (None, key):
         return
     try:
@@ -81,12 +81,14 @@ async def _write(context: Context, run: Run, name: str, value: str | None, key: 
             raise
 
 
-async def _require_dag(context: Context, run: Run) -> None:
+async def require_dag(context: Context, run: Run) -> None:
     """Raise Refusal unless a run is that of a DAG, whose tasks get all Variables at their start anyway."""
     await context.fetch_missing([run.bundle])
     job = (await asyncio.to_thread(context.renderer.bundle, run.bundle)).job
     if not any(step_kind(task.config).of_dag for task in tasks_of(job).values()):
-        raise Refusal("not_allowed", f"only the tasks of Airflow's DAGs have Variables, and {run.job} is no DAG", 403)
+        raise Refusal(
+            "not_allowed", f"only the tasks of Airflow's DAGs have Variables and assets, and {run.job} is no DAG", 403
+        )
 
 
 def _check_room(context: Context, run: Run, name: str, size: int) -> None:

@@ -64,6 +64,7 @@ class With:
     secrets: Mapping[str, Secret] = field(default_factory=dict, repr=False)
     files: Mapping[str, str] = field(default_factory=dict)
     environment: str = ""
+    state: Mapping[str, Any] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from agent.jobspec import state
 from agent.jobspec.bundle import Place, with_upper_case
 from agent.jobspec.errors import PluginError, Problem, SpecError
 from agent.jobspec.files import params
@@ -42,6 +43,12 @@ class CaseChecks:
         _made, wrong = params.values(declared, values.params)
         for name, message in wrong.items():
             yield case.problem(f"with.params.{name}", message.partition(": --param")[0])
+        try:
+            state.changed(job.spec.state or {}, values.state)
+        except ValueError as error:
+            yield case.problem("with.state", str(error))
+        if not job.spec.state and any(one.key == "new_state" for one in case.expect):
+            yield case.problem("expect.new_state", f"the job {case.job} has no `state`")
         if values.config:
             names = names_of_config(job.source)
             known = names.config | (names.variables or frozenset())

@@ -12,6 +12,7 @@ from agent.jobspec.errors import Position, Problem
 from agent.jobspec.files.declared_params import as_json
 from agent.jobspec.files.job import JOB_NAME
 from agent.jobspec.files.node_reader import Reader, Reading
+from agent.jobspec.files.state import read_state
 from agent.jobspec.yaml_document import (
     Entry,
     MappingNode,
@@ -233,6 +234,7 @@ class CaseReader:
             secrets=read_secrets(reader.child("secrets")),
             files=reader.string_map("files"),
             environment=reader.string("environment", ""),
+            state=read_state(reader),
         )
         self._check_paths(reader, "files", values.files)
         if values.files and self._scope is Scope.NONE:

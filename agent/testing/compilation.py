@@ -47,6 +47,8 @@ def bundle_for(index: JobIndex, case: Case, folder: str) -> Bundle:
     values, _wrong = params.values(job.spec.params, given)
     changes = {name: in_folder(text, folder) for name, text in case.with_.config.items()}
     spec = with_config(index.with_ticks(job.spec), changes)
+    if spec.state:
+        spec = replace(spec, state=spec.state | with_texts(case.with_.state, lambda text: in_folder(text, folder)))
     variables = {name: in_folder(text, folder) for name, text in case.with_.variables.items()}
     bundle = bundle_of(index.folder, job.source, spec, values)
     return replace(bundle, variables={**bundle.variables, **with_upper_case(variables)})

@@ -140,6 +140,7 @@ OF_RUN: Final[Mapping[str, Check]] = {"state": _STATE_OF_RUN, "reason": _REASON}
 OF_TEST: Final[Mapping[str, Check]] = {
     **OF_RUN,
     **COMPILED,
+    "new_state": _mapping_of(_check_any),
     "order": _check_order,
     "notifications": _check_notifications,
 }

@@ -76,6 +76,8 @@ class RunResults:
         run = self._runs[self._own]
         if key == "state":
             return self._state
+        if key == "new_state":
+            return self._client.get(["projects", run["project"], "jobs", self._own, "state"], consistent=True)["value"]
         if key == "notifications":
             return [found for one in self._runs.values() for found in one.get("notifications", ())]
         return run[key]

@@ -22,6 +22,7 @@ from agent.testing.job_index import JobIndex, errors_of
 from agent.testing.outcome import Outcome, State
 from agent.testing.run_results import RunResults
 from agent.testing.sandbox import NotPossible, Sandbox
+from prime._contract import STATE_LOAD, STATE_SAVE
 
 WAIT_S: Final = 2  # of one request for the end of a run; afterwards the thread looks whether it must stop
 MASK: Final = "***"
@@ -103,6 +104,7 @@ def _started(sandbox: Sandbox, runs: dict[str, dict[str, Any]], *, real: bool) -
         f"{job}/{instance['item_of'] or instance['name']}"
         for job, run in sorted(runs.items())
         for instance in run["instances"]
+        if instance["name"] not in (STATE_LOAD, STATE_SAVE)
         if instance["attempts"] and instance["items"] is None and sandbox.is_real(job, instance["name"]) is real
     )
     return tuple(dict.fromkeys(found))

@@ -132,6 +132,9 @@ class Sandbox:
             by_namespace.setdefault(job.source.namespace, []).append(job_body(job.source))
         for namespace, specs in by_namespace.items():
             send_jobs(partial(self.client.post, [*project, "namespaces", namespace, "jobs"]), {"specs": specs})
+        if values.state:
+            body = {"value": with_texts(values.state, self._text), "version": 0, "reason": "with.state"}
+            self.client.put([*project, "jobs", self._case.job, "state"], body)
 
     def submit(self) -> dict[str, Any]:
         """Start the run or the pipeline of the test, and return the response."""

@@ -65,6 +65,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         gone: why there is no value.
         url, offset, size, hash: where a task has stored the file, and what it finds there.
         held: where the agents have stored it. Only they write this.
+        state: the function's changes of its job's state. They count also if the value is gone.
         tables: what `prime.wrote` has reported, in the form of the output `tables`.
         by_code: it is gone because of what its function returns, so another attempt would lose it too.
     """
@@ -80,6 +81,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     size: _Count = 0
     hash: str = ""
     held: Held | None = None
+    state: dict[str, object] = {}
     tables: dict[str, object] = {}
     by_code: bool = False
 
@@ -112,7 +114,9 @@ def blob_of(header: Header, tree: bytes = b"") -> bytes:
 def gone_blob(cause: str, header: Header | None = None) -> bytes:
     """Return the outputs blob for a value that is gone. It keeps the description of `header`."""
     header = header or Header()
-    return blob_of(Header(about=header.about, tables=header.tables, gone=cause, by_code=header.by_code))
+    return blob_of(
+        Header(about=header.about, tables=header.tables, gone=cause, by_code=header.by_code, state=header.state)
+    )
 
 
 def gone_value(cause: str, run_id: str, *, of_tick: bool, for_tick: bool, by_code: bool = False) -> bytes:

@@ -11,6 +11,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -21,10 +22,11 @@ from agent.executor_registry import fetch
 from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.task_outputs import OutputsRefused
 from agent.leases.interface import FOREVER, LeaseGuard
+from agent.rendering.renderer import Renderer
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
 from agent.runtable.rows.model import Reason, Run, policy_of
-from agent.security.keyring import Keyring, SecretError
+from agent.security.keyring import SecretError
 from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, StoreError, ValueGone, is_full
 from agent.store.journal import JournalEntry
 from agent.store.logs import LogStore
@@ -44,6 +46,7 @@ from agent.worker.name_case import ignores_case, refuse_twin
 from agent.worker.output_collector import VALUE, CollectedOutputs, fetch_closed
 from agent.worker.preparation import STOP_GRACE_S, Blocked, Preparer, Settings
 from agent.worker.reporter import Reporter
+from agent.worker.run_state import RunStates
 from agent.worker.value_collector import LargeValue
 from agent.worker.value_delivery import deliver
 from agent.worker.wanted import NoInput
@@ -55,6 +58,7 @@ from executors.given import NAME as GIVEN
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
+_OwnWork = Callable[[LocalAttempt], Awaitable[tuple[str, ...] | bytes]]  # gives items, or outputs
 
 UNPREPARED: Final = (SpecError, PluginError, StoreError, ValueError, OSError)  # why an attempt cannot be prepared
 LOG_DRAIN_S: Final = 60.0  # how long the end of an attempt waits for the rest of its output
@@ -77,11 +81,12 @@ class AttemptRunner:
         lease: LeaseGuard,
         workspaces: Workspaces,
         kept: KeptFolders,
-        keyring: Keyring,
+        renderer: Renderer,
     ) -> None:
         self.replica, self._records, self._workspaces, self._kept = replica, records, workspaces, kept
         self._executors, self._preparer, self._reporter = executors, preparer, reporter
-        self._logs, self._settings, self._lease, self._keyring = logs, settings, lease, keyring
+        self._logs, self._settings, self._lease, self._keyring = logs, settings, lease, renderer.keyring
+        self._states = RunStates(replica, renderer)
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)
         self._ignores_case = ignores_case(settings.attempts.parent)
         self.starts = 0
@@ -94,8 +99,8 @@ class AttemptRunner:
         """
         if entry is not None and entry.outcome is not None:
             return msgspec.msgpack.decode(entry.outcome, type=EndNote)
-        if self._finds_items(attempt) and not attempt.internal_error:
-            return await self._find_items(attempt)
+        if (work := self._own_work(attempt)) is not None and not attempt.internal_error:
+            return await self._without_process(attempt, work)
         if entry is None and attempt.adopted:  # its start deadline is in the past: it is never started here
             entry = await self._records.intend(attempt, None, 0.0)
         if attempt.internal_error:
@@ -113,20 +118,24 @@ class AttemptRunner:
         note = await self._with_workspace(attempt, await self._with_fencing(attempt, note))
         return await self._with_outputs(attempt, note)
 
-    def _finds_items(self, attempt: LocalAttempt) -> bool:
-        """Return whether the attempt only finds the values of a `for_each`. The task's items then do the work."""
+    def _own_work(self, attempt: LocalAttempt) -> _OwnWork | None:
+        """Return what the worker does in place of a process: it finds the values of a `for_each`, or moves a state."""
         run = self.replica.table.rows.runs.get(attempt.run_id)
         instance = run.instance(attempt.instance) if run is not None else None
-        return instance is not None and instance.plan.at_once is not None
+        if instance is not None and instance.plan.is_generated:
+            return self._states.run_hook
+        return self._items_from_disk if instance is not None and instance.plan.at_once is not None else None
 
-    async def _find_items(self, attempt: LocalAttempt) -> EndNote:
+    async def _without_process(self, attempt: LocalAttempt, work: _OwnWork) -> EndNote:
         try:
-            items = await self._prepare(attempt, self._items_from_disk)
+            result = await self._prepare(attempt, work)
         except UNPREPARED as error:
             return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, str(error))
-        if items is None:
+        if result is None:
             return await self._records.refuse(attempt, Reason.CANCELLED, "it was stopped before it began")
-        return await self._records.found_items(attempt, items)
+        if isinstance(result, bytes):
+            return await self._records.without_process(attempt, result)
+        return await self._records.found_items(attempt, result)
 
     async def _end_after_internal_error(self, attempt: LocalAttempt, entry: JournalEntry | None) -> EndNote:
         why = f"an internal error of the agent ({attempt.internal_error}); see the agent's log"
@@ -353,6 +362,7 @@ class AttemptRunner:
         if attempt.user and executor is not None and (why := await user_refusal(executor, attempt.user, access)):
             where = f"the executor {attempt.executor} of the agent {self._settings.agent_id}"
             raise Blocked(f"the policy of its namespace has the user {attempt.user}, which {where} cannot use: {why}")
+        await self._states.check_start(attempt, run)
         await self._workspaces.open(attempt, run)
         inputs = await self._preparer.inputs(attempt, run, self.replica, self._reporter.network)
         prepared = await self._preparer.prepare_attempt(attempt, run, attempt.sealed, outputs_of_run(run), inputs)
@@ -474,10 +484,16 @@ class AttemptRunner:
             note = msgspec.structs.replace(note, reason=note.reason or Reason.AGENT_LOST)
         elif collected.large is not None:
             collected = await self._stored(collected.large, collected.note, run)
-        elif collected.report is not None and collected.data is not None:
-            collected = await self._with_report(collected.report, collected.data, collected.note, run)
         elif collected == CollectedOutputs(of_function=True) and note.exit_code == 0 and attempt.executor != GIVEN:
             collected = CollectedOutputs.gone("its process has ended without returning one")
+        try:
+            if note.reason is None:
+                await self._prepare_once(attempt, partial(self._states.check_end, run=run, outputs=collected))
+        except UNPREPARED as error:
+            note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, message=str(error))
+            collected = CollectedOutputs(note=collected.note)
+        if collected.report is not None and collected.data is not None:
+            collected = await self._with_report(collected.report, collected.data, collected.note, run)
         message = "; ".join(text for text in (note.message, collected.note) if text)
         return msgspec.structs.replace(note, outputs=collected.data, message=message[:MESSAGE_MAX])
 

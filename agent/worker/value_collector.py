@@ -92,8 +92,8 @@ def collect_value(
     sought = sought_secrets(secrets)
     long = {secret for secret in sought if len(secret) >= SHORT_SECRET}
     texts = [header.about.type, header.gone, header.url, *header.warnings, *(one.name for one in header.about.columns)]
-    if contains_secret(texts, long):
-        return Header(gone=SECRET, by_code=True), None
+    if (in_state := contains_secret([*header.state.values()], sought)) or contains_secret(texts, long):
+        return Header(gone="its changes of the state contain a secret" if in_state else SECRET, by_code=True), None
     if contains_secret(header.tables, long):
         if size > BYTES_MAX:  # such a file is stored as it is
             return Header(gone="a name that it has given to prime.wrote contains a secret"), None

@@ -131,7 +131,7 @@ class Worker:
             self._lease,
             self.workspaces,
             self.kept,
-            renderer.keyring,
+            renderer,
         )
         self.ended_counts: Counter[tuple[str, str]] = Counter()  # (executor, reason) since this agent started
 

@@ -135,8 +135,12 @@ class Preparing:
         """See Preparer: there is nothing."""
 
     async def collect_outputs(self, attempt: LocalAttempt, run: Run, now: object, outputs: object) -> CollectedOutputs:
-        """See Preparer: nothing is put out."""
-        return CollectedOutputs()
+        """See Preparer: only a job with state has outputs."""
+        load = run.instance("state-load")
+        if load is None or load.outputs is None:
+            return CollectedOutputs()
+        before = msgspec.json.decode(self._agent.service.context.blobs.get(load.outputs))["value"]["runs"]
+        return CollectedOutputs(msgspec.json.encode({"_state": {"runs": [*before, run.id]}}))
 
 
 class AgentProcess:
@@ -225,9 +229,10 @@ class AgentProcess:
             keep_ended_s=5.0,
         )
         nothing: Any = None
-        no_blobs: Any = SimpleNamespace(blobs=None, keyring=None)
+        real = self.service.context.renderer
+        renderer: Any = SimpleNamespace(blobs=real.blobs, bundle=real.bundle, keyring=None)
         worker = Worker(
-            self.replica, cast("Any", host.journal), nothing, executors, no_blobs, nothing, settings, leases
+            self.replica, cast("Any", host.journal), nothing, executors, renderer, nothing, settings, leases
         )
         preparer = cast("Any", Preparing(self))
         for part in (worker, worker.runner, worker.runner.finder, worker.orphans):

@@ -17,6 +17,7 @@ from consensus.messages import Entry, EntryKind
 from tests.chaos.check_notifications import NotificationChecks
 from tests.chaos.check_replays import ReplayChecks
 from tests.chaos.check_schedules import ScheduleChecks
+from tests.chaos.check_states import StateChecks
 from tests.chaos.check_waits import WaitChecks
 from tests.chaos.clocks import Clocks
 from tests.chaos.machine import Step
@@ -40,6 +41,7 @@ SAID_TWICE: Final = (  # of which the second does nothing, whenever it comes
     c.ScheduleTicks,
     c.Delivered,
     c.NotDelivered,
+    c.PutState,
 )
 
 
@@ -71,6 +73,7 @@ class Checks:
         self.replays = ReplayChecks(self.waits.ticks)
         self.notices = NotificationChecks(cluster)
         self.schedules = ScheduleChecks()
+        self.states = StateChecks()
         self.clocks = Clocks(cluster)
 
     def answered(self, key: str, run_id: str) -> None:
@@ -107,6 +110,7 @@ class Checks:
         self.replays.look(table, done, steps)
         self.notices.look(table, done, steps)
         self.schedules.look(table, done)
+        self.states.look(table, applied)
         if self._cluster.chaos.clocks:
             self.clocks.look(table, done, steps)
         if steps:

@@ -80,3 +80,4 @@ JOBS: Final = (
     _job(SOURCE, "  on_agent_lost: rerun\n" + _PROBLEMS),
     _job(REPORT, "  max_active_runs: 3\n" + _TOLD + _DEPENDS),
 )
+WITH_STATE: Final = _job("cursor", "state: {runs: []}\n")  # its task adds the id of its run

@@ -105,7 +105,7 @@ class Chaos:
     pods: which share of these has its work in an engine that the agents share (`pods`).
     users: who run the jobs of `jobs`. schedules: whether some of these run by themselves.
     crowd: whether `check_progress` looks at a crowd in the end. clocks: whether wall clocks are compared, and jump.
-    scaling: whether ephemeral agents come and go.
+    scaling: whether ephemeral agents come and go. state: whether users also run a job with state.
     """
 
     seed: int
@@ -124,6 +124,7 @@ class Chaos:
     schedules: bool = False
     clocks: bool = False
     scaling: bool = False
+    state: bool = False
 
     def random(self, name: str) -> random.Random:
         """A source of its own for each purpose."""
@@ -133,6 +134,7 @@ class Chaos:
 def make(seed: int, length_s: float = 600.0) -> Chaos:
     """The plan of a seed. In a quarter of them clocks jump too, a fifth has long leases, and another quarter scales."""
     plan = _steady(seed, length_s)
+    plan = replace(plan, state=plan.schedules)  # both need the newest release
     if seed % 5 == 4:
         plan = replace(plan, terms=LONG_TERMS, strikes=plan.strikes[::LONG_SHARE])
     return with_jumps(plan) if seed % 4 == 3 else with_scaling(plan) if seed % 4 == 2 else plan

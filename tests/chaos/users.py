@@ -18,7 +18,7 @@ from agent.service.jobs.job_choice import JobChoice
 from agent.service.pipelines import Scope
 from agent.service.repair.request import NamedTick, RepairRequest
 from tests.chaos.cluster import ChaosCluster
-from tests.chaos.jobs import JOBS, LIMITED, PROJECT, PROJECT_CONFIG, REPORT, SOURCE
+from tests.chaos.jobs import JOBS, LIMITED, PROJECT, PROJECT_CONFIG, REPORT, SOURCE, WITH_STATE
 from tests.chaos.requests import Answer, Asking, Request
 
 FIRST: Final = datetime(2023, 11, 1, tzinfo=UTC)  # of the hours that ticks are of; the simulation is later
@@ -54,6 +54,8 @@ class Users:
             (2, self._retry_pipeline),
             (1, self._retry_event),
         ]
+        self._jobs = (*JOBS, WITH_STATE) if cluster.chaos.state else JOBS
+        self._ways += [(12, self._with_state)] if cluster.chaos.state else []
         if cluster.chaos.users:
             cluster.agenda.after(0, self._apply)
 
@@ -71,7 +73,7 @@ class Users:
 
         async def apply(service: Service) -> Answer:
             await service.catalog.put_project(PROJECT, config=config)
-            return (await service.catalog.put_jobs(PROJECT, "n", JOBS)).index, ""
+            return (await service.catalog.put_jobs(PROJECT, "n", self._jobs)).index, ""
 
         if not self._cluster.checks.has_jobs:
             self._ask("", apply)
@@ -118,6 +120,9 @@ class Users:
         job = self._rng.choice(LIMITED)
         for _ in range(self._rng.choice([1, 1, 2, 4])):
             self.run(job, RunRequest())
+
+    def _with_state(self) -> None:
+        self.run("cursor", RunRequest())
 
     def _gated(self) -> None:
         at = hour(self.hour + self._rng.choice([-3, -2, -1, 0, 1]))

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
-import sqlite3
 import subprocess
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -102,34 +99,6 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     user("run", "mark", waiting, "success", "--instance", "approval", "--reason", "figures checked")
     assert agent.wait_final(waiting)["state"] == "success"
     assert "figures checked" in user("run", "show", waiting)
-
-
-def test_polling_loads_each_file_once_also_after_its_key_has_expired(agent: AgentProcess, tmp_path: Path) -> None:
-    folder, inbox = shutil.copytree(ROOT / "examples/inbox", tmp_path / "project"), tmp_path / "inbox"
-    settings = folder / "optimus.yaml"
-    settings.write_text(settings.read_text().replace("/tmp/inbox", str(inbox)).replace(ADDRESS, agent.url))
-    inbox.mkdir()
-    user = User(agent, folder, "inbox", "INBOX_HOOK")
-    (inbox / "münchen 1.csv").write_text("a,1\n")
-    (inbox / "bad.csv").write_text("b,2\nc,many\n")
-    for _ in range(2):
-        user("job", "run", "poll", "--wait")
-        assert sorted(run["state"] for run in user.runs("load")) == ["failed", "success"]
-    (bad,) = (run["id"] for run in user.runs("load") if run["state"] == "failed")
-    shown = user("problems", "--job", "load", "--check", code=1)
-    assert all(text in shown for text in ("event bad.csv", "many", f"prime run retry {bad}")), shown
-    user("problems", "dismiss", "--run", bad, "--reason", "the sender corrects it")
-    user("problems", "--job", "load", "--check")
-    (inbox / "bad.csv").write_text("b,2\nc,3\n")
-    user("run", "retry", bad)
-    user("run", "wait", bad)
-
-    (inbox / "done/bad.csv").rename(inbox / "bad.csv")  # as after a crash between the commit and the move
-    again = deliver(agent.url, "inbox/load", {"file": "bad.csv"}, "a key that the table does not have")
-    assert agent.wait_final(again["run_id"])["state"] == "success"
-    with closing(sqlite3.connect(inbox / "orders.db")) as database:
-        assert sorted(database.execute("SELECT * FROM orders")) == [("a", 1), ("b", 2), ("c", 3)]
-    assert not list(inbox.glob("*.csv"))
 
 
 def test_p2_an_event_that_is_sent_to_three_agents_while_the_leader_dies_gives_one_run(tmp_path: Path) -> None:

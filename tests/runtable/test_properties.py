@@ -487,6 +487,18 @@ class RunTableMachine(RuleBasedStateMachine):
     def record_a_kept_folder(self, before: str, mark: str, written: bool) -> None:
         self.driver.say(c.SetKeptFolder(self.driver.now_ms, "p/n", KeptFolder(mark, "a1", written), before))
 
+    @rule(
+        pick=PICK,
+        key=st.sampled_from(["", "asset"]),
+        version=st.integers(0, 2),
+        value=st.sampled_from([b"{}", b'{"a":1}']),
+    )
+    def put_a_state(self, pick: int, key: str, version: int, value: bytes) -> None:
+        for run_id, name in self._picked(pick):
+            writer = run_id, name, self.driver.attempt(name, run_id).number
+            self.driver.say(c.PutState(self.driver.now_ms, key, version, value, writer))
+        self.driver.say(c.PutState(self.driver.now_ms, "p/j", version, value, None))
+
     @rule(pick=PICK, slot=st.sampled_from(Slot), pool=st.booleans())
     def lend_a_slot_or_take_it_back(self, pick: int, slot: Slot, pool: bool) -> None:
         for run_id, name in self._picked(pick):

@@ -6,14 +6,14 @@ import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from agent.cli.commands import local_job, named_run
 from agent.cli.commands.submission import params_of
 from agent.cli.common import REFUSED, USAGE, client_errors, fail, listed, make_client
 from agent.cli.terminal.streams import plain
 from agent.client_errors import Refused
-from prime._contract import INPUTS_FILE
+from prime._contract import INPUTS_FILE, STATE_LOAD
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -72,6 +72,14 @@ class SourceRun:
         given = {name: as_given(declared[name], one) for name, one in (values or {}).items() if name in declared}
         texts = {name: one if isinstance(one, str) else json.dumps(one) for name, one in given.items()}
         return [f"{name}={text}" for name, text in texts.items() if name not in own]
+
+    def state(self) -> dict[str, Any]:
+        """Return the state that it has loaded; nothing if its job had none."""
+        if not any(one["name"] == STATE_LOAD for one in self.detail["run"]["instances"]):
+            return {}
+        with client_errors():
+            found = self.client.get(("runs", self.id, "outputs"), instance=STATE_LOAD)["outputs"]
+        return dict(found[0]["outputs"].get("value", {})) if found else {}
 
     def chosen(self, instance: str | None, item: str | None) -> tuple[str | None, str | None]:
         """Return --instance and --item. The former can name an item, and its default is the only step that failed."""

@@ -13,6 +13,7 @@ from agent.cli.commands.days import applied_time, day_option, local_data, local_
 from agent.cli.commands.job_choice import as_query, choice_options, jobs_argument, take_choice
 from agent.cli.commands.job_exec import exec_
 from agent.cli.commands.job_install import install
+from agent.cli.commands.job_state import job_state
 from agent.cli.commands.local_job import checked, find, instance_of, local_run
 from agent.cli.commands.schedule import disable, enable, next_of, reason_of, rename, show_ticks, tick_record
 from agent.cli.commands.submission import (
@@ -99,6 +100,7 @@ def job() -> None:
 job.add_command(enable)
 job.add_command(disable)
 job.add_command(rename)
+job.add_command(job_state)
 job.add_command(tick_record)
 job.add_command(plan)
 job.add_command(exec_)

@@ -16,6 +16,7 @@ import click
 
 from agent.cli.commands.days import day_option, local_data, local_time
 from agent.cli.commands.exec_inputs import SourceRun, as_file
+from agent.cli.commands.job_state import show_new_state, starting_from
 from agent.cli.commands.local_job import checked, instance_of, local_run
 from agent.cli.commands.named_run import stripped
 from agent.cli.commands.submission import config_option, data_options, interval_of, param_option
@@ -77,6 +78,7 @@ NOT_GIVEN: Final = (
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help='Outputs of upstream jobs, as JSON: {"JOB": {"KEY": VALUE}}, or the content of an .inputs.json.',
 )
+@click.option("--state", help="Values of the job's state. Default: its first values. Nothing is saved.", metavar="JSON")
 @click.option(
     "--debug",
     is_flag=True,
@@ -100,6 +102,7 @@ def exec_(
     item: str | None,
     outputs: Path | None,
     inputs: Path | None,
+    state: str | None,
     debug: bool,
     since: str | None,
     until: str | None,
@@ -129,6 +132,7 @@ def exec_(
         interval, param = interval or source.interval, (*source.params(but=param), *param)
         instance, item = source.chosen(instance, item)
     folder, job, bundle = local_run(name, interval, asset, config, param, keeps_imports=True)
+    bundle = starting_from(bundle, source.state() if source is not None else {}, state)
     moment = source.at if source is not None else local_time(bundle, at, day).replace(microsecond=0)
     instance, number = _numbered(bundle, instance, item) if source is None else (instance, None)
     instance, environment = instance_of(folder, bundle, instance), environment_of(folder)
@@ -181,6 +185,8 @@ def exec_(
         formatting.note(plain(f"note: {written.note}"))
     if written.data is not None:
         _show(written.data)
+    if bundle.job.state and code == 0:
+        show_new_state(bundle.job.state, written, is_item=value is not None)
     raise SystemExit(code)
 
 

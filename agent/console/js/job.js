@@ -26,6 +26,7 @@ import {
   withCode,
   withCommands,
 } from "./format.js";
+import { jobState } from "./job-state.js";
 import { eventLines, problemLines, readProblems, staleLines } from "./problems.js";
 import { backfill } from "./repair.js";
 import { guarded, lacks, may } from "./rights.js";
@@ -76,6 +77,8 @@ export default function job(project, name) {
   let record = null;
   /** @type {import("./problems.js").Problems | null} */
   let problems = null;
+  /** @type {Schemas["StateValueAnswer"] | null} */
+  let state = null;
   let ranges = RANGES;
   let started = false;
   let allSteps = false;
@@ -102,9 +105,10 @@ export default function job(project, name) {
       row = found.jobs[0];
       session.agent = found.meta.agent;
       if (!row) throw new Problem(404, { detail: `There is no job ${name} in the project ${project}.` });
-      [record, problems] = await Promise.all([
+      [record, problems, state] = await Promise.all([
         row.schedule && getNewer(`${path}/record`, { limit: ranges, until: parameters().get("until") }),
-        row.schedule || row.on_event ? readProblems({ project, job: name }) : null,
+        readProblems({ project, job: name }),
+        detail.spec.state ? get(`${path}/state`) : null,
         code.read(),
       ]);
     },
@@ -142,6 +146,7 @@ export default function job(project, name) {
               "Run now",
             ),
             row.schedule &&
+              !state &&
               el(
                 "button",
                 action(row, () =>
@@ -207,7 +212,13 @@ export default function job(project, name) {
               el("pre", { tabindex: 0 }, detail.yaml),
             ),
           ),
-          el("div", { class: "stack" }, upcoming(row, ticks, !record), around(graph, edges, project, name)),
+          el(
+            "div",
+            { class: "stack" },
+            upcoming(row, ticks, !record),
+            state && jobState(state),
+            around(graph, edges, project, name),
+          ),
         ),
       );
     },

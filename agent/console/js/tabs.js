@@ -4,6 +4,7 @@ import { say } from "./dialogs.js";
 import { draw, el, own, roving } from "./dom.js";
 import { bytes, clipped, count, sentence, time, withCommands } from "./format.js";
 import { labels } from "./items.js";
+import { readRunState, runState, stateHooks } from "./job-state.js";
 import { asText, stringify } from "./json.js";
 import { guarded, lacks, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
@@ -20,9 +21,12 @@ const TITLES = {
   code: "Code",
   files: "Rendered files",
   outputs: "Outputs",
+  state: "State",
   diff: "Changes since the last success",
   notes: "Notes",
 };
+/** @param {Schemas["RunView"]} run */
+const tabsOf = (run) => Object.entries(TITLES).filter(([tab]) => tab !== "state" || stateHooks(run).length);
 /** Where the data of a tab is, below the run. @type {Record<string, string>} */
 const PATHS = { files: "assets", outputs: "outputs", diff: "diff?success=true" };
 
@@ -75,6 +79,7 @@ export function tabsView(log, code) {
     if (state.data instanceof Problem && state.data.code === "no_previous_run")
       return quiet("The job had no successful run before this one.");
     if (state.data instanceof Error) return el("p", { class: "quiet" }, withCommands(sentence(state.data.message)));
+    if (tab === "state") return runState(explained.run, state.data);
     const named = labels(explained.run.instances);
     const first = new Set(visible.map((one) => one.name));
     const rank = (/** @type {string} */ item) => (!item ? 0 : first.has(item) ? 1 : 2);
@@ -102,7 +107,7 @@ export function tabsView(log, code) {
         "div",
         { class: "tabbed" },
         bar,
-        Object.keys(TITLES).map((tab) =>
+        tabsOf(explained.run).map(([tab]) =>
           el(
             "div",
             { class: "panel", role: "tabpanel", "aria-labelledby": `tab-${tab}`, hidden: tab !== shown },
@@ -115,7 +120,7 @@ export function tabsView(log, code) {
       const noted = run.audit.filter((entry) => entry.what.startsWith(NOTE)).length;
       draw(
         bar,
-        Object.entries(TITLES).map(([tab, title]) =>
+        tabsOf(run).map(([tab, title]) =>
           el(
             "button",
             {
@@ -137,7 +142,7 @@ export function tabsView(log, code) {
         (from, way, all) => all[all.indexOf(from) + (way === "left" ? -1 : way === "right" ? 1 : 0)],
       );
       if (shown === "code") code.drawn();
-      if (!(shown in PATHS)) return;
+      if (!(shown in PATHS || shown === "state")) return;
       const state = (states[shown] ??= { most: PAGE });
       // Many items change too often to count.
       const counted = run.instances.filter((one) => !one.item_of || run.instances.length <= PAGE);
@@ -145,7 +150,7 @@ export function tabsView(log, code) {
       if (state.asked === progress) return;
       state.asked = progress;
       const path = `/runs/${run.id}/${PATHS[shown]}`;
-      const data = await get(path)
+      const data = await (shown === "state" ? readRunState(run) : get(path))
         .catch((error) =>
           error.status === 413 && path.endsWith("/outputs") ? get(path, { brief: true }) : Promise.reject(error),
         )

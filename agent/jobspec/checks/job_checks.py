@@ -169,7 +169,8 @@ def _check_needs_ticks(job: JobSpec, presets: Collection[str] | None, report: _R
         return
     known = {INCREMENTAL: "built in", **dict.fromkeys(presets or (), "own")}
     if find_preset(known, job.task.window.preset) == "built in":
-        message = "with the incremental window no later run covers a failed tick; use all, or another window"
+        message = "with the incremental window no later run covers a failed tick"
+        message += "; keep the last end in the state" if job.state else "; use all, or another window"
         report("behavior.needs_ticks", message, Severity.WARNING)
 
 

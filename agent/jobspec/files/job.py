@@ -27,6 +27,7 @@ from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.retry import read_job_retry
 from agent.jobspec.files.schedule_dates import read_date, read_day, read_times
+from agent.jobspec.files.state import with_state
 from agent.jobspec.files.steps import read_work
 from agent.jobspec.files.tables import read_tables
 from agent.jobspec.files.trigger import with_trigger
@@ -64,6 +65,7 @@ from agent.jobspec.jobspec import (
     WindowSpec,
 )
 from agent.jobspec.limits import ENTRIES_MAX
+from agent.jobspec.state import why_not_repeated
 from agent.jobspec.timing import cron, time_lists
 from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
 from agent.jobspec.yaml_document import MappingNode, Problems, compose, shorten
@@ -227,7 +229,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         reader.find(key)
     if not reader.has("steps") and reader.find("window") is not None:
         reader.problem("window", "has no effect here; it belongs to task.window", Severity.WARNING)
-    job = with_trigger(_with_revision(job, reader), reader)
+    job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     reader.close(_MOVED)
     return job
 
@@ -236,6 +238,8 @@ def _with_revision(job: JobSpec, reader: Reader) -> JobSpec:
     revision, since = reader.integer("revision", 1, minimum=1), read_day(reader, "revision_since")
     if revision != 1 and not (job.schedule.interval or job.schedule.after):
         reader.problem("revision", "has no effect; only the ticks of a schedule can become stale", Severity.WARNING)
+    elif revision != 1 and job.state:
+        reader.problem("revision", f"has no effect, because {why_not_repeated(job.name)}", Severity.WARNING)
     return replace(job, revision=UNSET if revision == 1 else revision, revision_since=since or UNSET)
 
 

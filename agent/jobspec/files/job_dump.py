@@ -17,6 +17,7 @@ from agent.jobspec.timing import duration, time_lists
 from agent.jobspec.timing.cron import load_location
 
 _RARE_LINE_ENDS = re.compile("[\x85\u2028\u2029]")
+_EXPONENT = re.compile(r"-?[0-9.]+[eE][+-]?[0-9]+")  # a number in `state`, although not in YAML 1.1
 _DIRECTIONS = re.compile("[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]")  # they reorder the text that a reader sees
 
 
@@ -48,6 +49,7 @@ class _Dumper(yaml.SafeDumper):
 def _represent_text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
     # Unusual line ends are escaped: written as they are, they would be read back as the usual one.
     style = '"' if _RARE_LINE_ENDS.search(text) or _DIRECTIONS.search(text) else "|" if "\n" in text else None
+    style = "'" if _EXPONENT.fullmatch(text) else style
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
 

@@ -16,6 +16,7 @@ from typing import Final
 
 import msgspec
 
+from agent.jobspec import state
 from agent.jobspec.bundle import Bundle, Planned, SensorSpec, before, plan, spec_of
 from agent.jobspec.errors import PluginError, Problem, SecretsNeeded, Severity, SpecError
 from agent.jobspec.files.params import Value
@@ -35,7 +36,7 @@ from agent.jobspec.timing import window
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.window import Interval
 from agent.jobspec.yaml_document import nearest
-from prime._contract import CALL, CALL_FILE
+from prime._contract import CALL, CALL_FILE, STATE_FILE
 
 BREAK_MARKER: Final = "\n--*--optimus-break-marker--*--\n"
 QUERY_ASSET: Final = "query.sql"
@@ -321,6 +322,9 @@ class _Compiler:
         except ValueError as error:
             raise SpecError([Problem(spec_file(self.job), *_START, "task.window", str(error))]) from error
         self.context = {**fixed_context(bundle, self.secrets), "tasks": self.tasks}
+        is_sensor = bool(self.job.state) and isinstance(spec_of(self.job, name), SensorSpec)
+        self.state = {} if is_sensor else state.for_templates(self.job, outputs)
+        self.context |= self.state
         if for_each and self.is_task:
             self.context[ITEM] = UNKNOWN_ITEM if item is None else msgspec.json.decode(item)
 
@@ -354,6 +358,8 @@ class _Compiler:
             )
         if config.get(CALL) and step_kind(config).values is not None:
             files = {**files, CALL_FILE: self._call(config[CALL], path)}
+        if self.state:
+            files = {**files, STATE_FILE: state.encoded(self.state["state"])}
         labels = job_labels(self.bundle)
         self._check_environment(config, system, labels, path)
         given = {key: value for key, value in config.items() if key not in system and key not in OWN_VARIABLES}
@@ -523,6 +529,8 @@ class _Compiler:
         early = self.tasks.later_instance_reason(missed) or self.too_early.get((missed or "").removeprefix("TASK__"))
         if missed == ITEM and self.task.for_each is not None and not self.is_task:
             early = "only the instances of the task have an item; use .tasks.TASK.results"
+        if missed == "state" and self.job.state and not self.state:
+            early = "the run has not loaded its state; it does so after the commands that it depends on"
         if asset and (other := self._step_with(missed)):
             early = f"it reads {missed}, which the step {other} has"
         if early is not None and asset:

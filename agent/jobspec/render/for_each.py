@@ -8,6 +8,7 @@ from functools import cache, partial
 
 import msgspec
 
+from agent.jobspec import state
 from agent.jobspec.bundle import Bundle, before, plan
 from agent.jobspec.errors import Code, Problem, SpecError
 from agent.jobspec.files.item_lists import listed, without_null
@@ -58,7 +59,13 @@ def items_of(
     system = system_variables(
         job.version, interval_of(bundle, at), scheduled_at=at, started_at=started_at.astimezone(UTC)
     )
-    context = {**fixed_context(bundle, {}), **system, "inst": system, "tasks": tasks}
+    context = {
+        **fixed_context(bundle, {}),
+        **system,
+        "inst": system,
+        "tasks": tasks,
+        **state.for_templates(job, outputs),
+    }
     open_params = bundle.open_params
     found: list[object] = []
     for text in for_each.values:

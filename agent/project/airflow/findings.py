@@ -55,7 +55,6 @@ _IN_SOURCE: Final = {
     r"Variable\.keys\(": "lists the Variables, which fails the task; keep the keys in one Variable",
     r"\brequest_input\(": "asks for human input, which fails the task; use a sensor",
     r"\binlet_events\b": "reads the past events of assets, which prime does not keep; use the triggering events",
-    r"\basset_state_store\b": "uses the state store of an asset, which fails the task; keep state elsewhere",
 }
 
 

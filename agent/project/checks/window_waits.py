@@ -89,7 +89,7 @@ def _with_builds(reader: Reader, direct: Mapping[JobKey, Reader]) -> Reader:
         for key in (key for key in below.links if key not in builds):
             job = direct[key].own.bundle.job
             by_default = is_whole_function(job) and takes_whole(reader.own, below.own, key[1])
-            if by_default or job.behavior.needs_ticks is NeedsTicks.LATEST:
+            if (by_default or job.behavior.needs_ticks is NeedsTicks.LATEST) and not job.state:
                 builds[key] = direct[key]
                 line.append(direct[key])
     return replace(reader, builds=builds)

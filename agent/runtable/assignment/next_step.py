@@ -23,10 +23,8 @@ def next_step(table: Table, ended: InstanceEnded) -> Assign | None:
     step, before = run.instance(name), run.instance(ended.instance)
     assert step is not None
     assert before is not None
-    if (
-        step.attempts
-        or {step.plan.kind, before.plan.kind} != {InstanceKind.TASK}
-        or ended.instance not in step.plan.after
-    ):
+    follows = {step.plan.kind, before.plan.kind} == {InstanceKind.TASK} and ended.instance in step.plan.after
+    is_hook_of_prime = step.plan.is_generated or before.plan.is_generated
+    if step.attempts or not (follows or is_hook_of_prime):
         return None
     return Assign(ended.time_ms, run_id, name, 1, ended.agent, ended.epoch)

@@ -13,6 +13,8 @@ MARK_ENDED: Final = "mark success: "  # begins the entry of an ended run that wa
 MARK_FAILED: Final = "mark failed: "  # the same of a successful run that was marked failed
 EVENT_DISMISSED: Final = "dismissed: "  # begins the note that closes the failed run of an event
 EVENT_REPEATED: Final = "retried as run "  # the same, if a new run has taken its place
+EVENT_AWAITED: Final = "the task that started this run has got its result"  # the same, of such a run
+BY_TASK: Final = "task:"  # begins the name of a caller that is a task
 CHANGES_MAX: Final = 1000  # entries that belong to no run, replay or event
 OVERRIDES_MAX: Final = 1000  # entries about overrides, in addition to these
 

@@ -34,6 +34,7 @@ from agent.runtable.rows.notification_rows import Announcement, Endpoint, Event,
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Dag, MissedReason, Schedule
 from agent.runtable.rows.session_rows import Session
+from agent.runtable.rows.state_rows import StoredState
 from agent.runtable.rows.tick_rows import TickRecord, TickResult
 from agent.runtable.rows.workspace_rows import Workspace
 
@@ -211,6 +212,7 @@ A plan can get no further field: the rules of earlier releases encode it again, 
 """
 LIMIT_MARK = 2**32
 """In the same way, this number plus `max_active` is the last of these codes."""
+GENERATED = "(prime)"  # as the plugin of an instance that no job describes. No plugin can have this name
 
 
 class InstancePlan(FrozenRow, frozen=True):
@@ -276,9 +278,14 @@ class InstancePlan(FrozenRow, frozen=True):
         return max(0, codes[-1] - LIMIT_MARK) if codes and self.at_once is None else 0
 
     @property
+    def is_generated(self) -> bool:
+        """Whether prime has added it to the run. The worker runs it without a process."""
+        return self.plugin == GENERATED
+
+    @property
     def needs_files(self) -> bool:
         """Whether it cannot run without the workspace, if its run has one."""
-        return self.sensor is None and self.kind not in SIDE_KINDS
+        return self.sensor is None and self.kind not in SIDE_KINDS and not self.is_generated
 
     @property
     def rerun(self) -> bool:
@@ -772,6 +779,8 @@ class TableImage(Row):
     environments: dict[str, str] = {}  # by project: the one that it was applied with, if any
     dags: dict[str, Dag] = {}  # by `project/job`
     kept: dict[str, KeptFolder] = {}  # by `project/namespace`
+    states: dict[str, StoredState] = {}  # of jobs by `project/job`, and of assets by `asset_key`
+    task_runs_since_ms: Count = 0  # the upgrade from which failed runs that tasks have started are problems
 
 
 def first_image(cluster: str = "", agents: Mapping[str, Agent] | None = None) -> TableImage:

@@ -42,6 +42,7 @@ class ScheduleTerms(FrozenRow, frozen=True):
         after: the job (`project/job`) whose successful ticks are the ticks of this one; "" = it has a timetable.
         deadlines: when a tick's run must be done, as in the job file (`3h`, `07:00`).
         supersedes: the file has `needs_ticks: latest`, so a success meets dependencies on the earlier ticks too.
+        has_state: its runs continue each other, so none is repeated, and no tick is stale.
         revision, revision_since: as in the job file (`revisions.py`).
         whole_function: it is a function without a window and `needs_ticks`, and so a build for readers with a window.
     """
@@ -58,11 +59,12 @@ class ScheduleTerms(FrozenRow, frozen=True):
     revision: Count = 1
     revision_since: str = ""
     whole_function: bool = False
+    has_state: bool = False
 
     @property
     def can_build(self) -> bool:
         """Whether the job is a build for some readers (docs/design/reads.md)."""
-        return self.supersedes or self.whole_function
+        return (self.supersedes or self.whole_function) and not self.has_state
 
     @property
     def scheduled(self) -> bool:

@@ -14,7 +14,8 @@ from agent.runtable.table import Table
 
 def has_effect(row: Schedule, terms: ScheduleTerms) -> bool:
     """Return whether a new revision outdates ticks: the job keeps a schedule, and no other scheduler runs it."""
-    return terms.scheduled and not (row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER)
+    is_elsewhere = row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER
+    return terms.scheduled and not (is_elsewhere or terms.has_state)
 
 
 def replaced(table: Table, key: str, old: ScheduleTerms, new: ScheduleTerms) -> None:

@@ -19,7 +19,7 @@ from agent.runtable.rows.model import (
     TriggerRule,
 )
 from agent.runtable.rows.workspace_rows import KEEP_MS
-from agent.runtable.runs import sensors, workspaces
+from agent.runtable.runs import sensors, state_hooks, workspaces
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import counting_run
 from agent.service.context import Context
@@ -182,10 +182,16 @@ def with_companions(run: Run, selected: Collection[str]) -> tuple[str, ...]:
     Fail hooks and teardowns are always included, because it is decided again whether they run. Setup hooks are included
     if a teardown has already undone them. Airflow does the same. The task of a DAG takes along the step that passes
     on its updates of assets.
+
+    In a job with state, all later instances are included, or the state would move past work that was never done. The
+    state is loaded again only together with all work.
     """
+    if (load := state_hooks.load_of(run)) is not None:
+        work = [i.plan.name for i in _current(run) if i.plan.sensor is None] if load.plan.name in selected else []
+        selected = with_downstream(run, [*selected, *work])
     torn_down = any(i.plan.kind is InstanceKind.TEARDOWN and i.final for i in run.instances)
     kinds = {*SIDE_KINDS, *({InstanceKind.SETUP} if torn_down else ())}
-    hooks = [i.plan.name for i in run.instances if i.plan.kind in kinds and i.final]
+    hooks = [i.plan.name for i in run.instances if i.plan.kind in kinds and i.final and i is not load]
     chosen = {*_with_tasks(run, selected), *hooks}
     sets = (i for i in run.instances if i.final and i.plan.name.endswith(SETS))
     chosen.update([i.plan.name for i in sets if i.plan.name.removesuffix(SETS) in chosen])

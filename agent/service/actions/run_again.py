@@ -13,6 +13,7 @@ from agent.runtable import commands as c
 from agent.runtable.handlers.operator_commands import successor
 from agent.runtable.handlers.renames import with_present_names
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.audit import BY_TASK
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Origin, Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import pack_run, unpack_run
@@ -81,6 +82,12 @@ def as_named_now(context: Context, run: Run) -> Run:
     """Return a run with the present names of its job and of those that it waits for. The history keeps the old ones."""
     copy = unpack_run(pack_run(run)) if run.final and context.replica.table.renamed else None
     return run if copy is None else with_present_names(context.replica.table, copy)
+
+
+def may_be_event(run: Run) -> bool:
+    """Return whether a webhook or a task has started a run, or perhaps the run whose place it has taken."""
+    is_indirect = run.requested_by.startswith(BY_TASK) or bool(run.repeats)
+    return run.origin is Origin.EVENT or (run.origin is Origin.MANUAL and is_indirect)
 
 
 def repair_command(run: Run) -> str:

@@ -1,18 +1,25 @@
-"""The failed runs of events. They have no tick, so the history is their only record, and a note closes one."""
+"""The failed runs of events: those of webhooks, and those that a task has started without waiting for the result.
+
+They have no tick, so the history is their only record, and a note closes one.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from itertools import takewhile
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from agent.errors import Refusal
-from agent.runtable.rows.audit import EVENT_DISMISSED, EVENT_REPEATED, because
+from agent.runtable import levels
+from agent.runtable.rows.audit import BY_TASK, EVENT_AWAITED, EVENT_DISMISSED, EVENT_REPEATED, because
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Origin, Run, RunState
 from agent.service.actions.run_actions import RunActions
-from agent.service.actions.run_again import as_named_now
+from agent.service.actions.run_again import as_named_now, may_be_event
 from agent.service.auth.caller import Caller
 from agent.service.context import Context
 from agent.service.problems.endings import Ending, Endings
@@ -29,7 +36,7 @@ PAGE: Final = 100
 AT_ONCE: Final = 50  # dismissals that are proposed together
 _FAILED: Final = RunFilter(state=RunState.FAILED.value, origin=Origin.EVENT.value)
 _NOTE: Final = "note: "
-_CLOSING: Final = (because("note", EVENT_DISMISSED), because("note", EVENT_REPEATED))
+_CLOSING: Final = tuple(because("note", text) for text in (EVENT_DISMISSED, EVENT_REPEATED, EVENT_AWAITED))
 
 
 class FailedEvent(NamedTuple):
@@ -83,14 +90,47 @@ class FailedEvents:
         return [one for one in found if one.place in places], index
 
     async def _read(self) -> list[FailedEvent]:
-        found, cursor = [], None
+        found = [FailedEvent.of(run) async for run in self._runs(_FAILED) if self._is_open(run)]
+        return sorted((*found, *await self._of_tasks()), key=attrgetter("received_ms"), reverse=True)
+
+    async def _of_tasks(self) -> list[FailedEvent]:
+        """Return those that tasks have started, and the runs that `retry --latest` has put in their place."""
+        rows = self._context.replica.table.rows
+        if rows.level < levels.NEWEST:  # an older agent does not note that a task has waited
+            return []
+        manual = replace(_FAILED, origin=Origin.MANUAL.value, ended_since_ms=rows.task_runs_since_ms)
+        found = []
+        async for first in self._runs(replace(manual, requested_by=BY_TASK)):
+            run: Run | None = first if first.requested_by.startswith(BY_TASK) else None
+            while run is not None and not self._is_open(run):
+                run = await self._successor(run)
+            found += [] if run is None else [FailedEvent.of(run)]
+        return found
+
+    async def _successor(self, run: Run) -> Run | None:
+        """Return the run that has taken the place of a failed one, if the history still has it."""
+        prefix = because("note", EVENT_REPEATED)
+        for entry in run.audit:
+            if entry.what.startswith(prefix):
+                with suppress(Refusal):
+                    if (found := await self._queries.run(entry.what.removeprefix(prefix))).repeats == run.id:
+                        return as_named_now(self._context, found)
+        return None
+
+    async def _runs(self, like: RunFilter) -> AsyncIterator[Run]:
+        cursor = None
         for _ in range(READ_MAX // PAGE):
-            page = await self._queries.page(_FAILED, PAGE, cursor)
-            runs = (as_named_now(self._context, run) for run in page.runs if self._is_open(run))
-            found += [FailedEvent.of(run) for run in runs]
+            page = await self._queries.page(like, PAGE, cursor)
+            for run in page.runs:
+                yield as_named_now(self._context, run)
             if (cursor := page.next_cursor) is None:
                 break
-        return found
+
+    async def awaited(self, run: Run, task: Caller) -> None:
+        """Close a failed run, because a task of the job that has started it gets its result and deals with it."""
+        if self._is_open(run) and run.requested_by.partition("/")[0] == task.name.partition("/")[0]:
+            with suppress(Refusal):  # then it stays a problem
+                await self._actions.note(run.id, EVENT_AWAITED, task)
 
     def _is_open(self, run: Run) -> bool:
         """Return whether a run has failed, and nothing has closed it since its last retry."""
@@ -127,7 +167,7 @@ class FailedEvents:
         found = {}
         for run_id in run_ids:
             run = await self._queries.run(run_id, caller.rights)
-            if run.origin is not Origin.EVENT or not self._is_open(run):
+            if not (may_be_event(run) and self._is_open(run)):
                 text = f"run {run.id} is no failed run of an event, or is closed already; `prime problems` lists them"
                 raise Refusal("unknown_problem", text, 404)
             found[run.id] = FailedEvent.of(run)
@@ -147,7 +187,9 @@ class FailedEvents:
 
 
 def event_name(run: Run) -> str:
-    """Return the words for the event of a run: with its key, or with the run that it repeats."""
+    """Return the words for the event of a run: with its key, its task, or the run that it repeats."""
+    if run.requested_by.startswith(BY_TASK):
+        return f"started by {run.requested_by.removeprefix(BY_TASK)}"
     return f"the event of run {run.repeats}" if run.repeats else run.audit[0].what.removeprefix("run: ")
 
 

@@ -9,6 +9,7 @@ from datetime import date
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.needed_ticks import needed_ticks
+from agent.jobspec.state import why_not_repeated
 from agent.runtable.indexes.dependencies import JobKey
 from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
@@ -52,6 +53,9 @@ class _DayTicks:
     def of(self, key: JobKey, windows: DataWindows) -> Times:
         """Return the due ticks with data of the days. Of a job that needs only its latest tick, return that one."""
         timeline = windows.timeline
+        if windows.bundle.job.state:
+            self.lacking[f"a job with state is left out, because {why_not_repeated('JOB')}"].append(key)
+            return []
         if windows.latest and not needed_ticks(windows.bundle.job, windows.bundle.preset).dated:
             latest_ms = timeline.latest_ms(self.now_ms)
             if latest_ms is None:

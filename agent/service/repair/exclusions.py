@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from agent.jobspec.state import why_not_repeated
 from agent.leader.repairs.goal_ticks import TickInputs
 from agent.lineage.builds import lacks_build, newest_tick
 from agent.runtable.indexes.dependencies import JobKey
@@ -266,6 +267,11 @@ class Exclusions:
         return self._selection.reach.has_job(self._table, key)
 
     def _excepted(self, tick: PlannedTick) -> Reason | None:
+        row = self._table.rows.schedules.get("/".join(tick.key))
+        if row is not None and row.terms.has_state:
+            has_succeeded = state_of(self._table, *tick.key, tick.tick_ms) is TickState.SUCCESS
+            if has_succeeded or self._rules.backfill is not None:
+                return LeftOut.EXCEPTED, why_not_repeated(tick.key[1])
         is_excepted = tick.key in self._selection.excepted or not self._is_own(tick.key)
         return (LeftOut.EXCEPTED, "its job is excepted") if is_excepted else None
 

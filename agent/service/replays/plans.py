@@ -19,6 +19,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.reads import Reader, readers
+from agent.jobspec.state import why_not_repeated
 from agent.jobspec.timing import time_lists
 from agent.leader.replay_scheduler import ticks_after
 from agent.leader.schedules.timelines import previous_ms
@@ -118,6 +119,8 @@ class ReplayPlans:
         row = Reach.of(rights).job(self._context.replica.table, request.project, request.job)
         role = Role.OPERATOR if rights.allows(Role.OPERATOR, request.project, row.namespace) else Role.VIEWER
         blob = await self._catalog.with_ticks(request.project, await self._catalog.job_blob(row))
+        if blob.job.state:
+            raise Refusal("invalid", f"{request.job} cannot be replayed: {why_not_repeated(request.job)}", 422)
         namespace_scope = cache(self._runs.scope)
         scope = namespace_scope(request.project, row.namespace)
         job, notes = _requested_job(request, self._catalog.with_timeline(scope.bundle(blob)), self._now())
@@ -190,6 +193,8 @@ class ReplayPlans:
         project, name = key
         row = self._catalog.job(project, name)
         blob = await self._catalog.with_ticks(project, await self._catalog.job_blob(row))
+        if blob.job.state:
+            return _left_out(draft, key, why_not_repeated(name))
         scope = namespace_scope(project, row.namespace)
         bundle = self._catalog.with_timeline(scope.bundle(blob))
         bundle = dataclasses.replace(bundle, upstreams=self._catalog.inferred_upstreams(*key))

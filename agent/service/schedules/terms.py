@@ -33,6 +33,7 @@ def terms_of(project: str, job: JobSpec, *, builds: bool = False) -> ScheduleTer
         job.revision or 1,
         job.revision_since or "",
         builds and is_whole_function(job),
+        has_state=bool(job.state),
     )
 
 

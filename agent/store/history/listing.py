@@ -20,7 +20,7 @@ class RunFilter:
     """Filter for listed runs; None accepts any.
 
     since_ms (inclusive) and until_ms (exclusive) limit the creation time, and `scheduled_ms` the scheduled time in
-    the same way. ended_since_ms (inclusive) leaves out only runs of the history.
+    the same way. ended_since_ms (inclusive) and `requested_by`, a prefix, leave out only runs of the history.
     """
 
     project: str | None = None
@@ -33,6 +33,7 @@ class RunFilter:
     within: Namespaces | None = None
     scheduled_ms: range | None = None
     ended_since_ms: int | None = None
+    requested_by: str = ""
 
 
 def within_term(within: Namespaces) -> tuple[str, list[str]]:
@@ -97,6 +98,9 @@ def select_columns(
     if filter.ended_since_ms:
         terms.append("finished_at_ms >= ?")
         values.append(filter.ended_since_ms)
+    if filter.requested_by:
+        terms.append("instr(requested_by, ?) = 1")
+        values.append(filter.requested_by)
     if filter.scheduled_ms is not None:
         terms.append("scheduled_at_ms >= ? AND scheduled_at_ms < ?")
         values += filter.scheduled_ms.start, filter.scheduled_ms.stop

@@ -145,11 +145,13 @@ class Tour:
         self.call("deleteSecret", name="KEY")
         self.call("setPool", {"slots": 5, **WHY}, pool="warehouse")
         self.call("resetPool", pool="warehouse")
-        spec = {"path": "extra/job.yaml", "yaml": project.job("extra", executor="mock")}
+        spec = {"path": "extra/job.yaml", "yaml": project.job("extra", executor="mock") + "\nstate: {last: 0}\n"}
         planned = self.call("planJobs", {"specs": [spec]}, namespace="extra")["jobs"]
         self.call("planDependencies", {"drafts": [job["draft"] for job in planned], "deleted": [HUB]})
         self.call("findUnchangedJobs", {"digests": [f"{n:064}" for n in range(len(self._jobs))]}, namespace="mart")
         self.call("applyJobs", {"specs": [spec]}, namespace="extra")
+        version = self.call("showJobState", job="extra")["version"]
+        self.call("setJobState", {"value": {"last": 1}, "version": version, **WHY}, job="extra")
         self.call("jobGraph", job=LEAF)  # the first use of the graph after a change
         self.call("submitFile", {"spec": spec}, namespace="extra")
         self.call("renameJob", {"name": "core.renamed"}, job=RENAMED)

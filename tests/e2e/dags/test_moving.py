@@ -49,7 +49,7 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     for option in ("executor_config", "run_as_user", "queue"):
         assert f"load: {option} has no effect" in warnings
     assert ("is_paused_upon_creation" in warnings, "Variable" in warnings) == (False, False)
-    assert ("asks for human input" in warnings, "state store of an asset" in warnings) == (True, True)
+    assert "asks for human input" in warnings
     assert ("mark or clear tasks" in warnings, "marker: ExternalTaskMarker has no effect" in warnings) == (True, True)
     config, paths, unset = sorted((one for one in report["warnings"] if not one["key"]), key=lambda one: one["file"])
     assert (config["file"], "Asia/Tokyo" in config["message"]) == ("airflow.cfg", True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Iterator
 
@@ -61,15 +62,16 @@ def test_each_file_of_a_bucket_is_loaded_once_and_a_bad_one_not_by_half(reader: 
         ended = 'schedule={"interval": "*/5 * * * *", "start_date": "2020-01-01", "end_date": "2020-01-02"}'
         follow(document("docs/recipes/s3-files.md").replace('cron="*/5 * * * *", start="2026-01-01"', ended), reader)
         loaded = [("café, large", 420), ("tea", 350), ("tea", 350)]
-        assert rows(database, "SELECT * FROM sales") == loaded
+        assert rows(database, "SELECT product, cents FROM sales") == loaded
 
         bucket.pipe("partner-drop/sales/bad.csv", b"product,cents\nmate,1\nmate,much\n")
         bucket.pipe("partner-drop/sales/c.csv", b"product,cents\nwater,90\n")
         assert reader.run("prime job run sales --wait")[0] == 1
-        assert rows(database, "SELECT * FROM sales") == [*loaded, ("water", 90)]
+        assert rows(database, "SELECT product, cents FROM sales") == [*loaded, ("water", 90)]
         bucket.rm("partner-drop/sales/bad.csv")
+        bucket.pipe("partner-drop/sales/c.csv", b"product,cents\nwater,95\n")
         assert reader.run("prime job run sales --wait")[0] == 0
-        assert rows(database, "SELECT * FROM sales") == [*loaded, ("water", 90)]
+        assert rows(database, "SELECT product, cents FROM sales") == [*loaded, ("water", 95)]
 
 
 def test_frames_pass_between_jobs(empty: Shell) -> None:
@@ -90,3 +92,31 @@ def test_an_event_of_stripe_becomes_one_row(agents: Agents, reader: Shell, datab
 
 def test_the_books_close_on_the_third_business_day(empty: Shell) -> None:
     follow(document("docs/recipes/business-days.md"), empty)
+
+
+def on_request(page: str) -> str:
+    """Return a page whose job has no schedule, so that only the test starts runs."""
+    return document(page).replace('cron="*/5 * * * *", start="2026-01-01", ', "")
+
+
+def test_files_are_loaded_whatever_their_names_and_times(reader: Shell, database: str, tmp_path) -> None:
+    inbox = tmp_path / "inbox"
+    follow(on_request("docs/recipes/files.md").replace("/tmp/inbox", str(inbox)), reader)
+    (inbox / "a ü.csv").write_bytes(b"\xef\xbb\xbfproduct,cents\r\nmate,5\r\n")
+    os.utime(inbox / "a ü.csv", (0, 0))
+    (inbox / "bad.csv").write_text("product,cents\nmilk,1\nmilk,much\n")
+    assert reader.run("prime job run prices --wait")[0] == 1
+    (inbox / "bad.csv").unlink()
+    assert reader.run("prime job run prices --wait")[0] == 0
+    assert rows(database, "SELECT product, cents FROM prices") == [("mate", 5), ("tea", 380)]
+
+
+def test_a_cursor_continues_after_the_last_success(reader: Shell, database: str) -> None:
+    follow(on_request("docs/recipes/cursor.md").replace("8897", str(free_ports(1)[0])), reader)
+    assert rows(database, "SELECT * FROM tickets") == [(1, "closed"), (2, "open")]
+
+
+def test_dlt_loads_each_day_of_a_backfill_once(reader: Shell, database: str) -> None:
+    export(reader, RUNTIME__DLTHUB_TELEMETRY="false")
+    follow(document("docs/recipes/dlt.md"), reader)
+    assert rows(database, "SELECT count(*), count(DISTINCT (day, page)) FROM raw.visits") == [(6, 6)]

@@ -17,6 +17,7 @@ IN_AN_EMPTY_FOLDER = [
     "docs/dbt.md",
     "docs/plugins.md",
     "docs/steps.md",
+    "docs/state.md",
     "docs/tables.md",
     "docs/tasks.md",
     "docs/files.md",

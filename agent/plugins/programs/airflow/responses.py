@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from typing import Any, Final, NoReturn
+from urllib.parse import urlencode
 
 from prime._dag_contract import step_name
 
@@ -23,7 +24,6 @@ _ENDED: Final = ("success", "failed", "skipped", "upstream_failed")
 _WITHOUT_EFFECT: Final = ("SetRenderedFields", "SetRenderedMapIndex", "MaskSecret", "SetExecutionTimeout")
 _CURES: Final = {
     "AssetEvent": "it keeps no past events, so read triggering_asset_events",
-    "AssetStateStore": "keep the state in a Variable",
     "VariableKeys": "keep the keys in one Variable",
     **dict.fromkeys(("HITL", "AwaitInput"), "wait with a sensor"),
 }
@@ -57,6 +57,7 @@ class Responder:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt, self._record, self._runs = attempt, attempt.record, attempt.runs
         self._variables = Variables(attempt)
+        self._asset_states: dict[str, dict[str, Any]] = {}  # of `prime job exec`, which has no agent
         self.state = self.cause = self.refusal = ""
         self.began = self.resumed = False
         self.events: list[dict[str, Any]] = []
@@ -252,6 +253,29 @@ class Responder:
             self._attempt.save(RETRY)  # the next try needs it most if this process is killed
         return {"type": "OKResponse", "ok": True}
 
+    # -- the state of assets -------------------------------------------------------------------------------------------
+
+    def get_asset_state(self, message: Message) -> Message:
+        name, key = self.asset(message)["name"], message["key"]
+        with self._required():
+            path = f"asset-state?{urlencode({'asset': name})}"
+            state = self._runs.request(path)["value"] if self._runs.has_agent else self._asset_states.get(name, {})
+        if state.get(key) is None:
+            return error("ASSET_STORE_NOT_FOUND", key)
+        return {"type": "AssetStateStoreResult", "value": state[key]}
+
+    def change_asset_state(self, message: Message) -> Message:
+        name = self.asset(message)["name"]
+        changes = {message["key"]: message.get("value")} if "key" in message else None
+        with self._required():
+            record.refuse_secrets(f"the state of the asset {name}", changes, self._attempt.hidden)
+            if self._runs.has_agent:
+                self._runs.request("asset-state", {"asset": name, "changes": changes}, key="repeatable")
+            else:
+                warn(f"the change of the asset {name} ends with this task, because `prime job exec` has no agent")
+                self._asset_states[name] = {**self._asset_states.get(name, {}), **changes} if changes else {}
+        return {"type": "OKResponse", "ok": True}
+
     # -- Variables -----------------------------------------------------------------------------------------------------
 
     def get_variable(self, message: Message) -> Message:
@@ -419,6 +443,11 @@ _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     "GetXComSequenceSlice": Responder.xcom_slice,
     "GetTaskStateStore": Responder.get_stored,
     **dict.fromkeys(("SetTaskStateStore", "DeleteTaskStateStore", "ClearTaskStateStore"), Responder.change_stored),
+    **{
+        f"{verb}AssetStateStoreBy{field}": Responder.get_asset_state if verb == "Get" else Responder.change_asset_state
+        for verb in ("Get", "Set", "Delete", "Clear")
+        for field in ("Name", "Uri")
+    },
     "TriggerDagRun": Responder.trigger,
     **dict.fromkeys(("GetAssetByName", "GetAssetByUri"), Responder.asset),
     "GetDag": Responder.dag,

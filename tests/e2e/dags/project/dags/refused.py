@@ -36,7 +36,7 @@ with DAG("operator", schedule=None, start_date=datetime(2026, 1, 1)):
         ApprovalOperator(task_id="asks", subject="may we?")
 
 
-def ask(asset_state_store=None):
+def ask():
     from airflow.providers.standard.operators.hitl import request_input
 
     request_input(subject="may we?")

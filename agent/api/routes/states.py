@@ -1,0 +1,66 @@
+"""Routes for the state that a job keeps between its runs."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final
+
+import msgspec
+from aiohttp import web
+
+from agent.api import views
+from agent.api.schemas import schema as s
+from agent.api.server.auth import caller
+from agent.api.server.routing import Route, Within, context_of
+from agent.runtable.rows.catalog_rows import Role
+from agent.service.states import StateValueView
+
+
+class StateValueBody(s.Request, frozen=True):
+    """A job's new state, in which missing keys get their first values. `version`: the one that it replaces."""
+
+    value: dict[str, Any]
+    version: Annotated[int, msgspec.Meta(ge=0, le=2**53)]
+    reason: s.Words
+
+
+class StateValueAnswer(StateValueView, frozen=True, kw_only=True):
+    __doc__ = StateValueView.__doc__
+
+    meta: s.MetaView
+
+
+async def _show(request: web.Request, _parameters: s.ReadQuery) -> StateValueAnswer:
+    context, info = context_of(request), request.match_info
+    found = await context.service.states.of_job(info["project"], info["job"])
+    return StateValueAnswer(**msgspec.structs.asdict(found), meta=views.meta(context))
+
+
+async def _set(request: web.Request, sent: StateValueBody) -> StateValueAnswer:
+    info, who = request.match_info, caller(request).stating(sent.reason)
+    await context_of(request).service.states.set_job(info["project"], info["job"], sent.value, sent.version, who)
+    return await _show(request, s.ReadQuery())
+
+
+_STATE: Final = "/api/v1/projects/{project}/jobs/{job}/state"
+ROUTES: Final = (
+    Route(
+        method="GET",
+        path=_STATE,
+        name="showJobState",
+        summary="The state that a job keeps between its runs",
+        role=Role.VIEWER,
+        scope=Within.JOB,
+        handler=_show,
+        refusals=(404,),
+    ),
+    Route(
+        method="PUT",
+        path=_STATE,
+        name="setJobState",
+        summary="Replace the state of a job, unless it has another version by now or a run uses it",
+        role=Role.USER,
+        scope=Within.JOB,
+        handler=_set,
+        refusals=(404, 409, 422),
+    ),
+)

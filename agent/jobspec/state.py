@@ -1,0 +1,75 @@
+"""The state of a job: its value, and the changes that instances make (docs/design/state.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.task_outputs import value_problem
+from agent.jobspec.template_lookups import TaskOutputs
+from agent.jobspec.yaml_document import nearest, shorten
+from agent.util.value_file import header_of
+from prime._contract import STATE_BYTES_MAX, STATE_KEY, STATE_LOAD
+
+State = dict[str, Any]
+READ_ONLY: Final = "cannot change the state; change it in a step without for_each"
+
+
+def encoded(state: Mapping[str, object]) -> bytes:
+    """Return a state as JSON. Unlike in Python, `1` and `true` differ then."""
+    return msgspec.json.encode(state)
+
+
+def decoded(data: bytes) -> State:
+    """Return the state that `encoded` was given."""
+    return msgspec.json.decode(data, type=State)
+
+
+def present(job: JobSpec, stored: Mapping[str, object]) -> State:
+    """Return the keys that a job declares, each with its stored value or else its first one."""
+    return {key: stored.get(key, first) for key, first in (job.state or {}).items()}
+
+
+def changed(state: State, changes: object) -> State:
+    """Return a state with other values for some of its keys. Raises ValueError."""
+    if not isinstance(changes, dict):
+        raise ValueError(f"expected a JSON object with keys of the state, got {type(changes).__name__}")  # noqa: TRY004
+    for key in changes:
+        if key not in state:
+            raise ValueError(f"the job's `state` does not declare the key {shorten(key)}{nearest(key, state)}")
+    if (problem := value_problem([changes])) is not None:
+        raise ValueError(f"the state {problem}")
+    if (size := len(encoded(state | changes))) > STATE_BYTES_MAX:
+        raise ValueError(f"the state has {size} bytes, and the limit is {STATE_BYTES_MAX}; keep lists in a table")
+    return state | changes
+
+
+def changes_in(outputs: bytes | None, note: str = "") -> object:
+    """Return the `_state` in the outputs of a successful attempt. Raises ValueError if it may have been dropped.
+
+    note: why outputs were rejected, and then the task's own warning.
+    """
+    header = header_of(outputs or b"")
+    only_warns = note.startswith("warning: ") and not note.endswith("the outputs were ignored")
+    is_intact = (
+        (not note or only_warns) if header is None else bool(header.about.type)
+    )  # a value can be gone, and keep its header
+    if not is_intact:
+        raise ValueError("a job with state needs valid outputs, because they have its changes")
+    return decoded(outputs or b"{}").get(STATE_KEY, {}) if header is None else header.state
+
+
+def for_templates(job: JobSpec, outputs: Mapping[str, TaskOutputs] | None) -> dict[str, State]:
+    """Return `.state`: what a run has loaded, or the first values without a run. It is missing until it is loaded."""
+    if not job.state:
+        return {}
+    loaded = outputs[STATE_LOAD].values.get("value") if outputs is not None and STATE_LOAD in outputs else {}
+    return {"state": present(job, loaded)} if isinstance(loaded, dict) else {}
+
+
+def why_not_repeated(job: str) -> str:
+    """Return why backfills, replays and repairs repeat no work of a job with state."""
+    return f"its state decides what a run processes; to go back, use `prime job state {job} --set JSON --reason TEXT`"

@@ -1,0 +1,73 @@
+"""The command that changes the state of a job or an asset (docs/design/state.md). It is a handler of `apply.py`."""
+
+from __future__ import annotations
+
+from agent.runtable import commands as c
+from agent.runtable.handlers.catalog import record_change
+from agent.runtable.rows.audit import because
+from agent.runtable.rows.model import InstanceState, Run
+from agent.runtable.rows.state_rows import ASSETS_BYTES_MAX, ASSETS_MAX, NO_STATE, StoredState, asset_key
+from agent.runtable.runs import state_hooks
+from agent.runtable.table import Table
+
+
+def put(table: Table, cmd: c.PutState) -> str:
+    """Replace a state if it still has the expected version."""
+    if cmd.writer is None:
+        return _set_by_user(table, cmd)
+    run_id, name, number = cmd.writer
+    run = table.rows.runs.get(run_id)
+    instance = run.instance(name) if run is not None else None
+    attempt = instance.open_attempt if instance is not None else None
+    if run is None or attempt is None or attempt.number != number:
+        return "stale"
+    if cmd.key:
+        return _set_asset(table, cmd, run)
+    return "stale" if attempt.stop_wanted is not None else _save(table, cmd, run)
+
+
+def _save(table: Table, cmd: c.PutState, run: Run) -> str:
+    """Store the state of a run's job. The work is done, so a full table takes it too, as it takes a report."""
+    old = state_hooks.stored_for(table, run)
+    if old is None:
+        return "unknown_job"
+    if not old.continues(run.id, cmd.version):
+        return "state_moved"
+    if old.value != cmd.value:
+        row = StoredState(cmd.value, old.version + 1, run.id, cmd.version, table.rows.time_ms)
+        table.put_state(f"{run.project}/{run.job}", row)
+    return "ok"
+
+
+def _set_by_user(table: Table, cmd: c.PutState) -> str:
+    rows, (project, _, job) = table.rows, cmd.key.partition("/")
+    if job not in rows.jobs.get(project, {}):
+        return "unknown_job"
+    if cmd.version != rows.states.get(cmd.key, NO_STATE).version:
+        return "state_moved"
+    loads = (state_hooks.load_of(rows.runs[run_id]) for run_id in table.listing.newest(project, job))
+    if any(load is not None and load.state is not InstanceState.PENDING for load in loads):
+        return "state_in_use"
+    if table.bytes_used >= rows.limits.bytes_max:
+        return "table_full"
+    table.put_state(cmd.key, StoredState(cmd.value, cmd.version + 1, at_ms=rows.time_ms))
+    record_change(table, cmd.by, because(f"set state/{cmd.key} to version {cmd.version + 1}", cmd.why))
+    return "ok"
+
+
+def _set_asset(table: Table, cmd: c.PutState, run: Run) -> str:
+    """Store the state of an asset. An empty one has no row, so versions are log indexes, which never return."""
+    rows, prefix = table.rows, asset_key(run.project, run.namespace, "")
+    if run.project not in rows.projects:
+        return "unknown_project"
+    key = prefix + cmd.key
+    old = rows.states.get(key, NO_STATE)
+    if cmd.version != old.version:
+        return "state_moved"
+    if len(cmd.value) > len(old.value):
+        others = [len(row.value) for other, row in rows.states.items() if other.startswith(prefix) and other != key]
+        if len(others) >= ASSETS_MAX or sum(others) + len(cmd.value) > ASSETS_BYTES_MAX:
+            return "too_many_states"
+    row = StoredState(cmd.value, rows.index, run.id, cmd.version, rows.time_ms)
+    table.put_state(key, None if cmd.value == NO_STATE.value else row)
+    return "ok"

@@ -1,0 +1,38 @@
+"""The row with the state of a job, or of an asset of Airflow (docs/design/state.md)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agent.runtable.rows.base_row import Count, FrozenRow
+
+ASSETS_MAX: Final = 1000  # rows of one namespace (P12)
+ASSETS_BYTES_MAX: Final = 8 * 1024 * 1024  # of their values
+
+
+class StoredState(FrozenRow, frozen=True):
+    """A JSON object that lasts between runs.
+
+    Attributes:
+        version: grows with each change.
+        run: the run that has changed it; "" = a user has.
+        base: the version that this run had loaded.
+    """
+
+    value: bytes = b"{}"
+    version: Count = 0
+    run: str = ""
+    base: Count = 0
+    at_ms: int | None = None
+
+    def continues(self, run_id: str, version: int) -> bool:
+        """Return whether nothing but a run itself has changed the state since it loaded a version."""
+        return version == self.version or (run_id, version) == (self.run, self.base)
+
+
+NO_STATE: Final = StoredState()
+
+
+def asset_key(project: str, namespace: str, asset: str) -> str:
+    """Return the key of an asset's row. That of a job is `project/job`."""
+    return f"{project}/{namespace}/{asset}"

@@ -1,0 +1,95 @@
+"""The state of a job as users read and set it, and that of an asset as the tasks of DAGs do."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Any, Final
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec import state
+from agent.jobspec.jobspec import JobSpec
+from agent.runtable import commands as c
+from agent.runtable.rows.model import Run
+from agent.runtable.rows.state_rows import NO_STATE, StoredState, asset_key
+from agent.service.auth.caller import Caller
+from agent.service.context import Context, one_line
+from agent.service.jobs.catalog import Catalog
+from agent.util.ids import AttemptKey
+from agent.util.timestamps import moment
+
+TRIES_MAX: Final = 20  # of a change of an asset that other tasks change too
+
+
+class StateValueView(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of a job.
+
+    - `version`: grows with each change. With 0, the job has its first values, and `updated_at` is null.
+    - `run`: the run that has made the last change; null if a user has.
+    """
+
+    value: dict[str, Any]
+    version: int
+    run: str | None
+    updated_at: datetime | None
+
+
+class States:
+    """The use cases. They raise Refusal."""
+
+    def __init__(self, context: Context, catalog: Catalog) -> None:
+        self._context, self._catalog = context, catalog
+
+    async def of_job(self, project: str, name: str) -> StateValueView:
+        """Return the state of an applied job."""
+        job, row = await self._job(project, name), self._row(f"{project}/{name}")
+        value, at = state.present(job, state.decoded(row.value)), None if row.at_ms is None else moment(row.at_ms)
+        return StateValueView(value=value, version=row.version, run=row.run or None, updated_at=at)
+
+    async def set_job(self, project: str, name: str, value: state.State, version: int, caller: Caller) -> None:
+        """Replace a version of a job's state. Missing keys get their first values."""
+        context, why = self._context, one_line(caller.why)
+        _check(state.present(await self._job(project, name), {}), value)
+        if not why:
+            raise Refusal("invalid", "reason: expected a text, which the audit log keeps", 422)
+        by, key = caller.by(context.agent), f"{project}/{name}"
+        await context.propose(c.PutState(context.now_ms(), key, version, state.encoded(value), None, by, why))
+
+    def of_asset(self, run: Run, asset: str) -> state.State:
+        """Return the state of an asset in a run's namespace."""
+        return state.decoded(self._row(asset_key(run.project, run.namespace, asset)).value)
+
+    async def change_asset(self, run: Run, writer: AttemptKey, asset: str, changes: state.State | None) -> None:
+        """Set keys of an asset's state at once. A value of None deletes its key, and no changes delete all."""
+        for _ in range(TRIES_MAX):
+            row = self._row(asset_key(run.project, run.namespace, asset))
+            merged = {} if changes is None else state.decoded(row.value) | changes
+            value = {key: one for key, one in merged.items() if one is not None}
+            _check(value, value)
+            try:
+                await self._context.propose(
+                    c.PutState(self._context.now_ms(), asset, row.version, state.encoded(value), writer)
+                )
+            except Refusal as refusal:
+                if refusal.code != "state_moved":
+                    raise
+            else:
+                return
+        raise Refusal("overloaded", "many tasks change the state of this asset; try again", 429, retry_after_s=1)
+
+    def _row(self, key: str) -> StoredState:
+        return self._context.replica.table.rows.states.get(key, NO_STATE)
+
+    async def _job(self, project: str, name: str) -> JobSpec:
+        job = (await self._catalog.job_blob(self._catalog.job(project, name))).job
+        if not job.state:
+            raise Refusal("no_state", f"the job {name} has no state; declare its keys in `state`, and apply it", 404)
+        return job
+
+
+def _check(known: state.State, value: state.State) -> None:
+    try:
+        state.changed(known, value)
+    except ValueError as error:
+        raise Refusal("invalid", f"value: {error}", 422) from error

@@ -1,0 +1,140 @@
+"""The worker's part in the state of a job: it loads it, checks the changes of attempts, and saves them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Final
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec import state
+from agent.jobspec.jobspec import JobSpec
+from agent.rendering.renderer import Renderer
+from agent.replication.replica import Replica
+from agent.runtable import commands as c
+from agent.runtable.apply import REFUSALS
+from agent.runtable.rows.model import SIDE_KINDS, InstancePlan, Run
+from agent.runtable.rows.state_rows import NO_STATE, StoredState
+from agent.runtable.runs import state_hooks
+from agent.worker.attempt import LocalAttempt
+from agent.worker.output_collector import CollectedOutputs
+from prime._contract import STATE_BYTES_MAX, STATE_LOAD
+
+log = logging.getLogger(__name__)
+
+AGAIN_S: Final = 1.0  # between two proposals of a state
+
+
+class _Versioned(msgspec.Struct, frozen=True):
+    """The outputs of both hooks."""
+
+    value: state.State
+    version: int
+
+
+class RunStates:
+    """The states of one worker's runs. Methods raise ValueError with the reason why an attempt fails, and BlobError."""
+
+    def __init__(self, replica: Replica, renderer: Renderer) -> None:
+        self._replica, self._renderer = replica, renderer
+        self._read = lru_cache(maxsize=32)(self._read_loaded)
+
+    async def run_hook(self, attempt: LocalAttempt) -> bytes:
+        """Load or save the state, and return the outputs of that hook. It can be repeated."""
+        run = self._replica.table.rows.runs[attempt.run_id]
+        return msgspec.json.encode(
+            await (self._load(run) if attempt.instance == STATE_LOAD else self._save(attempt, run))
+        )
+
+    async def check_start(self, attempt: LocalAttempt, run: Run) -> None:
+        """Refuse work whose run has an outdated state. Fail hooks and teardowns still run."""
+        if state_hooks.load_of(run) is not None and _plan(run, attempt).kind not in SIDE_KINDS:
+            self._unmoved(run, await self._loaded(run))
+
+    async def check_end(self, attempt: LocalAttempt, run: Run, outputs: CollectedOutputs) -> None:
+        """Refuse the outputs of successful work if its changes cannot be saved."""
+        if state_hooks.load_of(run) is None or (plan := _plan(run, attempt)).sensor is not None:
+            return
+        if (changes := await asyncio.to_thread(state.changes_in, outputs.data, outputs.note)) == {}:
+            return
+        if plan.item_of or plan.kind in SIDE_KINDS:
+            what = "an item of for_each" if plan.item_of else f"a {plan.kind} hook"
+            raise ValueError(f"{what} {state.READ_ONLY}")
+        state.changed((await self._loaded(run)).value, changes)
+
+    async def _load(self, run: Run) -> _Versioned:
+        job, row = await asyncio.to_thread(self._job, run.bundle), self._stored(run)
+        return _Versioned(state.present(job, state.decoded(row.value)), row.version)
+
+    async def _save(self, attempt: LocalAttempt, run: Run) -> _Versioned:
+        loaded, before = await self._loaded(run), frozenset(_plan(run, attempt).after)
+        digests = [one.outputs for one in run.instances if one.plan.name in before and one.outputs is not None]
+        value, row = await asyncio.to_thread(self._merged, loaded.value, digests), self._unmoved(run, loaded)
+        if row.version == loaded.version and state.encoded(value) == state.encoded(loaded.value):
+            return loaded
+        whole = state.encoded(state.decoded(row.value) | value)  # another version of the job may have more keys
+        await self._propose(attempt, loaded.version, whole if len(whole) <= STATE_BYTES_MAX else state.encoded(value))
+        return _Versioned(value, row.version + (whole != row.value))
+
+    async def _propose(self, attempt: LocalAttempt, version: int, value: bytes) -> None:
+        while True:
+            try:
+                applied = await self._replica.propose(
+                    c.PutState(self._replica.clock_ms(), "", version, value, attempt.key)
+                )
+                break
+            except Refusal as refusal:
+                log.warning("a state is not accepted yet", extra={**attempt.fields(), "code": refusal.code})
+                await asyncio.sleep(AGAIN_S)
+        if not applied.ok:
+            raise ValueError(f"the state is not saved: {REFUSALS[applied.code]}")
+
+    def _stored(self, run: Run) -> StoredState:
+        """Return the present row. The table has it, because it has the later assignment of the attempt."""
+        row = state_hooks.stored_for(self._replica.table, run)
+        if row is None and any(state_hooks.is_save(instance.plan) for instance in run.instances):
+            raise ValueError(
+                f"the job {run.job} was deleted, renamed or moved, so this run has no state; start a new one"
+            )
+        return row or NO_STATE
+
+    def _unmoved(self, run: Run, loaded: _Versioned) -> StoredState:
+        """Return the present row, unless another writer has changed it. After a deletion, a version can return."""
+        row = self._stored(run)
+        stored = state.decoded(row.value) if row.version == loaded.version else {}
+        if row.continues(run.id, loaded.version) and all(
+            stored.get(key, one) == one for key, one in loaded.value.items()
+        ):
+            return row
+        writer = f"the run {row.run}" if row.run else "a user"
+        cure = f"`prime run retry {run.id} --all` starts from the present state"
+        raise ValueError(f"{writer} has changed the state since this run loaded version {loaded.version}; {cure}")
+
+    async def _loaded(self, run: Run) -> _Versioned:
+        load = state_hooks.load_of(run)
+        if load is None or load.outputs is None:
+            raise ValueError(f"{STATE_LOAD} was marked, and has loaded nothing; use `prime run retry {run.id} --all`")
+        return await asyncio.to_thread(self._read, run.bundle, load.outputs)
+
+    def _read_loaded(self, bundle: str, outputs: str) -> _Versioned:
+        """Return what a run has loaded. A repair can keep that for a job with other keys."""
+        loaded = msgspec.json.decode(self._renderer.blobs.get(outputs), type=_Versioned)
+        return _Versioned(state.present(self._job(bundle), loaded.value), loaded.version)
+
+    def _job(self, bundle: str) -> JobSpec:
+        return self._renderer.bundle(bundle).job
+
+    def _merged(self, value: state.State, outputs: Iterable[str]) -> state.State:
+        for digest in outputs:
+            value = state.changed(value, state.changes_in(self._renderer.blobs.get(digest)))
+        return value
+
+
+def _plan(run: Run, attempt: LocalAttempt) -> InstancePlan:
+    instance = run.instance(attempt.instance)
+    assert instance is not None
+    return instance.plan
