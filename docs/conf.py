@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import posixpath
 import re
+from collections import defaultdict
 from importlib import metadata
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -50,14 +51,17 @@ def setup(app: Sphinx) -> None:
 
 
 def _add_navigation(_app: Sphinx, page: str, source: list[str]) -> None:
-    """The home page's sections of links, once more in Sphinx' words."""
-    if page != HOME:
-        return
-    for section in source[0].split("\n## ")[1:]:
-        title = section.partition("\n")[0]
-        links = re.findall(r"^- \[(.+?)\]\((.+?)\.md\)", section, re.MULTILINE)
-        pages = "\n".join(f"{name} </{posixpath.normpath(posixpath.join('docs', path))}>" for name, path in links)
-        source[0] += f"\n```{{toctree}}\n:hidden:\n:caption: {title}\n\n{pages}\n```\n"
+    """Give the home page its sections of links, and any other page the links that are indented below its own."""
+    for section in Path(__file__).with_name("index.md").read_text().split("\n## ")[1:]:
+        below: dict[str, list[str]] = defaultdict(list)
+        parent = HOME
+        for indent, name, path in re.findall(r"^( *)- \[(.+?)\]\((.+?)\.md\)", section, re.MULTILINE):
+            linked = posixpath.normpath(posixpath.join("docs", path))
+            below[parent if indent else HOME].append(f"{name} </{linked}>")
+            parent = parent if indent else linked
+        if page in below:
+            caption = [f":caption: {section.splitlines()[0]}"] if page == HOME else []
+            source[0] += "\n".join(["", "```{toctree}", ":hidden:", *caption, "", *below[page], "```", ""])
 
 
 def _unlink_folders(app: Sphinx, page: str, source: list[str]) -> None:

@@ -27,6 +27,7 @@ IN_AN_EMPTY_FOLDER = [
     "docs/notifications.md",
     "docs/testing.md",
     "docs/failed.md",
+    "docs/from-cron.md",
 ]
 
 
