@@ -132,14 +132,17 @@ def unrendered(source: Source) -> str:
 def params_of(calls: Iterable[tuple[Callable[..., Any], Mapping[str, Source]]], *, has_event: bool) -> dict[str, Any]:
     """Return the params that the annotations of a job's functions declare. Raises ValueError.
 
-    A param has a default only if that is the same literal in every function. Else each function keeps its own.
+    A param has a default only if that is the same literal in every function. Else each function keeps its own,
+    and templates get the value that it has now.
     """
+    now: dict[str, list[object]] = {}
     uses: dict[str, list[tuple[dict[str, Any], object]]] = {}
     for function, sources in calls:
         for name, (argument, hint) in _named(function).items():
             if "param" in sources[name]:
                 declared = _declaration(argument, hint) or ({"type": "json"} if has_event and name == "event" else {})
                 uses.setdefault(name, []).append((declared, _default(function, argument)))
+                now.setdefault(name, []).append(argument.default)
     params = {}
     for name, each in uses.items():
         declarations, defaults = [declared for declared, _ in each if declared], [default for _, default in each]
@@ -154,7 +157,17 @@ def params_of(calls: Iterable[tuple[Callable[..., Any], Mapping[str, Source]]], 
         params[name] |= (
             {"default": defaults[0]} if is_shared and params[name]["type"] != "json" else {"required": False}
         )
+        if "default" not in params[name] and len({*map(repr, now[name])}) == 1 and _fits(params[name], now[name][0]):
+            params[name]["template_default"] = now[name][0]
     return params
+
+
+def _fits(param: Mapping[str, Any], value: object) -> bool:
+    """Return whether a param can have a value, which JSON can then have too."""
+    kind = next((name for known, name in _TYPES.items() if type(value) is known), None)
+    has_type = kind == param["type"] or (kind, param["type"]) == ("integer", "number")
+    is_finite = kind == "date" or is_json(value)
+    return has_type and is_finite and value in param.get("choices", [value])
 
 
 def _declaration(argument: inspect.Parameter, hint: Any) -> dict[str, Any]:

@@ -68,7 +68,7 @@ def checked_name(name: str) -> str:
 
 
 def watch(file: File) -> None:
-    """Keep the bytes of a file if this process deletes it, as a `with TemporaryDirectory()` does before the return."""
+    """Keep the bytes of a file if `tempfile` deletes it, as a `with TemporaryDirectory()` does before the return."""
     _NAMED.setdefault(os.path.realpath(file.path), weakref.WeakSet()).add(file)
     _add_hook()
 
@@ -79,9 +79,12 @@ def _add_hook() -> None:
 
 
 def _before_deletion(event: str, values: tuple[Any, ...]) -> None:
-    if event not in ("os.remove", "shutil.rmtree") or values[1:] not in ((), (-1,), (None,)):  # relative to a dir_fd
+    if event not in ("os.remove", "shutil.rmtree"):
         return
     with suppress(OSError, TypeError, ValueError):  # the deletion must go on, and the value then lacks its file
+        caller = sys._getframe(1 if event == "os.remove" else 2)  # noqa: SLF001  documented
+        if caller.f_globals is not vars(tempfile):  # the user's own deletion can mean that the bytes are outdated
+            return
         path = os.path.realpath(os.fsdecode(values[0]))
         below = [one for one in [*_NAMED] if one.startswith(path + os.sep)] if event == "shutil.rmtree" else []
         for one in filter(os.path.exists, (path, *below)):

@@ -428,6 +428,7 @@ class ParamSpec:
     pattern: restricts the values of a string (`param_pattern.py`). UNSET = any text.
     choices: the only values that it takes, as written. UNSET = any.
     required: False if a run may have no value for it, else UNSET.
+    template_default: what templates read in such a run, as written.
     """
 
     type: ParamType = ParamType.STRING
@@ -436,6 +437,7 @@ class ParamSpec:
     pattern: str | UnsetType = UNSET
     choices: tuple[str, ...] | UnsetType = UNSET
     required: bool | UnsetType = UNSET
+    template_default: str | UnsetType = UNSET
 
     @property
     def must_be_set(self) -> bool:

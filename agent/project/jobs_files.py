@@ -33,6 +33,7 @@ _BLOCK: Final = re.compile(r"^# /// script\n(?:#(?: .*)?\n)*?# ///$", re.MULTILI
 _ESCAPED: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")  # JSON allows these, YAML not
 _PATH: Final = re.compile(r"(.*\.(?:py|zip))#[^/]*")  # also of a DAG
 _NO_DATA: Final = re.compile(r"\..*|.*\.py|(job|this|.*\.test)\.yaml")
+_PARAM_READ: Final = re.compile(r'(?<!\w)\.params\b(?:\.(\w+)| +\\+"(\w+))?')  # without a name, it reads all
 _ANY_PYTHON: Final = ">=3.10"  # as every task has
 _ADD_FILES: Final = "add what it lacks to the keyword `files`"
 _FAILURES: Final = (ChildFailed, OSError, UnicodeError)
@@ -154,7 +155,12 @@ class Importer:
             return Found(_collect(python, self._root, scratch, file, *namespaces), begin_ns)
 
     def load(
-        self, file: str, text: str, namespaces: Sequence[str], entries: Callable[[Defined], Iterable[str]]
+        self,
+        file: str,
+        text: str,
+        namespaces: Sequence[str],
+        entries: Callable[[Defined], Iterable[str]],
+        inherited: str = "",
     ) -> Imported:
         """Import a jobs file, unless that has been done. Raises nothing.
 
@@ -162,11 +168,12 @@ class Importer:
             file, text: its name in the project, and its content.
             namespaces: the folders of all namespaces.
             entries: returns the `files` of a job, with the inherited ones.
+            inherited: the texts of the files `this.yaml` above it, and the templates of the project's plugins.
         """
         if file not in self.results:
             result = self.results[file] = Imported(read=["pyproject.toml", "uv.lock", "uv.toml", f"{file}.lock"])
             try:
-                self._load(result, file, text, namespaces, entries)
+                self._load(result, file, text, namespaces, entries, inherited)
             except _FAILURES as error:
                 result.problems.append(Problem(file, 1, 1, "", str(error)))
             result.jobs = [] if result.problems else result.jobs
@@ -180,6 +187,7 @@ class Importer:
         text: str,
         namespaces: Sequence[str],
         entries: Callable[[Defined], Iterable[str]],
+        inherited: str,
     ) -> None:
         key = _key(file, text, namespaces, packages := self._packages(file, text))
         found = self._known(key) or self._import(file, packages, namespaces)
@@ -187,6 +195,8 @@ class Importer:
         result.read += child["read"]
         result.problems += [Problem(name, line, 1, "", message) for name, line, message in child["errors"]]
         jobs = json.loads(json.dumps(child["jobs"])) if self.kept else child["jobs"]  # `_defined` changes them
+        for job in jobs:
+            _drop_unread_defaults(job, inherited)
         result.jobs = [_defined(file, job, packages) for job in jobs]
         result.warnings = [Problem(file, line, 1, "", text, Severity.WARNING) for line, text in child["warnings"]]
         if not result.problems:
@@ -336,6 +346,17 @@ def as_yaml(spec: Mapping[str, Any]) -> str:
     """Return the text of a job with these keys."""
     text = "".join(f"{key}: {json.dumps(value, ensure_ascii=False)}\n" for key, value in spec.items())
     return _ESCAPED.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+
+
+def _drop_unread_defaults(job: dict[str, Any], inherited: str) -> None:
+    """Remove each `template_default` that no template reads. It can be today's date, or a token of the caller."""
+    params = job["spec"].get("params")
+    if not (job["modules"] and isinstance(params, dict)):
+        return
+    read = {"".join(found) for found in _PARAM_READ.findall(json.dumps([job["spec"], job["assets"], inherited]))}
+    for name, param in params.items():
+        if isinstance(param, dict) and read.isdisjoint((name, "")):
+            param.pop("template_default", None)
 
 
 def _defined(file: str, job: dict[str, Any], packages: _Packages) -> Defined:

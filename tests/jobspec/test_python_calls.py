@@ -16,6 +16,7 @@ from agent.jobspec.python_calls import Kind, StepKind, step_kind
 from agent.jobspec.render.compile import render_instance
 from agent.jobspec.render.for_each import items_of
 from prime._contract import CALL_FILE, IDLE, call_text
+from agent.jobspec.render.template_context import fixed_context
 
 JOB = "version: 3\nname: load\nowner: me\ndependencies: [{job: orders}, {job: other/orders}]\n"
 
@@ -147,3 +148,11 @@ def test_only_steps_that_call_functions_inherit_the_keys_of_a_task() -> None:
 def test_a_job_for_a_later_release_is_refused(release: str, keys: list[str]) -> None:
     parsed = parse_job(f"{JOB}task: {{name: shell}}\nrequires_prime: {release}", "job.yaml")
     assert [problem.key for problem in parsed.problems] == keys
+
+
+def test_a_template_default_is_for_templates_and_not_for_the_function() -> None:
+    job = job_with("params: {days: {type: integer, required: false, template_default: 30}}")
+    assert parse_job(dump_job(job), "job.yaml").job == job
+    for given, shown in (({}, 30), ({"days": 7}, 7)):
+        bundle = bundles.Bundle(job=job, project="p", namespace="n", plugins={}, params=values(job.params, given)[0])
+        assert (bundle.params, fixed_context(bundle, {})["params"]) == (given, {"days": shown})

@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 
+from agent.util.value_file import header_of
 from prime import _values
 from prime._contract import CALL_FILE
 from tests.plugins.attempts import Host, finish
@@ -26,6 +27,11 @@ def files():
         Path(folder, "a").write_text("late")
         file.write("buffered")
         return found
+
+def deleted():
+    (file := prime.File("old.csv")).path.write_text("outdated")
+    file.path.unlink()
+    return file
 
 def wait():
     print("waits")
@@ -88,6 +94,12 @@ def test_temporary_files_arrive_with_their_last_bytes_and_only_unreturned_ones_a
         "late",
         "buffered",
     ]
+
+
+def test_a_file_that_the_function_itself_has_deleted_is_gone(host: Host) -> None:
+    assert finish(start(host, "deleted"))[0] == 0
+    header = header_of((host.attempts[-1] / "out/value").read_bytes())
+    assert ("old.csv" in header.gone, header.by_code) == (True, True)
 
 
 @pytest.mark.parametrize(("name", "code"), [("plain", -15), ("awaited", -15), ("swallows", -15), ("handles", 1)])

@@ -31,10 +31,10 @@ def require_commit(commit: str) -> None:
         pytest.skip(problem)
 
 
-def unpack_earlier(folder: Path) -> Path:
-    """Put the packages of the earlier release into a folder, and return it. Skips the test if the clone lacks it."""
-    require_commit(EARLIER)
-    archive = subprocess.run(["git", "-C", ROOT, "archive", EARLIER, *PACKAGES], stdout=subprocess.PIPE, check=True)
+def unpack_earlier(folder: Path, commit: str = EARLIER) -> Path:
+    """Put the packages of an earlier release into a folder, and return it. Skips the test if the clone lacks it."""
+    require_commit(commit)
+    archive = subprocess.run(["git", "-C", ROOT, "archive", commit, *PACKAGES], stdout=subprocess.PIPE, check=True)
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     return folder
 

@@ -28,25 +28,31 @@ def read_params(job: Reader) -> dict[str, ParamSpec]:
         pattern = _pattern(reader, kind)
         spec = ParamSpec(type=kind, pattern=pattern or UNSET)
         spec = replace(spec, choices=_choices(reader, spec) or UNSET)
-        default = _default(reader, kind)
-        if default is not None:
-            try:
-                params.checked(spec, default)
-            except ValueError as error:
-                reader.problem("default", str(error))
-                default = None
+        default, shown = (_checked(reader, spec, key) for key in ("default", "template_default"))
+        spec = replace(spec, template_default=UNSET if shown is None else shown)
         spec = replace(spec, required=UNSET if reader.boolean("required", True) else False)
         declared[name] = replace(spec, default=default, description=reader.string("description", ""))
         reader.close()
     return declared
 
 
-def _default(param: Reader, kind: ParamType) -> str | None:
+def _checked(param: Reader, spec: ParamSpec, key: str) -> str | None:
+    """Return the text of a default if the param allows that value."""
+    if (default := _default(param, spec.type, key)) is not None:
+        try:
+            params.checked(spec, default)
+        except ValueError as error:
+            param.problem(key, str(error))
+            return None
+    return default
+
+
+def _default(param: Reader, kind: ParamType, key: str) -> str | None:
     """Return the text of the default. That of a JSON value can also be written as a list or mapping of YAML."""
-    node = param.find("default")
+    node = param.find(key)
     if kind is ParamType.JSON and isinstance(node, MappingNode | Sequence):
         return as_json(node)
-    return None if node is None else param.string("default", None)
+    return None if node is None else param.string(key, None)
 
 
 def as_json(node: Node) -> str:

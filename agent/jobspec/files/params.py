@@ -118,6 +118,12 @@ def defaults(declared: Mapping[str, ParamSpec]) -> dict[str, Value]:
     return {name: read(spec.type, spec.default) for name, spec in declared.items() if spec.default is not None}
 
 
+def template_defaults(declared: Mapping[str, ParamSpec]) -> dict[str, Value]:
+    """Return what templates read for the parameters that have no value in a run."""
+    texts = {name: spec.template_default for name, spec in declared.items()}
+    return {name: read(declared[name].type, text) for name, text in texts.items() if isinstance(text, str)}
+
+
 def values(declared: Mapping[str, ParamSpec], given: Mapping[str, object]) -> tuple[dict[str, Value], dict[str, str]]:
     """Return all parameters of a run that sets some of them, and {name: problem}.
 

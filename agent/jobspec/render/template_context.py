@@ -6,13 +6,14 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.files.params import template_defaults
 from agent.jobspec.timing.window import Interval
 
 
 def fixed_context(bundle: Bundle, secrets: Mapping[str, str]) -> dict[str, object]:
     """Return the values that are the same for all texts of a run."""
     return {
-        "params": bundle.params,
+        "params": template_defaults(bundle.job.params) | bundle.params,
         "proj": bundle.variables,
         "secret": secrets,
         **{f"GLOBAL__{key}": value for key, value in bundle.variables.items()},
