@@ -12,7 +12,7 @@ from tests.cli.terminal import prime
 from tests.e2e.cluster import cluster
 from tests.e2e.value_jobs import Project
 from tests.plugins.attempts import write
-from tests.releases.installations import Installation, unpack_earlier
+from tests.releases.programs import installed
 from tests.waiting import until
 
 MIB = 1024 * 1024
@@ -129,9 +129,9 @@ def test_a_frame_passes_through_a_store_also_in_job_exec_and_a_test(shop):
     assert ran.code == 0, ran
 
 
-def test_a_skipped_last_step_gives_none(shop):
+def test_a_skipped_last_step_skips_the_run_and_its_reader(shop):
     shop("job", "run", "after_skip", "--upstream", "--wait")
-    assert [shop.client.value(shop.latest(job)) for job in ("skipping", "after_skip")] == [None, [None]]
+    assert [shop.client.value(shop.latest(job)) for job in ("skipping", "after_skip")] == [None, None]
 
 
 @pytest.mark.parametrize(
@@ -213,16 +213,15 @@ def target(source):
 
 
 @pytest.mark.system
-def test_jobs_and_outputs_of_the_previous_release_work_after_an_upgrade(tmp_path):
+def test_jobs_and_outputs_from_before_values_work_after_an_upgrade(tmp_path):
     project, days = Project(tmp_path, RELEASED), ("--from", "2025-03-01", "--to", "2025-03-01", "--yes", "--wait")
 
     def read_after(*jobs):
         project("backfill", *jobs, "--again", *days)
         return project.client.value(project.latest("target"))
 
-    (tmp_path / "packages").mkdir()
     try:
-        project.start(prefix=Installation(unpack_earlier(tmp_path / "packages")).prefix())
+        project.start(prefix=installed("0.22.0", tmp_path / "packages").prefix())
         project.apply()
         refused = prime("--host", project.agent.url, "job", "apply", folder=project.root)
         assert (refused.code, "upgrade all agents" in refused.err) == (4, True), refused

@@ -15,8 +15,8 @@ from agent.jobspec.files.params import values
 from agent.jobspec.python_calls import Kind, StepKind, step_kind
 from agent.jobspec.render.compile import render_instance
 from agent.jobspec.render.for_each import items_of
-from prime._contract import CALL_FILE, IDLE, call_text
 from agent.jobspec.render.template_context import fixed_context
+from prime._contract import CALL_FILE, IDLE, call_text
 
 JOB = "version: 3\nname: load\nowner: me\ndependencies: [{job: orders}, {job: other/orders}]\n"
 

@@ -51,7 +51,8 @@ def written(release: str, agent: AgentProcess) -> str:
 def record(release: str) -> None:
     """Write `written.txt` from a run on an agent of the release."""
     with tempfile.TemporaryDirectory() as folder:
-        agent, installation = AgentProcess(Path(folder, "data"), "--executors", "process"), installed(release, Path(folder, "release"))
+        agent = AgentProcess(Path(folder, "data"), "--executors", "process")
+        installation = installed(release, Path(folder, "release"))
         agent.prefix = installation.prefix()
         agent.start()
         try:
