@@ -286,9 +286,12 @@ class _Task:
         """Replace the rows of other runs. It uses the connection of the query, because that can hold SQLite's lock."""
         from airflow.models import DagRun, TaskInstance
 
+        def execute(statement: Any, *rows: Any) -> None:
+            connection.execute(statement.execution_options(**_ANSWERED), *rows)
+
         named = {"run_ids": [*scope.get("run_id", ())], "logical_dates": [*scope.get("execution_date", ())]}
         found = self._ask("GetOtherRows", dag_id=dag_id, task_ids=tasks, **named)["runs"]
-        was_writing, execute = connection.connection.in_transaction, connection.execution_options(**_ANSWERED).execute
+        was_writing = connection.connection.in_transaction
         runs, instances = DagRun.__table__, TaskInstance.__table__
         own_id = self._own["run_id"] if dag_id == self.dag.dag_id else ""
         for table in (runs,) if tasks is None else (runs, instances):
