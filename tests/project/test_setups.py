@@ -114,3 +114,18 @@ def test_mounts_follow_copies_and_volumes(
     layout = Layout(setup, Sent(setup))
     assert layout.mounts == dict(pair.split("=") for pair in mounts.replace("~", "/opt/airflow").split())
     assert layout.keep == keep.split()
+
+
+def test_the_entrypoint_gives_its_exports_and_other_settings_are_named(tmp_path: Path) -> None:
+    files = {
+        "Dockerfile": f'{FROM}ENTRYPOINT ["dumb-init", "--", "./start.sh"]\nCOPY . .',
+        "start.sh": "set -a\n. .env-base\nset +a\nB=2\nif true; then export C=3; fi",
+        ".env-base": 'A=1  # why\nPYTHONPATH="${PYTHONPATH}:."',
+        "live.env": "AIRFLOW__CORE__DEFAULT_TIMEZONE=Europe/Paris",
+        "compose.yaml": "services: {worker: {image: own/airflow}, proxy: {image: own/airflow-proxy, build: proxy}}",
+        "proxy/Dockerfile": "FROM alpine",
+    }
+    setup = read(tmp_path, files)
+    assert {name: value.full for name, value in setup.env.items()} == {"A": "1", "PYTHONPATH": ":."}
+    conditional, unread = setup.repository.notes
+    assert (" C," in conditional, "live.env" in unread) == (True, True)

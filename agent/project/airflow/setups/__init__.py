@@ -10,10 +10,12 @@ import re
 from pathlib import Path
 
 from agent.project.airflow.secrets import checked
+from agent.project.airflow.settings import is_for_tasks
 from agent.project.airflow.setups import compose, managed
 from agent.project.airflow.setups.dockerfile import read_dockerfile
 from agent.project.airflow.setups.environment import for_tasks
 from agent.project.airflow.setups.repository import Repository, Unreadable, is_below, joined
+from agent.project.airflow.setups.scripts import read_start
 from agent.project.airflow.setups.setup import IMAGE, Mount, Setup
 from agent.project.airflow.setups.words import read_variables
 
@@ -33,10 +35,15 @@ def read_setup(repository: Repository, dags: str, compose_file: str = "") -> Set
     elif setup.image is None:
         setup.env.pop("AIRFLOW_HOME", None)  # a folder of somebody's computer
         setup.usual_home = managed.named_home(setup)
+    read_start(setup)
     managed.read_managed(setup)
     for file in setup.nearest(r"\.env"):  # it is never sent, so `load_dotenv()` would find nothing
         if any(is_below(file, one.source) for one in (*setup.copies, *setup.volumes)):
             setup.env = read_variables(repository, file, {}) | setup.env
+    for file in setup.nearest(r"\.env.*|.*\.env"):
+        names = re.findall(r"(?m)^(?:export )?(AIRFLOW__\w+)=", repository.text(file))
+        if unset := [name for name in names if is_for_tasks(name) and name not in setup.env]:
+            setup.note(f"if Airflow gets the settings of {file}, add them to airflow.env: {', '.join(unset)}")
     return setup
 
 

@@ -58,7 +58,9 @@ class Compose:
 
     def read_build(self, setup: Setup) -> bool:
         """Read the Dockerfile that the file builds for Airflow, and return whether it has one."""
-        builds = (self._last("build", self._services[name]) for name in self._own)  # one can build it for the others
+        image, own = self._last("image")[1], (self._services[name] for name in self._own)
+        same = (parts for parts in own if self._last("image", parts)[1] == image)
+        builds = (self._last("build", parts) for parts in same)  # one service can build it for the others
         file, build = next((one for one in builds if one[1]), ("", ""))
         if not build:
             return False
@@ -108,13 +110,13 @@ class Compose:
             words = [unquoted(word, {}).text for word in words_of(additional.text)]
             is_unset = additional.full is None and len(words) == 1
             script.run(["pip", "install", *([] if is_unset else words)], before.count("\n") + 1)
-        words, values = [], [self._last(key)[1] for key in ("entrypoint", "command")]
+        words, values = list[str](), [self._last(key)[1] for key in ("entrypoint", "command")]
         for value in filter(None, values):
             if isinstance(value, list):
                 words += map(self._text, value)
             else:
                 words += (unquoted(word, setup.env).text for word in words_of(self._text(value)))
-        script.run(words, _line(values[1] or values[0]))
+        setup.start = [*([] if values[0] else setup.start), (self.file, _line(values[1] or values[0]), words)]
 
     def _read_volume(self, setup: Setup, volume: object, file: str) -> None:
         if isinstance(volume, dict):

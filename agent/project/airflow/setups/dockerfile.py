@@ -90,7 +90,9 @@ def _read(setup: Setup, one: _Instruction, known: Known) -> None:
             setup.env |= _assigned(one, known, file)
         case "WORKDIR":
             setup.workdir = setup.in_image(unquoted(one.text, known).text)
-        case "RUN" | "ENTRYPOINT":
+        case "ENTRYPOINT":
+            setup.start = [(file, one.line, _json(one.text) or ["sh", "-c", one.text])]
+        case "RUN":
             is_script = re.fullmatch(r"\s*(\S*sh\b[\w -]*)?", _HERE.sub("", one.text))
             text = shlex.join(_json(one.text)) or (f"{one.text}\n{one.document}" if is_script else one.text)
             Script(setup, known, file, setup.context).read(text, one.line)

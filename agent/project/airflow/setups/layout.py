@@ -148,7 +148,8 @@ class Layout:
     def _add(self, one: Mount) -> None:
         setup, sent, target = self._setup, self._sent, one.target
         source = one.source or target.removeprefix(setup.home).strip("/").lstrip(".")
-        is_for_build = one in setup.copies and (self._root / source).is_file() and not is_below(target, setup.home)
+        is_loose = (self._root / source).is_file() and not is_below(target, setup.home)
+        is_for_build = is_loose and (one in setup.copies or source.endswith(".sh"))
         if (is_for_build or target == self._logs) and not self._is_named(target):
             return
         if problem := target_problem(target) or self._inside_kept(source, target):

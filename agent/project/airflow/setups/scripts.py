@@ -7,11 +7,12 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
+from agent.project.airflow.settings import is_for_tasks
 from agent.project.airflow.setups import pip
 from agent.project.airflow.setups.setup import Setup
-from agent.project.airflow.setups.words import Known, Value, commands_of, unquoted
+from agent.project.airflow.setups.words import Known, Value, commands_of, literal, unquoted
 
-DEPTH_MAX: Final = 2  # of scripts that call scripts
+DEPTH_MAX: Final = 3  # of scripts that call scripts
 INDEX_VARIABLES: Final = {
     **dict.fromkeys(("PIP_INDEX_URL", "UV_INDEX_URL", "UV_DEFAULT_INDEX"), "--index-url"),
     **dict.fromkeys(("PIP_EXTRA_INDEX_URL", "UV_EXTRA_INDEX_URL", "UV_INDEX"), "--extra-index-url"),
@@ -27,23 +28,27 @@ class Script:
 
     def __init__(self, setup: Setup, known: Known, file: str, folder: str, depth: int = 0) -> None:
         self._setup, self._known, self._file, self._folder, self._depth = setup, dict(known), file, folder, depth
-        self._in_other_environment = False
+        self._in_other_environment = self.exports_all = False
+        self.exported: dict[str, Value] = {}
 
     def read(self, text: str, line: int = 1) -> dict[str, Value]:
         """Add what a script installs, and return what it exports. The value of a conditional export is unknown."""
-        exported, conditions = dict[str, Value](), 0
+        conditions = 0
         for before, words in commands_of(text):
             while words and words[0] in ("if", "then", "else", "elif", "fi", "case", "esac", "do", "{", "!"):
                 conditions += {"if": 1, "case": 1, "fi": -1, "esac": -1}.get(words.pop(0), 0)
-            is_export = words[:1] == ["export"]
+            is_export = self.exports_all or words[:1] == ["export"]
             words = words[1:] if words[:1] in (["export"], ["env"]) else words
             while words and (found := re.fullmatch(r"(?s)(\w+)=(.*)", words[0])):
                 value = unquoted(found[2], self._known, self._file)
                 self._known[found[1]] = value._replace(full=None) if conditions else value
-                exported |= {found[1]: self._known[found[1]]} if is_export else {}
+                self.exported |= {found[1]: self._known[found[1]]} if is_export else {}
                 del words[0]
+            earlier = dict(self.exported)
             self.run([part for word in words for part in self._split(word)], line + before)
-        return exported
+            for name, value in self.exported.items() - earlier.items() if conditions else ():
+                self.exported[name] = value._replace(full=None)
+        return self.exported
 
     def _split(self, word: str) -> list[str]:
         text = unquoted(word, self._known).text
@@ -56,6 +61,8 @@ class Script:
             return
         if names[-1] in ("activate", "deactivate"):
             self._in_other_environment = names[-1] == "activate"
+        elif names[0] == "set" and (found := re.search(r" ([-+])(o allexport|\w*a)", " ".join(words))):
+            self.exports_all = found[1] == "-"
         elif tool := next((name for name in names[:3] if name in _SYSTEM), None):
             action, *packages = [word for word in words[names.index(tool) + 1 :] if word[:1] != "-"] or [""]
             self._setup.system += packages if action in ("install", "add") else ()
@@ -75,14 +82,31 @@ class Script:
 
     def _follow(self, words: Sequence[str], line: int) -> None:
         """Read the script of `bash -c SCRIPT`, or a file of the repository that the command runs."""
-        setup, file = self._setup, ""
+        setup, file, is_sourced = self._setup, "", words[0] in (".", "source")
         if len(words) > 1 and re.fullmatch(r"-\w*c", words[-2]):
             file, text = self._file, words[-1]
-        elif script := next((word for word in words[:3] if word.endswith(".sh")), ""):
+        elif script := words[-1] if is_sourced else next((word for word in words[:3] if word.endswith(".sh")), ""):
             file = setup.source_of(script)
             text, line = setup.repository.text(file), 1
         if file:
-            Script(setup, self._known, file, self._folder, self._depth + 1).read(text, line)
+            inner = Script(setup, self._known, file, self._folder, self._depth + 1)
+            inner.exports_all = is_sourced and self.exports_all
+            exported = inner.read(text, line)
+            self.exported |= exported
+            self._known |= exported
+
+
+def read_start(setup: Setup) -> None:
+    """Add what the entrypoint and the command of Airflow's containers install and export."""
+    known = {"AIRFLOW_HOME": literal(setup.home), "PYTHONPATH": literal(""), **setup.env}
+    for file, line, words in setup.start:
+        script = Script(setup, known, file, posixpath.dirname(file))
+        script.run(words, line)
+        for name, value in script.exported.items():
+            if value.full is not None and name != "AIRFLOW_HOME":  # relative paths start at the home
+                setup.env[name] = value
+            elif is_for_tasks(name):
+                setup.note(f"{value.file} sets {name}, which was not taken; if tasks need it, add it to optimus.yaml")
 
 
 def index_options(known: Known) -> list[str]:

@@ -44,6 +44,7 @@ class Setup:
         installs: the arguments of each `pip install`, in their order.
         has_unread_install: one of them was not understood, so packages can be in an index that is not known.
         copies, volumes: what the image contains, and what is mounted over it.
+        start: file, line and words of the entrypoint and of the command.
         system: what else the image installs, such as packages of the operating system.
         services: the published ports of each other host in the compose file.
     """
@@ -61,6 +62,7 @@ class Setup:
     has_unread_install: bool = False
     copies: list[Mount] = field(default_factory=list)
     volumes: list[Mount] = field(default_factory=list)
+    start: list[tuple[str, int, list[str]]] = field(default_factory=list)
     system: list[str] = field(default_factory=list)
     services: dict[str, list[str]] = field(default_factory=dict)
 
