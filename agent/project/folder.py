@@ -318,13 +318,13 @@ class Folder(Reader):
             self.unread += [name] if len(self.problems) > known else []
             return
         parents = (*self._parents(self._above(path.parent, namespace)), (name, f'owner: "{namespace}"\n'))
-        of_plugins = [(one.default_config, one.default_assets) for one in self.plugins.values()]
+        of_plugins = {one.name: repr((one.default_config, one.default_assets)) for one in self.plugins.values()}
         found = self.importer.load(
             name,
             text,
             self._job_folders(),
             lambda job: entries_of(JobOnDisk(job.path, job.text, {}, parents)),
-            repr((parents, of_plugins)),
+            {"": repr(parents), **of_plugins},
         )
         jobs = [(JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names), job) for job in found.jobs]
         self.followers.add(jobs)

@@ -33,7 +33,6 @@ _BLOCK: Final = re.compile(r"^# /// script\n(?:#(?: .*)?\n)*?# ///$", re.MULTILI
 _ESCAPED: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")  # JSON allows these, YAML not
 _PATH: Final = re.compile(r"(.*\.(?:py|zip))#[^/]*")  # also of a DAG
 _NO_DATA: Final = re.compile(r"\..*|.*\.py|(job|this|.*\.test)\.yaml")
-_PARAM_READ: Final = re.compile(r'(?<!\w)\.params\b(?:\.(\w+)| +\\+"(\w+))?')  # without a name, it reads all
 _ANY_PYTHON: Final = ">=3.10"  # as every task has
 _ADD_FILES: Final = "add what it lacks to the keyword `files`"
 _FAILURES: Final = (ChildFailed, OSError, UnicodeError)
@@ -160,7 +159,7 @@ class Importer:
         text: str,
         namespaces: Sequence[str],
         entries: Callable[[Defined], Iterable[str]],
-        inherited: str = "",
+        inherited: Mapping[str, str] | None = None,
     ) -> Imported:
         """Import a jobs file, unless that has been done. Raises nothing.
 
@@ -168,12 +167,12 @@ class Importer:
             file, text: its name in the project, and its content.
             namespaces: the folders of all namespaces.
             entries: returns the `files` of a job, with the inherited ones.
-            inherited: the texts of the files `this.yaml` above it, and the templates of the project's plugins.
+            inherited: the templates of the project's plugins by name, and under "" the files `this.yaml` above it.
         """
         if file not in self.results:
             result = self.results[file] = Imported(read=["pyproject.toml", "uv.lock", "uv.toml", f"{file}.lock"])
             try:
-                self._load(result, file, text, namespaces, entries, inherited)
+                self._load(result, file, text, namespaces, entries, inherited or {})
             except _FAILURES as error:
                 result.problems.append(Problem(file, 1, 1, "", str(error)))
             result.jobs = [] if result.problems else result.jobs
@@ -187,7 +186,7 @@ class Importer:
         text: str,
         namespaces: Sequence[str],
         entries: Callable[[Defined], Iterable[str]],
-        inherited: str,
+        inherited: Mapping[str, str],
     ) -> None:
         key = _key(file, text, namespaces, packages := self._packages(file, text))
         found = self._known(key) or self._import(file, packages, namespaces)
@@ -348,14 +347,19 @@ def as_yaml(spec: Mapping[str, Any]) -> str:
     return _ESCAPED.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
-def _drop_unread_defaults(job: dict[str, Any], inherited: str) -> None:
-    """Remove each `template_default` that no template reads. It can be today's date, or a token of the caller."""
+def _drop_unread_defaults(job: dict[str, Any], inherited: Mapping[str, str]) -> None:
+    """Remove each `template_default` that no template needs. It can be today's date, or a token of the caller.
+
+    A template that asks `index .params "NAME"` can do without a value, and keeps its meaning.
+    """
     params = job["spec"].get("params")
     if not (job["modules"] and isinstance(params, dict)):
         return
-    read = {"".join(found) for found in _PARAM_READ.findall(json.dumps([job["spec"], job["assets"], inherited]))}
+    text = json.dumps([{**job["spec"], "description": ""}, job["assets"], inherited.get("")])
+    text += json.dumps([templates for plugin, templates in inherited.items() if plugin in text])
+    needed = {*re.findall(r"(?<!\w)\.params\.(\w+)", text)} - {*re.findall(r'\.params +\\+"(\w+)', text)}
     for name, param in params.items():
-        if isinstance(param, dict) and read.isdisjoint((name, "")):
+        if isinstance(param, dict) and name not in needed:
             param.pop("template_default", None)
 
 

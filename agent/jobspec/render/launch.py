@@ -98,9 +98,21 @@ def launch(
 def image_of(bundle: Bundle, spec: TaskSpec | HookSpec, config: Mapping[str, str]) -> str:
     """Return the image of an instance: its own, else that of the project, else its plugin's. Raises PluginError."""
     plugin = bundle.plugins[spec.name]
-    if plugin.origin and not config.get(plugin.image_key, "").strip():
+    if _takes_task_image(plugin, spec.version) and not config.get(plugin.image_key, "").strip():
         config = {plugin.image_key: bundle.variables.get(TASK_IMAGE, "")}
     return plugin.image(spec.version, config)
+
+
+def _takes_task_image(plugin: Plugin, version: str) -> bool:
+    """Return whether TASK_IMAGE replaces a plugin's image. A renamed copy keeps one that its project has chosen."""
+    if not plugin.origin:
+        return False
+    chosen = plugin.version(version)
+    return plugin.name == plugin.origin or f"{chosen.image}:{chosen.tag}" == _shipped_image(plugin.origin)
+
+
+def _shipped_image(origin: str) -> str:
+    return f"ghcr.io/astral-sh/uv:0.13-python{'3.12' if origin == 'airflow' else '3.13'}-trixie-slim"
 
 
 def script_file(plugin: Plugin, config: Mapping[str, str]) -> bytes:

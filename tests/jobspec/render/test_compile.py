@@ -597,8 +597,11 @@ def test_the_image_of_a_project_is_for_tasks_with_packages_that_name_none() -> N
     of = bundle(job=spec, plugins=used_plugins(spec, shipped()), variables=variables)
     assert launch(of, "python", {}, "docker").image == "built:1"
     copied = job("version: 3\nname: load\nowner: o\ntask: {name: script}\n")
-    plugins = {"script": replace(shipped()["python"], name="script")}
-    assert launch(replace(of, job=copied, plugins=plugins), "script", {}, "docker").image == "built:1"
+    for original in shipped().values():
+        own = {"default": replace(original.version(), image="own", tag="3")}
+        for versions, image in ((original.versions, "built:1"), (own, "own:3")):
+            plugins = {"script": replace(original, name="script", versions=versions)}
+            assert launch(replace(of, job=copied, plugins=plugins), "script", {}, "docker").image == image
     assert launch(of, "python", {"IMAGE": "own:2"}, "docker").image == "own:2"
     assert launch(replace(of, variables={}), "python", {}, "docker").image == shipped()["python"].image()
     assert launch(bundle(variables=variables), "bq2bq", {}, "docker").image == "example/bq2bq:1"
