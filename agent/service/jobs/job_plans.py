@@ -54,6 +54,7 @@ from agent.store.blobs import name_of
 from agent.store.errors import BlobError
 from agent.util.pacing import paced
 from agent.util.timestamps import moment
+from prime._dbt_contract import LISTING
 
 OF_PROJECT: Final = "of the project"  # the value of behavior.retry in a job that sets none
 APPLIED: Final = "applied"
@@ -254,7 +255,7 @@ class JobPlans:
         self, project: str, comparison: Comparison, old: JobBlob, new: JobBlob, files: Sequence[JobFile]
     ) -> dict[str, str]:
         """Return the changed lines in the `files` of a dbt job. Other jobs can share a folder by the hundred."""
-        if not any(task.name == "dbt" for task in tasks_of(new.job).values()):
+        if LISTING not in new.assets and not any(task.name == "dbt" for task in tasks_of(new.job).values()):
             return {}
         sides, in_thread = (old.files or {}, new.files or {}), self._context.renderer.in_thread
         sent = {digest: data for file in files for digest, data in file.archives.items()}
