@@ -115,6 +115,8 @@ def _lines(setup: Setup, declared: Declared, added: Mapping[str, str], frozen: l
         asked = {*map(package_name, lines), *added}
         unasked = sorted(filter(versions.ONLY_IN_IMAGES.fullmatch, names - asked))
         lines += (line for line in frozen if package_name(line) not in unasked)
+        if not declared.options:
+            setup.note(f"`pip freeze` names no index; if a package is private, add --extra-index-url URL to {OWN_FILE}")
         if unasked:
             setup.note(f"left out packages of the image that the code does not seem to need: {', '.join(unasked)}")
     elif added:
