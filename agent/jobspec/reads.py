@@ -17,6 +17,7 @@ from agent.jobspec.data_windows import Bounds, DataWindows, last_where
 from agent.jobspec.jobspec import TriggerRule
 from agent.jobspec.python_calls import jobs_read_by_tick
 from agent.jobspec.timeline import END_MS, Timeline
+from agent.util.text import listed
 from agent.util.timestamps import timestamp
 
 JobKey = tuple[str, str]
@@ -71,6 +72,11 @@ class Reader:
                 found = {above: found[key] for above, link in build.links.items() if link.strict} | found
         return found
 
+    @property
+    def valued(self) -> list[JobKey]:
+        """The dependencies whose values it gets."""
+        return [key for key in self.links if key[1] in (self.own.bundle.job.inputs or ())]
+
     def reads_job(self, key: JobKey) -> bool:
         """Return whether it reads a job, directly or through builds."""
         return key in self.links or key in self.behind
@@ -100,6 +106,18 @@ def takes_whole(reader: DataWindows, below: DataWindows, function: str) -> bool:
     below: the job that depends on the function, which is the reader or one of its builds.
     """
     return reader.has_length and function not in jobs_read_by_tick(below.bundle.job)
+
+
+def doubt_of_build(build: Reader) -> str:
+    """Return why a function that is a build by default may have the data of one tick only, with the cure, or ""."""
+    job = build.own.bundle.job
+    names = [key[1] for key in build.valued if (above := build.links[key].windows) and not above.latest]
+    if job.behavior.needs_ticks or not names:
+        return ""
+    return (
+        f"{job.name} has no window, but gets only the newest ticks of {listed(names)} as its input; "
+        "give it a `window`, or write `behavior.needs_ticks: latest` if each run replaces all data"
+    )
 
 
 def reads(reader: Reader, tick_ms: int, at_most: int, jobs: Container[JobKey] | None = None) -> list[Read]:

@@ -6,7 +6,7 @@ from collections.abc import Container, Sequence
 from typing import Final
 
 from agent.jobspec.python_calls import jobs_read_by_tick
-from agent.jobspec.reads import Read, Reader, reads, sources
+from agent.jobspec.reads import Read, Reader, doubt_of_build, reads, sources
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.timeline import Timeline
 from agent.lineage.changes import changed_at, has_changed_up_to
@@ -71,6 +71,16 @@ def value_ticks_of_build(table: Table, reader: Reader, tick_ms: int, key: JobKey
         return at_ms != awaited[-1] or not _outdating(table, reader, tick_ms, began)
 
     return sorted({at_ms if counts(at_ms) else newest_ms for at_ms in awaited}) or [newest_ms]
+
+
+def check_stands_in(reader: Reader, key: JobKey) -> None:
+    """Raise ValueError if the value of a build is made of one day's value, so that no tick can stand for another."""
+    carried = {key}
+    for one, build in reader.upwards:
+        if one in carried:
+            if doubt := doubt_of_build(build):
+                raise ValueError(f"the value of another tick cannot be used, because {doubt}")
+            carried.update(build.valued)
 
 
 def _record(table: Table, key: JobKey) -> TickRecord:

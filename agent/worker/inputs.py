@@ -24,7 +24,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.reads import JobKey, Link, direct_read, value_ticks
 from agent.jobspec.task_outputs import decode_outputs, explained_outputs, is_own_outputs
 from agent.leader.schedules.timelines import timeline_of
-from agent.lineage.builds import value_ticks_of_build
+from agent.lineage.builds import check_stands_in, value_ticks_of_build
 from agent.lineage.readers import Readers, upstream_keys
 from agent.rendering.task_outputs import items_of
 from agent.replication.replica import Replica
@@ -196,7 +196,10 @@ class Inputs:
             ticks = value_ticks(reader, await asyncio.to_thread(direct_read, reader, key, at_ms, TICKS_MAX))
         if is_scheduled or (of_gate and {*ticks}.isdisjoint(of_gate)):
             ticks = sorted({*ticks} & {*of_gate}) or of_gate
-        return value_ticks_of_build(table, reader, at_ms, key, ticks) if key in reader.builds else ticks
+        found = value_ticks_of_build(table, reader, at_ms, key, ticks) if key in reader.builds else ticks
+        if {*found} != {*ticks}:
+            check_stands_in(reader, key)
+        return found
 
     async def _windows(self, key: JobKey) -> DataWindows | None:
         """Return the windows of an upstream job, None if it has no ticks."""

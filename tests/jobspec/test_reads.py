@@ -7,7 +7,17 @@ from itertools import product
 import pytest
 
 from agent.jobspec.needed_ticks import is_whole_function, needed_ticks
-from agent.jobspec.reads import Link, Reader, direct_read, horizons, readers, reads, takes_whole, value_ticks
+from agent.jobspec.reads import (
+    Link,
+    Reader,
+    direct_read,
+    doubt_of_build,
+    horizons,
+    readers,
+    reads,
+    takes_whole,
+    value_ticks,
+)
 from agent.jobspec.timeline import Timeline
 from agent.util.timestamps import timestamp
 from prime._contract import CALL, DAG_ROLE, VALUES, call_text
@@ -125,3 +135,18 @@ def test_a_dag_without_intervals_needs_all_its_ticks_unless_it_runs_more_often_t
     needed = needed_ticks(scheduled(interval, {DAG_ROLE: "task a"}))
     assert (needed.latest, needed.dated, needed.by_window) == (latest, True, True)
     assert not needed_ticks(scheduled(interval, {DAG_ROLE: "task a"}, behavior={"needs_ticks": "latest"})).dated
+
+
+@pytest.mark.parametrize(
+    ("behavior", "inputs", "above", "doubted"),
+    [
+        ({}, ("load",), REPORT, True),
+        ({}, (), REPORT, False),
+        ({}, ("load",), NIGHTLY, False),
+        ({"needs_ticks": "latest"}, ("load",), REPORT, False),
+    ],
+)
+def test_a_build_by_default_is_doubted_if_it_takes_the_value_of_a_day(behavior, inputs, above, doubted):
+    own = windows("0 5 * * *", behavior=behavior)
+    own = replace(own, bundle=replace(own.bundle, job=replace(own.bundle.job, inputs=inputs)))
+    assert ("load" in doubt_of_build(on(own, above))) is doubted

@@ -88,3 +88,8 @@ def test_a_build_must_be_due_between_the_load_and_the_report(tmp_path: Path, hou
 def test_a_job_that_needs_only_its_latest_tick_by_default_is_named_above_a_daily_one(tmp_path: Path) -> None:
     (found,) = warnings(tmp_path, job("copy", DAILY, "0h"), job("report", DAILY, "1d", "select * from copy"))
     assert (found[0], "copy" in found[1], "needs_ticks" in found[1]) == ("report", True, True)
+
+
+def test_a_job_with_state_above_a_daily_one_gets_no_warning(tmp_path: Path) -> None:
+    copy = job("copy", DAILY, "0h", state={"cursor": 0})
+    assert warnings(tmp_path, copy, job("report", DAILY, "1d", "select * from copy")) == []

@@ -16,7 +16,7 @@ from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, ScheduleSpec
 from agent.jobspec.needed_ticks import is_whole_function
-from agent.jobspec.reads import JobKey, Link, Reader, reads, takes_whole
+from agent.jobspec.reads import JobKey, Link, Reader, doubt_of_build, reads, takes_whole
 from agent.project.folder import Folder
 from agent.util.text import listed
 from agent.util.timestamps import milliseconds, timestamp
@@ -96,10 +96,16 @@ def _with_builds(reader: Reader, direct: Mapping[JobKey, Reader]) -> Reader:
 
 
 def _undeclared_builds(reader: Reader) -> Iterator[str]:
-    """Yield a warning if a job needs all its ticks, and an upstream job only its latest one, by default."""
+    """Yield warnings if a job needs all its ticks, and an upstream job only its latest one, by default.
+
+    A job with state has no choice, and its next run does the work of a failed one.
+    """
+    if reader.own.latest:
+        return
+    yield from filter(None, map(doubt_of_build, reader.builds.values()))
     others = {key: link.windows for key, link in reader.links.items() if key not in reader.builds}
-    names = [key[1] for key, windows in others.items() if windows is not None and windows.latest]
-    if names and not reader.own.latest:
+    names = [key[1] for key, windows in others.items() if windows and windows.latest and not windows.bundle.job.state]
+    if names:
         yield (
             f"this job needs all its ticks, but a later success hides a failed tick of {listed(names)}; there, write "
             "`behavior.needs_ticks: latest` if each run replaces all data, or else `all`"

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from itertools import pairwise
 
 import pytest
 
 from agent.runtable import levels
 from agent.service.schedules import terms
 from tests.chaos.days.incidents import NEW, OLD, fail, mend
-from tests.chaos.days.oracle import DAY, SHAPES, Job
+from tests.chaos.days.oracle import DAY, LOAD, SHAPES, Job
 from tests.chaos.days.project import Project, text_of
 from tests.chaos.warehouse import cluster
 
@@ -37,6 +38,21 @@ def test_a_plain_repair_repeats_a_build_for_its_reader_only_if_the_user_has_writ
         assert (await project.problems(), "absent" in project.tables["report"][str(NEW)]) == ((0, 0), False)
 
     Project(SHAPES["plain"]).play(story)
+
+
+@pytest.mark.parametrize("between", [(), ("clean",)])
+def test_a_function_that_passes_on_the_value_of_one_day_gives_it_to_no_other_day(monkeypatch, between):
+    monkeypatch.setattr(terms, "is_whole_function", lambda job: job.name in {"build", *between})
+
+    async def story(project):
+        project.more = {name: {"behavior": {}} for name in ("build", *between)}
+        await project.apply()
+        await project.backfill(5, 6)
+        assert [row for row in project.tables["report"].values() if "absent" in row] == []
+        assert await project.troubled("report") == {project.tick_of("report", 5 * DAY)}
+
+    functions = (Job(name, "build", 3, (above,), values=True) for above, name in pairwise(("load", *between, "build")))
+    Project((LOAD, *functions, Job("report", "report", 4, ("build",), values=True))).play(story)
 
 
 def test_a_build_that_no_planned_tick_reads_stays_stale_without_the_option():
