@@ -38,6 +38,7 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 from agent.cli.terminal.values import show_values
 from agent.client_errors import Refused
+from prime._contract import STATE_LOAD, STATE_SAVE
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -255,7 +256,7 @@ def _with_output(
         if others:
             fail(f"the run has steps: name the one with attempt {attempt}, as in --instance {instance}", USAGE)
     chosen = [member for member in run["instances"] if instance in (None, member["name"], member.get("item_of"))]
-    members = [member for member in chosen if not member.get("items")]
+    members = [member for member in chosen if not member.get("items") and (instance or not _moves_state(member))]
     if not any(member.get("for_each") or member.get("items") for member in chosen):
         return members[0]["name"] if len(members) == 1 else instance, None, members
     if attempt is not None:
@@ -263,6 +264,12 @@ def _with_output(
         if not members or follow:
             fail(f"{instance} has items: name the item with attempt {attempt}, as in --instance {instance}.0", USAGE)
     return members[0]["name"] if len(members) == 1 and not follow else None, instance, members
+
+
+def _moves_state(instance: api.InstanceView) -> bool:
+    """Return whether an instance is a generated hook of a job with state. It has no process, and so no output."""
+    has_started = any(attempt["started_at"] for attempt in instance["attempts"])
+    return instance["name"] in (STATE_LOAD, STATE_SAVE) and instance["type"] != "task" and not has_started
 
 
 def _after(response: api.AcceptedAnswer, outcome: str) -> None:

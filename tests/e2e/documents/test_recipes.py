@@ -117,6 +117,7 @@ def test_a_cursor_continues_after_the_last_success(reader: Shell, database: str)
 
 
 def test_dlt_loads_each_day_of_a_backfill_once(reader: Shell, database: str) -> None:
-    export(reader, RUNTIME__DLTHUB_TELEMETRY="false")
+    whole = database.replace("@/", ":not-checked@localhost/")  # dlt needs both; the socket in the query still wins
+    export(reader, DATABASE_URL=whole, RUNTIME__DLTHUB_TELEMETRY="false")
     follow(document("docs/recipes/dlt.md"), reader)
     assert rows(database, "SELECT count(*), count(DISTINCT (day, page)) FROM raw.visits") == [(6, 6)]
