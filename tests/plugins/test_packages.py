@@ -87,3 +87,23 @@ def test_uv_trusts_the_certificates_of_a_host_that_has_some(tmp_path: Path, monk
     assert setting() is None
     write(tmp_path, {"roots.pem": ""})
     assert (setting(), setting(UV_SYSTEM_CERTS="0"), setting(UV_NATIVE_TLS="0")) == ("1", "0", None)
+
+
+@pytest.mark.parametrize(
+    ("version", "pin", "python"),
+    [
+        ((3, 14), "==1.10.23", ">=3.10,<3.14"),
+        ((3, 14), ">=1.10,<1.12", ">=3.10,<3.14"),
+        ((3, 14), "~=1.9.0", ">=3.10,<3.14"),
+        ((3, 14), "~=1.9", ""),
+        ((3, 14), "==1.12.0", ""),
+        ((3, 13), "==1.10.23", ""),
+    ],
+)
+def test_dbt_gets_a_python_on_which_it_runs(version, pin, python, tmp_path):
+    packages = ["dbt-duckdb==1.9.0", f"dbt-core{pin}"]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(tmp_path)
+        patch.setattr("sys.version_info", version)
+        assert request_of({}, packages, None).python == python
+        assert request_of({"PYTHON": "3.15"}, packages, None).python == "3.15"

@@ -25,6 +25,7 @@ _PATH_VALUES: Final = (  # in TOML: a text, or a list of texts
 )
 _DYNAMIC: Final = r"""(?m)^\s*dynamic\s*=\s*\[[^\]]*["']dependencies["']"""
 _DECLARES: Final = r"(?m)^\s*(\[\s*)?(project|tool\.uv\.workspace)\b"
+_OLDER_DBT: Final = r"(?mi)^dbt[-_]core\S*?(==1\.(\d|1[01])\b|~=1\.(\d|1[01])\.|<1\.(\d|1[012])\b)"
 _VARIABLE: Final = r"\$\{(\w+)\}"
 _INPUTS: Final = "/<in>"  # stands for the path of `in/`, which can have spaces
 _ARCHIVES: Final = (".whl", ".gz", ".zip")
@@ -76,7 +77,7 @@ def request_of(settings: Mapping[str, str], packages: Sequence[str], script: Pat
     required = re.search(_REQUIRES_PYTHON, declared.text)
     if required is None and script is not None:
         required = re.search(_REQUIRES_PYTHON, _block(script))
-    python = settings.get("PYTHON") or (required[1] if required else "")
+    python = settings.get("PYTHON") or (required[1] if required else _python_for(declared))
     chosen = deciding_variables(settings)
     inputs = _Inputs(settings)
     inputs.add_declaration(declared.text, declared.folder, is_toml=declared.is_toml)
@@ -85,6 +86,12 @@ def request_of(settings: Mapping[str, str], packages: Sequence[str], script: Pat
     inputs.add(_existing(map(str, _whole_folders(declared)), Path()))
     parts = (FORMAT, sys.executable, sys.version, python, declared.install[:1], declared.text, chosen, inputs.parts)
     return Request(hashlib.sha256(ascii(parts).encode()).hexdigest()[:24], python, declared.install, declared.source)
+
+
+def _python_for(declared: _Declared) -> str:
+    """Return the default Python. dbt before 1.12 can be installed on 3.14, but its import fails there."""
+    has_older_dbt = declared.source == TASK and re.search(_OLDER_DBT, declared.text)
+    return ">=3.10,<3.14" if has_older_dbt and sys.version_info >= (3, 14) else ""
 
 
 def unused(settings: Mapping[str, str], request: Request, script: Path | None) -> Iterator[str]:
