@@ -72,7 +72,7 @@ def development(root: Path, files: Mapping[str, str]) -> Iterator[tuple[prime.Cl
 
 
 def run(client: prime.Client, job: str) -> None:
-    waited = client.request(f"runs/{client.run(job)}/wait?timeout=60")["run"]
+    waited = client.request(f"runs/{client.run(job)}/wait?timeout=20")["run"]
     if waited["state"] != "success":
         client.result(waited["id"])
 
@@ -186,12 +186,13 @@ def main() -> None:
     os.environ |= {"PRIME_PYTHON_CACHE": str(CACHE), "PRIME_TASK_NICE": "0", "PRIME_SLOTS": "8"}
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     work = {"tasks": tasks, "shapes": partial(pipelines, part=given.part, peers_part=given.peers_part), "save": save}
+    is_too_high = False
     with tempfile.TemporaryDirectory(prefix="prime-bench-") as folder:
-        ratios = [ratio for name in given.sections for ratio in work[name](Path(folder, name))]
-    print("\n| | ratio | limit |\n|---|---|---|")
-    for title, ratio, limit in ratios:
-        print(f"| {title} | {ratio:.2f} | {limit} |")
-    sys.exit(any(ratio > limit for _title, ratio, limit in ratios))
+        for name in given.sections:
+            for title, ratio, limit in work[name](Path(folder, name)):
+                print(f"{title}: {ratio:.2f}; the limit is {limit}", flush=True)
+                is_too_high |= ratio > limit
+    sys.exit(is_too_high)
 
 
 if __name__ == "__main__":
