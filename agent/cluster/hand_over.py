@@ -23,6 +23,7 @@ AGAIN_S: Final = 1.0  # after a copy that has failed; it doubles
 AGAIN_MAX_S: Final = 16.0
 QUICK_S: Final = 0.5  # a response waits so long for the end of a copy
 ASK_S: Final = 3.0
+FULL: Final = "{} has a full disk or no slots, so it may lack data that the other voters have"
 OLDER: Final = "{} has an older release, so it is unknown whether the remaining agents have all data"
 
 
@@ -99,14 +100,16 @@ class HandOver:
         live = {one: agent for one, agent in view.agents.items() if agent.reachable and one not in lost}
         if node not in live or live[node].ephemeral:
             return Progress()
-        if node in view.voters and (new := [one for one in replacements(view) if one.node in live]):
+        if node in view.voters and (new := [one for one in replacements(view) if one.node in live and one.has_room]):
             names = [replica.name_of(one.node) + ("" if one.complete else " (still fetching data)") for one in new]
             return Progress((f"a vote for {listed(names)}",))
         if view.joint or next_step(view) is not None:
             return Progress(("the end of a change of the leader or the voters",))
         notice.index = notice.index or replica.applied_index  # later data does not rely on a replaced voter
         remaining = tuple(sorted(one for one in view.voters & live.keys() if not live[one].leaving))
-        copies = await asyncio.gather(*(self._ask(one, AskCopy(notice.index), self._copy) for one in remaining))
+        able = [one for one in remaining if live[one].has_room] or remaining
+        copies = await asyncio.gather(*(self._ask(one, AskCopy(notice.index), self._copy) for one in able))
+        copies += (Progress(warnings=(FULL.format(replica.name_of(one)),)) for one in remaining if one not in able)
         if remaining and not any(one.waits for one in copies):
             copies.append(await self._ask(node, AskLastCopies(remaining), self._last_copies))
         return Progress(

@@ -44,7 +44,7 @@ def on_snowflake(sql, query, checks=None, **config):
 @pytest.mark.parametrize(
     ("query", "config", "result"),
     [
-        ("CALL a(); CREATE TABLE t (a INT); EXECUTE IMMEDIATE $$ b $$", {}, (1, ["CALL", "EXECUTE"])),
+        ("CALL commits(); CREATE TABLE t (a INT); EXECUTE IMMEDIATE $$ b $$", {}, (1, ["CALL", "EXECUTE"])),
         ("BEGIN; CALL a(); INSERT INTO t SELECT 500; COMMIT", {}, (500, ["CALL", "INSERT"])),
         ("CALL a(); INSERT INTO t SELECT 0", {"TRANSACTION": "false"}, (0, ["CALL", "INSERT"])),
         ("COPY INTO t FROM @stage", {}, (7, ["COPY"])),
@@ -54,9 +54,12 @@ def test_snowflake_commits_procedures_and_counts_written_rows(sql, query, config
     assert on_snowflake(sql, query, **config) == result
 
 
-def test_a_failed_check_undoes_a_procedure_on_snowflake(sql):
-    log, committed = on_snowflake(sql, "CALL a()", {"checks/none.sql": "SELECT 7"})
-    assert ("none.sql" in log, committed) == (True, [])
+@pytest.mark.parametrize(
+    ("query", "stays"), [("BEGIN; CALL a(); COMMIT", []), ("CALL a(); INSERT INTO t SELECT 1; CALL b()", ["CALL"])]
+)
+def test_a_failed_check_undoes_the_procedures_in_the_transaction_on_snowflake(sql, query, stays):
+    log, committed = on_snowflake(sql, query, {"checks/none.sql": "SELECT 7"})
+    assert ("none.sql" in log, committed) == (True, stays)
 
 
 @pytest.mark.parametrize("more", [{}, {"schema": {"fields": [{"name": "a", "type": "STRING"}]}}])

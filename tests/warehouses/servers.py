@@ -74,6 +74,9 @@ class Snowflake:
         verb, text = words[0], " ".join(words)
         if "AUTOCOMMIT" in text:
             self.autocommit = "TRUE" in text
+            self._execute(["COMMIT"])
+        elif text == "CALL COMMITS()" and self.open is not None:
+            return False
         elif verb == "BEGIN":
             self.open = self.open or []
         elif verb in ("COMMIT", "CREATE", "ROLLBACK"):

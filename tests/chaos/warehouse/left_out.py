@@ -56,6 +56,7 @@ ROUTES: Final = {
     **dict.fromkeys(("beginLogin", "loginWithCode", "loginWithJwt", "logout", "deleteSessions"), _ACCESS),
     **dict.fromkeys(("applyAccessFile", "deleteAccessFile"), "tests/runtable changes policies under random commands"),
     "declareLost": _MEMBERS,
+    "handOver": _MEMBERS,
     "removeAgent": _MEMBERS,
     "transfer": _MEMBERS,
     "setJobState": "no job has state here",

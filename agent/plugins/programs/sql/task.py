@@ -145,7 +145,8 @@ class Load:
         self._database = _database_kind(url)(url, self.stop, transaction=self._transaction)
         self._early: Sequence[Statement] = ()
         if self._transaction:
-            self._query = sql_transaction.for_one_transaction(self._query)
+            written, self._query = self._query, sql_transaction.for_one_transaction(self._query)
+            self._database.is_enclosed = len(self._query) < len(written)
             self._early = self._database.before_transaction(self._query)
             if warning := sql_transaction.rollback_warning(self._query, url.dialect, checked=bool(self._checks)):
                 warn(f"warning: {warning}")

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import re
 import uuid
 from importlib import import_module
 from typing import Any, Final
 
+from ..reporting import warn
 from .alchemy import Other
 from .databases import WRITES, Count, drain
 from .script import WHOLE, Statement
+from .transaction import commits
 
 _WITH_STATUS: Final = WRITES | {"COPY", "CREATE", "ALTER", "DROP", "TRUNCATE", "GRANT", "COMMENT", "USE", "SET"}
 _COUNT_COLUMNS: Final = ("rows_loaded", "num_affected_rows")  # of Snowflake's COPY, and of Databricks
@@ -35,15 +38,34 @@ class Warehouse(Other):
 
 
 class Snowflake(Warehouse):
-    """Snowflake. It rolls back a procedure that writes, unless the caller has begun a transaction."""
+    """Snowflake. A procedure that writes needs a transaction or AUTOCOMMIT, and one that commits needs the latter."""
 
-    _PROCEDURES: Final = frozenset({"CALL", "EXECUTE", "DECLARE", "BEGIN"})
+    _PROCEDURE: Final = re.compile(rf"({WHOLE} )?(CALL|EXECUTE|DECLARE|BEGIN(?! TRANSACTION| WORK)|WITH .* CALL)\b")
+    _may_have_changes = False  # that are not committed; setting AUTOCOMMIT would commit them
+    _doubt = ""
 
-    def _run(self, statement: Statement) -> Any:
-        words = statement.words.split() if statement.verb in (WHOLE, "WITH") else [statement.verb]
-        if self._transaction and not self._has_autocommit_option() and self._PROCEDURES.intersection(words):
-            self._send("BEGIN TRANSACTION")  # it is ignored within one, and any DDL has ended the last
-        return super()._run(statement)
+    def execute(self, statement: Statement) -> Count | None:
+        if self._transaction and self._PROCEDURE.match(statement.words) and not self._has_autocommit_option():
+            if self.is_enclosed:
+                self._send("BEGIN TRANSACTION")  # it is ignored within one, and any DDL has ended the last
+            elif not self._may_have_changes:
+                return self._with_autocommit(statement)
+        if commits(statement, self._url.dialect):
+            self._may_have_changes = False
+        elif statement.verb not in ("SELECT", "SHOW", "SET", "USE", "ALTER"):
+            self._may_have_changes = True
+        return super().execute(statement)
+
+    def _with_autocommit(self, statement: Statement) -> Count | None:
+        self._doubt = f"the procedure at {statement.place()} commits each of its statements"
+        warn(f"warning: {self._doubt}; to undo them after a failure, enclose the query in BEGIN and COMMIT")
+        self._send("ALTER SESSION SET AUTOCOMMIT = TRUE")
+        count = super().execute(statement)
+        self._send("ALTER SESSION SET AUTOCOMMIT = FALSE")
+        return count
+
+    def roll_back(self) -> str:
+        return super().roll_back() or self._doubt
 
 
 class Databricks(Warehouse):
@@ -67,6 +89,12 @@ class ClickHouse(Other):
     """ClickHouse, through clickhouse-connect or clickhouse-sqlalchemy."""
 
     _SYNC: Final = "mutations_sync"
+    _TIMEOUT: Final = "send_receive_timeout"
+
+    def _arguments(self, url: Any) -> dict[str, Any]:
+        """clickhouse-connect would give up on a mutation after five minutes."""
+        is_default = self._url.backend == "clickhousedb" and self._TIMEOUT not in self._url.options
+        return ({self._TIMEOUT: 86_400} if is_default else {}) | super()._arguments(url)
 
     def _run(self, statement: Statement) -> Any:
         if statement.words.removeprefix(f"{WHOLE} ").startswith("ALTER"):
