@@ -29,7 +29,7 @@ from agent.runtable.indexes.table_claims import Claims
 from agent.runtable.rows.access_rows import Access, scope_of
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.base_row import Row
-from agent.runtable.rows.catalog_rows import JobResources
+from agent.runtable.rows.catalog_rows import JobResources, Secret
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import (
     EARLIER_MAX,
@@ -221,10 +221,12 @@ class Table:
         size = len(data) + len(key) if row is not None else 0
         # Earlier releases lack the last fields of these rows, and must agree on whether the table is full.
         if isinstance(row, Run):
-            size -= 2 + 2 * sum([1 + len(instance.attempts) for instance in row.instances])
+            size -= 2 + len(row.gates) + 2 * sum([1 + len(instance.attempts) for instance in row.instances])
         elif isinstance(row, Replay) and row.plan.repair is not None:
-            size -= 4
+            size -= 5
         elif isinstance(row, TickRecord):
+            size -= 6
+        elif isinstance(row, Secret):
             size -= 1
         if isinstance(row, Row):
             self._encoded[key] = data
@@ -491,7 +493,7 @@ class Table:
 
         With the row's own key, 100,000 schedules need less memory.
         """
-        size = len(_encoder.encode(row)) + len(key) - 2 if row is not None else 0  # earlier releases lack two terms
+        size = len(_encoder.encode(row)) + len(key) - 4 if row is not None else 0  # earlier releases lack four terms
         self.schedule_changes.follow(key, row.terms.after if row is not None else "")
         self._bytes_used += size - self._schedule_sizes.pop(key, 0)
         if size:

@@ -31,3 +31,8 @@ def test_the_template_of_a_replay_is_encoded_as_the_previous_release_did() -> No
     entries = (data for then in kept(RELEASES[-1]) for data in then.log)
     data, run = next((data, run) for data in entries if isinstance(run := codec.decode(data), SubmitRun))
     assert codec.encode(run) == data
+
+
+def test_tables_take_as_many_bytes_as_0_23_0_has_counted() -> None:
+    """The agents of a mixed cluster must agree on whether the table is full, whatever fields the rows have gained."""
+    assert sum(Table.load([then.table]).bytes_used for then in kept("0.23.0")) == 1178808
