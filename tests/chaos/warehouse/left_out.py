@@ -37,6 +37,7 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     "files": "it changes only what a task finds in its folder, and the tasks here read none",
     **dict.fromkeys(("reads", "writes"), "they give the same gates as `dependencies`, which the seeds use"),
     "state": "no repair repeats such a job; tests/chaos checks that each run moves its state once",
+    **dict.fromkeys(("schedule.times", "schedule.final"), "the reader makes an interval of them, which the seeds use"),
     "inputs": "as files",
     "trigger.": "an event's run has no tick, and the rules treat it as a manual run",
     "api": "the tasks here send no requests, and a run that a task starts is a manual one",
