@@ -1,0 +1,93 @@
+"""The import of DAG files for a caller who may run nothing on an agent, and results that no reader would give."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.jobspec.files.airflow import AirflowConfig
+from agent.project.airflow.dag_folders import read_dags
+from agent.project.airflow.imports import DagImport, Imported
+from agent.project.sent_files import Packer
+from tests.api.harness import in_loop, job_yaml
+from tests.api.teams import teams
+from tests.api.tokens import BOOTSTRAP
+from tests.cli import terminal
+from tests.e2e.dags.dag_project import VERSIONS
+from tests.e2e.dags.mounted_project import FILES, MOUNTS
+from tests.plugins.real_packages import CACHE
+from tests.project.trees import write
+
+
+def project(**keys: object) -> str:
+    return json.dumps({"project": {"name": "shop"}, "namespaces": [{"name": "pay", **keys}]})
+
+
+@pytest.mark.system
+@pytest.mark.timeout(900)
+@in_loop
+async def test_a_viewer_plans_without_a_run_and_learns_which_dags_were_not_checked(tmp_path: Path) -> None:
+    folder = tmp_path / "shop"
+    write(folder, {"optimus.yaml": project(job={"path": "pay"}), "pay/sales/job.yaml": job_yaml("sales"), **FILES})
+    async with teams(tmp_path / "agent") as world:
+
+        async def ask(token: str, *words: str, code: int = 0) -> terminal.Answer:
+            env = {"PRIME_TOKEN": token, "PRIME_HOST": str(world.agent.client.make_url(""))}
+            env["PRIME_PYTHON_CACHE"] = str(CACHE)
+            done = await asyncio.to_thread(terminal.prime, *words, folder=folder, env=env, stdin="value")
+            assert done.code == code, done
+            return done
+
+        await ask(BOOTSTRAP, "job", "apply")
+        await ask(BOOTSTRAP, "secret", "set", "REGIONS")
+        viewer = (await ask(BOOTSTRAP, "token", "new", "pulls", "--grant", "viewer@shop")).out.strip()
+        env = {"PYTHONPATH": "/opt/shop/lib", "REGIONS": "{{ .secret.REGIONS }}", "AIRFLOW_VAR_STAGE": "live"}
+        keys = {"dags": "dags", "requirements": "requirements.txt", "mounts": MOUNTS, "keep": ["data"], "env": env}
+        write(folder, {"optimus.yaml": project(airflow=keys), "requirements.txt": f"apache-airflow=={max(VERSIONS)}\n"})
+        runs = {*world.agent.replica.table.rows.runs}
+        plan = (await ask(viewer, "job", "plan", "--prune", "-o", "json", code=5)).json()
+        assert (plan["unchecked"], plan["missing"]) == ({"pay": ["sales"]}, [])
+        assert [job["name"] for job in plan["jobs"]] == ["plain"]
+
+        write(folder, {"optimus.yaml": project(airflow={**keys, "image": "shop:1"})})
+        assert "billing" in (await ask(viewer, "job", "plan", "--prune", "-o", "markdown")).out
+        assert {*world.agent.replica.table.rows.runs} == runs
+
+
+def order_in(root: Path, env: dict[str, str], defaults: str = "{}") -> DagImport:
+    write(root, {"dags/a.py": "", "private.py": ""})
+    source = AirflowConfig(dags="/a/dags", requirements="", mounts={"/a/dags": "dags"}, env=env, image="shop:1")
+    return DagImport(Packer(root), "pay", source, {"lake": "new"}, (("this.yaml", defaults),))
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        {},
+        {"file": "../private.py"},
+        {"job": "of-another-team"},
+        {"tasks": {"{{ .secret.KEY }}": {"step": "one"}}},
+        {"tasks": {"one": {"step": "one", "after": ["one"]}}},
+        {"tasks": {"one": {"step": "one", "after": ["none"]}}},
+        {"tasks": {"one": {"step": "one", "length": ["xcom"]}}},
+        {"tasks": 1},
+    ],
+)
+def test_an_invalid_result_gives_no_job(tmp_path: Path, wrong: dict[str, Any]) -> None:
+    dag = {"dag_id": "sales", "job": "sales", "file": "a.py", "tasks": {"one": {"step": "one"}}, **wrong}
+    result = json.dumps({"version": "3.3.2", "supported": ["3.3"], "dags": [dag]}).encode()
+    found = read_dags(order_in(tmp_path, {}), lambda _file: (), lambda order: Imported(order.facts_in(result)))
+    assert (len(found.jobs), found.unread) == ((0, "dags") if wrong else (1, ""))
+
+
+def test_the_job_of_an_import_has_the_place_and_the_new_variables_of_the_tasks_and_no_alerts(tmp_path: Path) -> None:
+    env = {"LAKE": "s3://{{ .proj.lake }}", "SET": "{{ .secret.SET }}", "UNSET": "{{ .secret.UNSET }}"}
+    defaults = "metadata: {scheduler: {queue: big, pool: one}}\nbehavior: {notify: [{on: failure, channels: [a]}]}"
+    keys, _assets = order_in(tmp_path, env, defaults).as_job({"SET"})
+    assert [*map(keys["task"]["config"].get, env)] == ['s3://{{ "new" }}', env["SET"], None]
+    assert (keys["task"]["executor"], keys["metadata"]["scheduler"]["queue"]) == ("docker", "big")
+    assert {*keys, *keys["behavior"], *keys["metadata"]["scheduler"]}.isdisjoint(("api", "notify", "pool"))
