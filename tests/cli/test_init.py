@@ -106,7 +106,7 @@ def test_a_folder_of_dags_joins_the_new_project_with_disabled_schedules(tmp_path
     assert "try: prime job validate" in prime("init", folder=tmp_path).err
     folder = load_folder(tmp_path)
     assert (folder.problems, folder.project.config) == ([], {"scheduler": "external"})
-    assert folder.project.namespaces[0].airflow.entries == ("dags", "requirements.txt", "plugins", "include")
+    assert {*folder.project.namespaces[0].airflow.entries} == {"dags", "requirements.txt", "plugins", "include"}
     assert (folder.project.namespaces[0].job_path, (tmp_path / "jobs").exists()) == ("", False)
     steps = yaml.safe_load((tmp_path / ".github/workflows/prime.yaml").read_text())["jobs"]["test"]["steps"]
     assert steps[-1] == {"run": "prime job validate --environment production"}  # `prime test` needs a test

@@ -125,9 +125,10 @@ def test_the_facts_have_no_password_unless_the_code_of_the_dag_shows_it() -> Non
         empty = {"description": "", "schedule": {"condition": None}, "tasks": {}, "secrets": []}
         return {**empty, "dag_id": file, "sources": {file: ""}, **keys}
 
-    dags = [dag("a", owner="airflow", description="with s3cr/t"), dag("b", owner="hunter22")]
+    dags = [dag("a", owner="airflow", pool="old_keys", description="with s3cr/t"), dag("b", owner="hunter22")]
     facts = {"dags": dags, "errors": {"c": "bad login: hunter22"}, "read": {}, "lacking": [], "keys": {}}
     hidden = {"DB": "airflow", "URL": "mysql://me:s3cr%2Ft@db", "JSON": json.dumps({"extra": '{"token": "hunter22"}'})}
+    hidden["TABLES"] = '{"old_keys": "old_keys"}'
     withhold(facts, hidden, hidden, SENSITIVE, lambda _file: "import airflow")
     assert [(one["dag_id"], one["description"]) for one in dags] == [("a", "with ***")]
     assert sorted(facts["errors"]) == ["b", "c"]

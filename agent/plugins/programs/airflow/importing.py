@@ -132,5 +132,7 @@ def _parts(value: str, sensitive: str) -> Iterator[str]:
     with suppress(ValueError, RecursionError):
         json.loads(value, object_pairs_hook=fields.extend)
     for key, inner in fields:
+        if inner == key:  # a map of names, such as {"old_keys": "old_keys"}
+            continue
         if isinstance(inner, str) and re.search(sensitive, f"AIRFLOW_VAR_{key}={inner}"):
             yield from _parts(inner, sensitive)
