@@ -85,7 +85,8 @@ class Followers:
                 )
             keys = {key: value for key, value in asdict(window).items() if value}
             own = keys if window.preset else keys | own
-            behavior = {"needs_ticks": "all", "wait_for_window": True}
+            needs = {} if "state" in spec else {"needs_ticks": "all"}
+            behavior = {**needs, "wait_for_window": True}
             spec = {**spec, "behavior": behavior | spec.get("behavior", {})}
         if "preset" not in own and zone not in ("", "UTC"):
             own = {"location": zone, **own}

@@ -70,6 +70,16 @@ def test_a_job_takes_its_missing_window_and_zone_from_any_file(folder: Path) -> 
     )
 
 
+def test_a_daily_job_can_have_a_follower_with_state_but_warns_of_a_function_that_hides_its_day(folder: Path) -> None:
+    text = f"import prime\n@prime.job({DAILY}, window='1d')\ndef orders(): ...\n"
+    text += "@prime.job(after=orders, window=None)\ndef clean(orders): ...\n"
+    text += "@prime.job(after=clean, window='1d')\ndef report(clean): ...\n"
+    text += "@prime.job(after=orders, state={'last': 0})\ndef sync(): ...\n"
+    write(folder, {"jobs/a_jobs.py": text})
+    warning = reported(folder, "warnings")[6]
+    assert all(word in warning for word in ("clean", "orders", "needs_ticks"))
+
+
 def test_a_job_is_not_applied_without_the_window_of_a_broken_file(folder: Path) -> None:
     write(
         folder,
