@@ -144,6 +144,7 @@ def test_a_changed_local_package_gets_a_new_server(
         assert [(one["start"], client.value(one["id"])) for one in runs] == [(start, number) for start in starts]
 
 
+@pytest.mark.system
 def test_queries_share_a_server(agent: AgentProcess, ask: Prime, folder: Path, client: package.Client) -> None:
     config = {"URL": f"sqlite:///{folder}/shop.db", "QUERY": "CREATE TABLE sold (n)"}
     apply(ask, folder, {"jobs/jobs.py": f"import prime\nprime.spec('load', task=dict(name='sql', config={config}))"})
