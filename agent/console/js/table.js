@@ -134,7 +134,7 @@ export default function table() {
       [el("h1", {}, shortName(found.name)), tableBadge(found.state)],
       [
         found.description && el("p", { class: "prose" }, found.description),
-        why && el("p", { class: "soft prose" }, withCommands(why)),
+        why && el("p", { class: `prose ${error ? "is-failed" : "soft"}` }, withCommands(why)),
         el(
           "ul",
           { class: "facts" },
