@@ -48,6 +48,7 @@ programs:
   - lib/prime/_left_files.py
   - lib/prime/_logs.py
   - lib/prime/_packed.py
+  - lib/prime/_state.py
   - lib/prime/_stop.py
   - lib/prime/_tables.py
   - lib/prime/_task.py
