@@ -258,7 +258,7 @@ class Encoder:
             member = value.name if value.name in kind.__members__ else None  # flags can be combined
             opaque = {} if isinstance(value, str | int | float) else {"opaque": True}  # it does not equal its value
             return {"$": "enum", **named, "v": self.encode(value.value), "name": member, **opaque}
-        if _is_url(kind.__module__, kind.__qualname__):
+        if _is_url(kind.__module__, kind.__qualname__) and not isinstance(value, str):  # pydantic 1 has texts
             return {"$": "url", **named, "v": str(value)}
         if _is_named_tuple(kind):
             return {"$": "namedtuple", **named, "v": self.encode([*value]), "fields": [*kind._fields]}

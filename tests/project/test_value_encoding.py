@@ -298,6 +298,11 @@ def test_arrays_of_objects_and_of_pandas_arrive():
     assert passed(square).tolist() == square.tolist()
 
 
+def test_a_url_of_pydantic_1_arrives_as_its_text():
+    kind = type("HttpUrl", (str,), {"__module__": "pydantic.networks"})
+    assert loaded(_values.pack(kind("http://localhost/a"))) == "http://localhost/a"
+
+
 def test_rows_arrive_with_their_names():
     with closing(sqlite3.connect(":memory:")) as database:
         database.row_factory = sqlite3.Row
