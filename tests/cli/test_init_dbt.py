@@ -79,3 +79,12 @@ def test_a_file_that_is_no_yaml_creates_nothing_and_is_not_quoted(tmp_path: Path
     done = prime("init", folder=tmp_path)
     assert (done.code, "profiles.yml:2" in done.err, "sesame" in done.err) == (2, True, False)
     assert not (tmp_path / "optimus.yaml").exists()
+
+
+def test_keys_are_not_sent_and_the_password_of_any_target_is_named(tmp_path: Path) -> None:
+    sent = {"dbt_project.yml": PROJECT, "profiles.yml": PROFILE + "    ci: {password: sesame}", "seeds/secrets.csv": ""}
+    unsent = {"gcp/shop[1].json": '{"private_key": "-----BEGIN PRIVATE KEY-----"}', "rsa.p8": "", "prod.env": ""}
+    job, notes = made(tmp_path, sent | unsent)
+    packed, _errors = Packer(tmp_path).pack("jobs/shop/job.yaml", job["files"])
+    assert {*packed["."].listing.files} & {*sent, *unsent} == {*sent}
+    assert ("rsa.p8" in notes, "password in profiles.yml" in notes) == (True, True)

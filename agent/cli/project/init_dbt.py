@@ -13,7 +13,7 @@ from typing import Any, Final
 import yaml
 
 from agent.jobspec.render.config_names import COMPUTED
-from agent.project.sent_files import IGNORE_FILE
+from agent.project.sent_files import IGNORE_FILE, NEVER_SENT
 from agent.util.text import listed
 
 PROJECT_FILE: Final = "dbt_project.yml"
@@ -42,6 +42,8 @@ _VERSIONS: Final = r"(?:\s*,?\s*[<>=~!]=?\s*\d[\w.*]*)*"
 _VARIABLE: Final = re.compile(r"""env_var\s*\([\s\\'"]+(\w+)[\s\\'"]+\)""")  # without a default
 _INCREMENTAL: Final = re.compile(r"""materialized['"]?\s*[=:]\s*['"]?incremental""")
 _SECRET: Final = re.compile("secret|pass|token|private_key", re.IGNORECASE)
+_PRIVATE: Final = re.compile(r"(?i)\.?(secrets?|credentials)(\.\w+)?|.*\.(p8|p12|env|netrc|pgpass|tfvars|tfstate.*)")
+_KEY_FILES: Final = ("", ".json", ".pem", ".key")  # the suffixes of files in which a private key is sought
 _SOURCES: Final = ("model", "macro", "seed", "snapshot", "test")  # each has a key of the project file with its folders
 
 
@@ -101,7 +103,7 @@ class _Project:
             files=json.dumps([*map(self._shown, dict.fromkeys(sent))]),
             config="".join(f"    {line}\n" for line in lines),
         )
-        self._leave_out()
+        self._leave_out(profiles)
         if any(map(_INCREMENTAL.search, texts)):
             self._note(
                 f"{name} has incremental models. One that only appends newer rows misses a day that is repaired later; "
@@ -132,7 +134,8 @@ class _Project:
             self._note(
                 f"DuckDB's tables are deleted after each run; to keep them, give {self._shown(file)} an absolute path"
             )
-        if plain := [key for key, value in target.items() if _is_plain_secret(str(key), value)]:
+        targets = (one for each in _mapping(file).values() for one in _inner(_inner(each).get("outputs")).values())
+        if plain := [key for one in targets for key, value in _inner(one).items() if _is_plain_secret(str(key), value)]:
             self._note(f"viewers of the job can read the {plain[0]} in {self._shown(file)}; use env_var() and a secret")
 
     def _packages(self, adapter: str, job: str) -> str:
@@ -172,16 +175,36 @@ class _Project:
             self._note(f"dbt needs the secrets {listed(secret, len(secret))}; set each with `prime secret set NAME`")
         return [*(f'{name}: "{{{{ .secret.{name} }}}}"' for name in secret), *(f"# {name}: VALUE" for name in plain)]
 
-    def _leave_out(self) -> None:
-        """Keep dbt's artifacts out of the job's files, and what would make each change of a job one of dbt's."""
+    def _leave_out(self, profiles: Path) -> None:
+        """Keep artifacts and keys out of the job's files, and what would make each change of a job one of dbt's."""
         folders = [self._settings.get("target-path") or "target", self._settings.get("log-path") or "logs"]
         folders += sorted(file.parent.name for file in self.folder.glob("*/pyvenv.cfg"))
         lines = [*(f"/{str(one).strip('/')}/" for one in folders), "*.duckdb", "*.duckdb.wal", ".user.yml", ".env*"]
         lines += ["/jobs/*/job.yaml", "/.github/", "/.vscode/", "*.whl"] if self.folder == self._root else []
+        if private := [one.relative_to(self.folder).as_posix() for one in self._private(folders) if one != profiles]:
+            lines += ("/" + re.sub(r"[*?\[\\]", r"\\\g<0>", path) for path in private)
+            self._note(
+                f"viewers can read a job's files, so {IGNORE_FILE} must list {listed(private)}; "
+                "if dbt needs a key, use env_var() and a secret"
+            )
         if os.path.lexists(file := self.folder / IGNORE_FILE):
             self._note(f"{self._shown(file)} stays as it is; it should leave out {' '.join(lines)}")
         else:
             self._files[self._shown(file)] = "".join(f"{line}\n" for line in lines)
+
+    def _private(self, left_out: list[Any]) -> Iterator[Path]:
+        """Yield the files that seem to have credentials, outside dbt's sources and some other folders."""
+        sources = (one for kind in _SOURCES for one in self._settings.get(f"{kind}-paths") or [f"{kind}s"])
+        skipped = {self.folder / str(one) for one in (*sources, *left_out, "dbt_packages")}
+        for above, folders, names in os.walk(self.folder):
+            folders[:] = sorted(one for one in {*folders} - NEVER_SENT if Path(above, one) not in skipped)
+            yield from filter(_has_credentials, (Path(above, name) for name in sorted({*names} - NEVER_SENT)))
+
+
+def _has_credentials(file: Path) -> bool:
+    if file.name == PROFILES or _PRIVATE.fullmatch(file.name):
+        return file.suffix not in (".py", ".sql")
+    return file.suffix in _KEY_FILES and os.access(file, os.R_OK) and "PRIVATE KEY-----" in _text(file)
 
 
 def _is_plain_secret(key: str, value: object) -> bool:
