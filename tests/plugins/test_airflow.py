@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import pytest
 from hypothesis import given
@@ -15,6 +16,7 @@ from agent.jobspec.task_outputs import containing_secret, decode_outputs, encode
 from agent.plugins import shipped
 from agent.plugins.programs.airflow import record, rules
 from agent.plugins.programs.airflow.record import Record
+from agent.plugins.programs.airflow.responses import Responder
 from agent.plugins.programs.reporting import Failure
 from prime._dag_contract import EXPAND, job_name, step_name
 
@@ -72,3 +74,13 @@ def test_every_id_gives_a_valid_name(text: str) -> None:
 def test_a_task_of_a_dag_gets_the_same_package_prime_as_a_function() -> None:
     of_dags, of_functions = (shipped()[name].programs for name in ("airflow", "python"))
     assert {path for path in {*of_functions} - {*of_dags} if path.startswith("lib/")} == set()
+
+
+def test_a_query_without_an_answer_fails_only_the_task_of_a_job_with_mounts() -> None:
+    attempt, message = MagicMock(dag={"mounts": {}}, warning=""), {"type": "Refuse", "why": "no DAG"}
+    (responder := Responder(attempt)).respond(message)
+    assert (attempt.warning, responder.refusal) == ("no DAG", "")
+    attempt.dag["mounts"] = {"/opt/airflow/dags": "dags"}
+    with pytest.raises(Failure):
+        responder.respond(message)
+    assert responder.refusal == "no DAG"

@@ -424,10 +424,9 @@ def test_a_task_waits_for_itself_in_another_run_and_airflow_2_sees_these_runs(pr
     try:
         if project.version[0] == "2":
             states = project.result(run := project.start("asks"))[1]
-            assert states == {"success": "waits", "failed": "column no_dag text unknown write xcom"}, project.logs(run)
-            assert all(
-                "cannot" in project.log(run, name)[-1] for name in ("no_dag", "text", "unknown", "write", "xcom")
-            )
+            assert states == {"success": "column no_dag text unknown waits write xcom"}, project.logs(run)
+            instances = project.agent.run(run)["instances"]
+            assert [one["name"] for one in instances if "warning" not in one["attempts"][0]["message"]] == ["waits"]
             assert project.marked("answers") == [
                 [[["load", "success", 1]], ["next", "held", "done"], 3, "held", True, 3, 1]
             ]

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 from urllib.parse import urlencode
 
 from prime._dag_contract import step_name
@@ -58,6 +58,7 @@ class Responder:
         self._attempt, self._record, self._runs = attempt, attempt.record, attempt.runs
         self._variables = Variables(attempt)
         self._asset_states: dict[str, dict[str, Any]] = {}  # of `prime job exec`, which has no agent
+        self._warned: set[str] = set()
         self.state = self.cause = self.refusal = ""
         self.began = self.resumed = False
         self.events: list[dict[str, Any]] = []
@@ -378,10 +379,17 @@ class Responder:
             return {"runs": [{**run.row, "run_id": name, "instances": instances(run)} for name, run in runs.items()]}
         except Failure as failure:
             self.refuse({"why": f"prime cannot answer a query of the runs of {message['dag_id']}: {failure}"})
+            return {"runs": []}
 
-    def refuse(self, message: Message) -> NoReturn:
-        self.refusal = message["why"]
-        raise Failure(self.refusal)
+    def refuse(self, message: Message) -> None:
+        """Fail the task for a statement. A job without mounts only gets a warning, because 0.23.0 has run it."""
+        if self._attempt.dag["mounts"]:
+            self.refusal = message["why"]
+            raise Failure(self.refusal)
+        if (why := message["why"]) not in self._warned:
+            self._warned.add(why)
+            self._attempt.warning = self._attempt.warning or why
+            warn(f"warning: {why}")
 
     def count_runs(self, message: Message) -> Message:
         states = [run.state for run in self._selected(message)]

@@ -1,6 +1,5 @@
 """DAGs of Airflow that keep runs from each other, and one that updates assets through an alias."""
 
-import contextlib
 import os
 import time
 from datetime import datetime
@@ -67,7 +66,7 @@ def refused(name):
     from airflow.models import DagRun, TaskInstance, XCom
     from airflow.utils.session import create_session
 
-    with contextlib.suppress(Exception), create_session() as session:
+    with create_session() as session:
         {
             "no_dag": lambda: DagRun.find(state="running"),
             "unknown": lambda: DagRun.find(dag_id="elsewhere"),
