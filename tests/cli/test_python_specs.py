@@ -168,11 +168,11 @@ def test_each_refusal_of_steps_names_its_cause(folder: Path) -> None:
     assert [word for line, word in enumerate(refused.values(), len(head) + 1) if word not in errors.get(line, "")] == []
 
 
-def test_a_template_cannot_read_a_missing_variable_or_a_computed_default(folder: Path) -> None:
+def test_a_template_can_read_a_computed_default_but_no_missing_variable(folder: Path) -> None:
     code = "import prime\nN = 1\ndef load(n: int = N, a=0): ...\n"
     code += "prime.job(load, name='one', args={'a': '{{ .proj.shema }}'})\n"
     write(folder, {"jobs/jobs.py": code + "prime.job(load, name='two', task={'config': {'N': '{{ .params.n }}'}})"})
-    assert [*reported(folder, "errors")] == [4, 5]
+    assert [*reported(folder, "errors")] == [4]
 
 
 def test_what_a_task_would_silently_lack_is_a_warning(folder: Path) -> None:

@@ -184,6 +184,7 @@ job apply
 job disable greet --reason why
 job show greet --ticks
 job ticks greet
+job state greet
 job enable greet
 job rename nobody somebody
 job delete nobody
@@ -222,6 +223,7 @@ repair --dry-run
 backfill greet --from 2026-03-01 --to 2026-03-09 --dry-run
 replay list
 replay show {replay}
+replay wait {replay}
 replay cancel {replay}
 replay resume {replay}
 schedule list
@@ -278,6 +280,7 @@ OFFLINE |= {
     "init",
     "schema",
     "open",
+    "mcp",
     *(f"context {one}" for one in ("list", "use", "add", "remove")),
 }
 

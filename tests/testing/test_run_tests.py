@@ -280,7 +280,7 @@ def append_to_job(folder: Path, text: str) -> None:
 
 def test_each_key_and_each_operator_has_a_wrong_value_here() -> None:
     named = {*OF_TEST, *(f"orders.{key}" for key in OF_RUN), *(f"/load.{key}" for key in OF_INSTANCE), "file:out"}
-    assert RIGHT_AND_WRONG.keys() == named
+    assert {*RIGHT_AND_WRONG, "new_state"} == named  # that key needs a successful run, and has its own test
     assert [
         name for name in OPERATORS if not any(f"{{{name}: " in wrong for _, wrong in RIGHT_AND_WRONG.values())
     ] == []
@@ -302,6 +302,13 @@ def test_each_key_and_each_operator_fails_for_a_wrong_value(folder: Path) -> Non
     state, different = found["wrong"]
     assert (found["right"], state) == (("passed", []), "failed")
     assert [path for path in RIGHT_AND_WRONG if not any(key.startswith(path) for key in different)] == []
+
+
+def test_the_new_state_is_that_of_the_run(folder: Path) -> None:
+    tests = {name: f"expect: {{new_state: {{last: {last}}}}}" for name, last in (("right", 7), ("wrong", 0))}
+    write_tests(folder, tests, "given: {/load: {outputs: {rows: 1, _state: {last: 7}}}}")
+    append_to_job(folder, "state: {last: 0}\n")
+    assert results(folder) == {"right": ("passed", []), "wrong": ("failed", ["new_state.last"])}
 
 
 def test_a_failed_run_fails_a_test_that_expects_no_failure_anywhere(folder: Path) -> None:
