@@ -21,7 +21,7 @@ from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 from prime import _values
 from prime._basics import Fail
-from prime._contract import IDLE
+from prime._contract import IDLE, lacks_outputs
 
 TEMPORARY: Final = (429, 502, 503, 504)
 WAIT_S: Final = 20  # of one request that waits for a run
@@ -144,7 +144,7 @@ class Client:
         if found is None:
             raise RunFailed(f"{lacks}: {name} was marked as successful", run)
         about = found.get("value")
-        if about is None and "output" in found["note"]:  # some were dropped, such as one with a secret
+        if about is None and lacks_outputs(found["note"]):  # such as one with a secret
             raise RunFailed(f"{lacks}: {found['note']}", run)
         if not exact and (about is None or found["outputs"]):
             return _values.decode(found["outputs"])

@@ -122,3 +122,12 @@ def call_head(text: str) -> tuple[str, str]:
             except ValueError:  # written by hand; rendering reports that
                 break
     return found[0], found[1]
+
+
+def lacks_outputs(message: str) -> bool:
+    """Return whether the message of a successful attempt says that outputs were dropped. Released agents give no code.
+
+    A task's own warning does not count, because it can name a path such as `/opt/airflow/output`.
+    """
+    before, _, after = message.partition("warning: ")
+    return "output" in before or any(f"{word} outputs " in after for word in ("its", "the"))

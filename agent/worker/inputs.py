@@ -42,7 +42,7 @@ from agent.util.timestamps import timestamp
 from agent.util.value_file import Header, body_of, cure_of_gone, header_of, items_in, size_of, span_of
 from agent.worker.reporter import Network
 from agent.worker.wanted import NoInput, Wanted, jobs_read, wanted_by
-from prime._contract import INPUTS_FILE, RETURN_KEY, RUN_FILE
+from prime._contract import INPUTS_FILE, RETURN_KEY, RUN_FILE, lacks_outputs
 
 BYTES_MAX: Final = 4 * 1024 * 1024  # P12
 VALUES_BYTES_MAX: Final = 2 * 1024**3  # of the files of an attempt's values
@@ -295,7 +295,7 @@ class Inputs:
             self._size += len(data)
             _check_size(self._size)
             entry["outputs"] = decode_outputs(data)
-        return entry | ({"note": last.message} if last is not None and "output" in last.message else {})
+        return entry | ({"note": last.message} if last is not None and lacks_outputs(last.message) else {})
 
     async def _value(self, header: Header, blob: bytes, source: Source) -> _Result:
         """Return the entry for the value of a function. Small JSON is not parsed for another function."""
