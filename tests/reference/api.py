@@ -21,8 +21,8 @@ _HOLE: Final = "…"
 _OF_READS: Final = {"min_index", "consistent"}  # the page describes them once
 _ENDLESS: Final = 2**53  # the limit of JSON numbers; not shown as a limit of the API
 _SAID: Final = {"minimum": "at least", "maximum": "at most", "maxLength": "characters at most", "maxItems": "at most"}
-_TOLD: Final = {
-    "unknown_model": "the job has no such dbt model",  # for codes with several messages, or with messages that this module cannot find
+_TOLD: Final = {  # for codes with several messages, or with messages that this module cannot find
+    "unknown_model": "the job has no such dbt model",
     "agent_stopped": "the agent is stopping; use another one",
     "archive_damaged": "the archived output is damaged",
     "archive_unreachable": "the output may be archived, but the archive is not available",

@@ -230,3 +230,13 @@ async def test_a_long_plan_shows_every_job_with_its_range_and_count(tmp_path: Pa
             shown.append(capsys.readouterr().out)
         assert [one["count"] for one in plan["more_ticks"] + plan["more_left_out"]] == [7, 10, 7]
         assert shown[0] == shown[1]
+
+
+@in_loop
+async def test_the_build_of_a_backfill_makes_no_tick_of_its_follower_missing(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        build = daily("site", "load", behavior={**ALL, "needs_ticks": "latest"})
+        await house.apply(daily("load"), build, daily("sum", schedule={"after": "site"}))
+        await house.repair(**days(3, 3))
+        assert taken(house) == ["load 3", "site 20", "sum 3"]
+        assert await house.wrong() == (0, 0)
