@@ -57,10 +57,15 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         self.dead, self.paused = True, False
         for task in list(self._tasks):
             task.cancel()
+        caller = asyncio.current_task() if events._get_running_loop() not in (None, self) else None
+        if caller is not None:  # from Python 3.14 on, a thread has one current task for all its loops
+            asyncio._leave_task(caller.get_loop(), caller)
         for _ in range(LAST_ROUNDS):
             if not self._ready:
                 break
             self._run_ready()
+        if caller is not None:
+            asyncio._enter_task(caller.get_loop(), caller)
         for task in self._tasks:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
         self._ready.clear()

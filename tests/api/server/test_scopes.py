@@ -285,5 +285,7 @@ async def test_p8_a_task_has_few_routes_and_of_another_team_only_states(tmp_path
         assert MARKER in served["ads"]["runOutputs"].text
         assert set(served["pay"]) == {"listRuns", "listStates"}
         first = json.loads(served["pay"]["listStates"].text)["runs"][-1]
-        assert first.keys() == {"id", "scheduled_at", "origin", "by_task", "dated", "window", "state", "instances"}
+        times = {"scheduled_at", "created_at", "started_at", "finished_at", "window"}
+        assert first.keys() == {"id", "origin", "by_task", "dated", "major", "params", "state", "instances", *times}
+        assert first["params"] == {}
         assert (first["id"], first["scheduled_at"], first["instances"]) == (None, TICK, {"container": "failed"})

@@ -25,6 +25,7 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     "params.NAME.pattern": "it only decides which values a request may send, and with which role",
     "params.NAME.required": "as params.NAME.pattern",
     "requires_prime": "it only decides whether an agent accepts the job",
+    "params.NAME.template_default": "only functions have it",
     "params.NAME.choices": "as params.NAME.pattern",
     "task.version": _PLUGINS,
     "hooks[].version": _PLUGINS,
