@@ -32,7 +32,6 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     report = json.loads(project.prime("job", "validate", "-o", "json", code=1))
     errors = {one["key"] or f"{one['file']}:{one['line']}": one["message"] for one in report["errors"]}
     assert errors.pop("seconds").startswith(("schedule.interval: ", "its schedule is not supported"))
-    assert errors.pop("monthly").endswith("with a relativedelta is not supported; use cron, a timedelta or assets")
     assert errors.pop("dags/missing.py:2").startswith(
         "cannot be imported: ModuleNotFoundError: No module named 'unsent'"
     )
@@ -57,7 +56,7 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     assert (unset["file"], "add zone to variables" in unset["message"]) == ("dags/refused.py", True)
     assert report["airflow"] == {
         "run": ["basics"],
-        "run_with_warnings": ["lonely", "paths", "warned"],
+        "run_with_warnings": ["lonely", "monthly", "paths", "warned"],
         "refused": [
             "alias",
             "continuous",
@@ -65,7 +64,6 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
             "dags/missing.py",
             "dags/unset.py",
             "large",
-            "monthly",
             "operator",
             "seconds",
         ],

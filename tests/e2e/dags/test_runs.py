@@ -350,7 +350,7 @@ def test_habits_of_airflow_2(project: DagProject) -> None:
         pytest.skip("Airflow 3 has no database in tasks, and no pickles")
     shutil.copy(Path(__file__).parent / "project/dags/habits.py", project.root / "dags")
     project.prime("job", "apply")
-    states = {"success": "alias pull push start.0", "failed": "start.1"}
+    states = {"success": "alias pull push start.0", "skipped": "alias--sets", "failed": "start.1"}
     assert project.result(project.start("habits")) == ("failed", states)
     assert project.marked("habits") == [["b'\\xff'", "b'\\xff'"]]
     assert project.marked("habits.failed") == [[["start", 1, 1, True]]]

@@ -1,4 +1,4 @@
-"""A DAG across an upgrade from the previous release, which has no warm starts."""
+"""A DAG across an upgrade from the previous release."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ with DAG("consumes", schedule=[Asset("s3://a/b")]):
 """
 
 
-def test_a_run_of_the_earlier_release_ends_cold_and_the_next_run_of_its_job_is_warm(tmp_path: Path) -> None:
+def test_a_run_of_the_earlier_release_ends_and_its_stored_jobs_still_start_warm(tmp_path: Path) -> None:
     (tmp_path / "earlier").mkdir()
     agent = AgentProcess(tmp_path / "data", "--executors", "process", *OPTIONS)
     agent.prefix = Installation(unpack_earlier(tmp_path / "earlier")).prefix()
@@ -57,7 +57,7 @@ def test_a_run_of_the_earlier_release_ends_cold_and_the_next_run_of_its_job_is_w
         agent.start()
         (project.marks / "gate").touch()
         assert project.result(run)[0] == project.result(project.start("upgraded"))[0] == "success"
-        assert project.marked("is_warm") == [False, False, True, True]
+        assert project.marked("is_warm") == [True] * 4
         assert project.result(project.start("produces"))[0] == project.runs("consumes", 1)[0]["state"] == "success"
         assert project.marked("tries") == [1, 2]
     finally:
