@@ -53,6 +53,7 @@ class Start:
             if old is not None and instance["item"] in old.loaded:
                 load.loaded.add(instance["item"])
                 load.read[instance["item"]] = old.read[instance["item"]]
+                load.versions[instance["item"]] = old.versions[instance["item"]]
             elif old is not None:
                 load.ready |= old.ready and instance["name"] == COMMAND
                 load.listed = old.listed if instance["name"] == LISTER else load.listed
