@@ -179,7 +179,6 @@ def take_all(agents: Cluster) -> None:
         take(page, f"{first.url}/ui/jobs/warehouse/core.returns", "job")
         take(page, f"{first.url}/ui/runs/{run}", "steps")
         take(page, f"{first.url}/ui/runs/{run}", "code", ".why .place")
-        take(page, f"{first.url}/ui/table?name={TABLE}", "lineage")
 
 
 if __name__ == "__main__":

@@ -102,7 +102,7 @@ def test_a_failed_day_has_one_date_and_one_state_everywhere(
 
     screen("Tables")
     page.get_by_role("link", name="raw.orders").click()
-    expect(page.get_by_role("button", name="orders: Failed")).to_be_visible()
+    expect(page.get_by_role("button", name="raw.orders: Missing data")).to_be_visible()
     missing = page.locator(".tick-list tr", has=page.get_by_role("img", name="missing"))
     expect(missing.get_by_role("link")).to_have_text(DAY)
 
