@@ -30,7 +30,6 @@ MARKED: Final = "ingestion.payments"
 JOBS: Final = "/api/v1/projects/warehouse/jobs"
 HEIGHTS: Final = {"overview": 800, "days": 688, "job": 960, "code": 1120, "steps": 1120}  # in pixels, if not 900
 PARTS: Final = {"code": ".tabbed"}  # of pages that are not taken whole
-TABLE: Final = "bigquery://shop-lake:marts.order_facts"
 RETURNS: Final = """\
 import logging
 
