@@ -88,7 +88,8 @@ def test_the_main_example_runs_in_order_and_leaves_its_record(
     folder = tmp_path / "examples"
     shutil.copytree(EXAMPLES, folder)
     for plugin in folder.glob("plugins/*.yaml"):
-        plugin.write_text(plugin.read_text().replace("busybox:1.36", IMAGE))
+        name, tag = IMAGE.split(":")  # one plugin has them in two keys
+        plugin.write_text(plugin.read_text().replace("image: busybox", f"image: {name}").replace("1.36", tag))
     write(folder, WITH_FILES)
     (folder / "shared/tool").chmod(0o700)
     prime(agent, folder, "plugin", "apply")
