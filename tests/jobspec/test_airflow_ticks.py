@@ -7,9 +7,10 @@ of these ticks were measured with the Go code of goto/optimus at 16e61c9.
 from __future__ import annotations
 
 import json
-from datetime import timedelta
+from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -30,20 +31,25 @@ _DIFFERENT = {
     ("2026-03-08T05:00:00Z", "2026-03-09T04:00:00Z"): ("2026-03-08T04:00:00Z", "2026-03-09T04:00:00Z"),
 }
 _DIFFERENT_IN = {"hours.new-york", "midnights.havana"}
+_AS_RECORDED = pytest.mark.skipif(
+    datetime(2026, 11, 2, tzinfo=ZoneInfo("America/Havana")).utcoffset() != timedelta(hours=-5),
+    reason="this host's time zones have newer rules for Havana than the recorded ticks",
+)
+_NAMES = [pytest.param(name, marks=[_AS_RECORDED] if name == "midnights.havana" else []) for name in _JOBS]
 
 
 def test_every_job_was_asked_for() -> None:
     assert list(_JOBS) == list(TICKS) == list(_WINDOWS)
 
 
-@pytest.mark.parametrize("name", _JOBS)
+@pytest.mark.parametrize("name", _NAMES)
 def test_the_ticks_of_a_year_are_those_of_airflow(name: str) -> None:
     expected = ticks_of(name)
     found = next_ticks(_JOBS[name], BEGIN - timedelta(microseconds=1), len(expected) + 1)
     assert [at for at in found if at < END] == expected
 
 
-@pytest.mark.parametrize("name", _JOBS)
+@pytest.mark.parametrize("name", _NAMES)
 def test_the_windows_of_a_year_are_those_of_optimus(name: str) -> None:
     bundle = Bundle(job=_JOBS[name], project="p", namespace="n", plugins={})
     different = _DIFFERENT if name in _DIFFERENT_IN else {}
