@@ -137,6 +137,8 @@ async def story(incident, project):
         assert [tick for tick in await project.troubled(name) if not is_affected(name, tick)] == []
     mend(project)
     ran = await project.repair(stale=True, older=True)
+    if any(job.every == 1 for job in project.world.jobs):  # the oracle expects the build of this hour
+        await project.until(project.now + (0.4 - project.now) % 1)
     assert await project.check_law(), f"left after the repair: {await project.problems()}, {project.plan['left_out']}"
     assert {*Counter(name for name, _tick in ran if project.jobs[name].kind == "build").values()} <= {1}
     assert [task for task in ran if task[0] in reports and not is_affected(*task)] == []
