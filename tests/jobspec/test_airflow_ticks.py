@@ -35,21 +35,21 @@ _AS_RECORDED = pytest.mark.skipif(
     datetime(2026, 11, 2, tzinfo=ZoneInfo("America/Havana")).utcoffset() != timedelta(hours=-5),
     reason="this host's time zones have newer rules for Havana than the recorded ticks",
 )
-_NAMES = [pytest.param(name, marks=[_AS_RECORDED] if name == "midnights.havana" else []) for name in _JOBS]
+NAMES = [pytest.param(name, marks=[_AS_RECORDED] if name == "midnights.havana" else []) for name in _JOBS]
 
 
 def test_every_job_was_asked_for() -> None:
     assert list(_JOBS) == list(TICKS) == list(_WINDOWS)
 
 
-@pytest.mark.parametrize("name", _NAMES)
+@pytest.mark.parametrize("name", NAMES)
 def test_the_ticks_of_a_year_are_those_of_airflow(name: str) -> None:
     expected = ticks_of(name)
     found = next_ticks(_JOBS[name], BEGIN - timedelta(microseconds=1), len(expected) + 1)
     assert [at for at in found if at < END] == expected
 
 
-@pytest.mark.parametrize("name", _NAMES)
+@pytest.mark.parametrize("name", NAMES)
 def test_the_windows_of_a_year_are_those_of_optimus(name: str) -> None:
     bundle = Bundle(job=_JOBS[name], project="p", namespace="n", plugins={})
     different = _DIFFERENT if name in _DIFFERENT_IN else {}

@@ -9,13 +9,14 @@ from agent.runtable.rows.schedule_rows import Schedule
 from agent.service.schedules.terms import terms_of
 from agent.util.timestamps import milliseconds
 from tests.jobspec.airflow_year import BEGIN, END, read_jobs, ticks_of
+from tests.jobspec.test_airflow_ticks import NAMES
 
 pytestmark = pytest.mark.no_cover  # measured, a year takes three times as long
 
 _JOBS = read_jobs()
 
 
-@pytest.mark.parametrize("name", _JOBS)
+@pytest.mark.parametrize("name", NAMES)
 def test_each_tick_of_airflow_gets_its_run_when_it_is_due(name: str) -> None:
     row, upcoming, mark_ms = Schedule(terms_of("p", _JOBS[name])), Upcoming(), milliseconds(BEGIN) - 1
     given = []
