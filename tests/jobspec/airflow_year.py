@@ -6,6 +6,9 @@ import json
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
+from zoneinfo import ZoneInfo
+
+import pytest
 
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.jobspec import JobSpec
@@ -13,6 +16,11 @@ from agent.jobspec.jobspec import JobSpec
 DATA = Path(__file__).parent / "data"
 BEGIN, END = datetime(2026, 1, 1, tzinfo=UTC), datetime(2027, 1, 1, tzinfo=UTC)
 TICKS: dict[str, Any] = json.loads((DATA / "airflow_ticks.json").read_text())
+_AS_RECORDED = pytest.mark.skipif(
+    datetime(2026, 11, 2, tzinfo=ZoneInfo("America/Havana")).utcoffset() != timedelta(hours=-5),
+    reason="this host's time zones have newer rules for Havana than the recorded ticks",
+)
+NAMES = [pytest.param(name, marks=[_AS_RECORDED] if name == "midnights.havana" else []) for name in TICKS]
 
 
 def read_jobs() -> dict[str, JobSpec]:

@@ -7,10 +7,9 @@ of these ticks were measured with the Go code of goto/optimus at 16e61c9.
 from __future__ import annotations
 
 import json
-from datetime import datetime, timedelta
+from datetime import timedelta
 from itertools import groupby
 from typing import Any
-from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -18,7 +17,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.render.template_context import rfc3339
 from agent.jobspec.ticks import next_ticks
-from tests.jobspec.airflow_year import BEGIN, DATA, END, TICKS, read_jobs, ticks_of, times
+from tests.jobspec.airflow_year import BEGIN, DATA, END, NAMES, TICKS, read_jobs, ticks_of, times
 
 _JOBS = read_jobs()
 _WINDOWS: dict[str, Any] = json.loads((DATA.parents[1] / "vectors" / "optimus_windows.json").read_text())
@@ -31,11 +30,6 @@ _DIFFERENT = {
     ("2026-03-08T05:00:00Z", "2026-03-09T04:00:00Z"): ("2026-03-08T04:00:00Z", "2026-03-09T04:00:00Z"),
 }
 _DIFFERENT_IN = {"hours.new-york", "midnights.havana"}
-_AS_RECORDED = pytest.mark.skipif(
-    datetime(2026, 11, 2, tzinfo=ZoneInfo("America/Havana")).utcoffset() != timedelta(hours=-5),
-    reason="this host's time zones have newer rules for Havana than the recorded ticks",
-)
-NAMES = [pytest.param(name, marks=[_AS_RECORDED] if name == "midnights.havana" else []) for name in _JOBS]
 
 
 def test_every_job_was_asked_for() -> None:

@@ -8,8 +8,7 @@ from agent.leader.schedules.due_ticks import Upcoming, decide, due_ms
 from agent.runtable.rows.schedule_rows import Schedule
 from agent.service.schedules.terms import terms_of
 from agent.util.timestamps import milliseconds
-from tests.jobspec.airflow_year import BEGIN, END, read_jobs, ticks_of
-from tests.jobspec.test_airflow_ticks import NAMES
+from tests.jobspec.airflow_year import BEGIN, END, NAMES, read_jobs, ticks_of
 
 pytestmark = pytest.mark.no_cover  # measured, a year takes three times as long
 
