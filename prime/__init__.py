@@ -139,6 +139,7 @@ if TYPE_CHECKING:
         for_each: Iterable[Any] | _Upstream = ...,
         args: Mapping[str, Any] = ...,
         state: Mapping[str, Any] = ...,
+        approval: Mapping[str, Any] | None = ...,
         store: str = ...,
         reads: Sequence[str] = ...,
         writes: Sequence[str] = ...,
@@ -165,6 +166,7 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
             an upstream job that returns the values.
         args: constants for the function's arguments. A text can have variables, such as "{{ .proj.schema }}".
         state: the keys that last between runs, with their first values. An argument of the type `State` gets them.
+        approval: the function starts only after a person approves. It has `text`, `by` and `within`, all optional.
         store: the fsspec URL of a folder for values above 1 MiB. Default: the agents keep them.
         reads, writes: the names of tables. A job waits for the jobs that write what it reads.
         keys: any top-level key of a job.yaml.
@@ -191,6 +193,7 @@ if TYPE_CHECKING:
         retry_delay: str | float | timedelta = ...,
         for_each: Iterable[Any] | _Upstream = ...,
         args: Mapping[str, Any] = ...,
+        approval: Mapping[str, Any] | None = ...,
         after: Sequence[Callable[..., Any]] = ...,
         **keys: Any,
     ) -> Callable[[_Function], _Function]: ...
@@ -200,7 +203,7 @@ def step(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
     """Give keywords to a function that a job has in `steps`. The function stays as it is.
 
     Args:
-        retries, retry_delay, for_each, args: as for a job.
+        retries, retry_delay, for_each, args, approval: as for a job.
         after: steps that run before it, besides those whose values it takes.
         keys: any key of a step in a job.yaml, such as `timeout` or `pool`.
     """

@@ -11,14 +11,13 @@ from typing import Any, Final
 
 import prime
 from prime._arguments import Source, as_template, escaped, is_json, params_of, sources_of, unrendered
-from prime._contract import CALL, IDLE, SECRET, SKIPPED, STORE, TASK_MODULE, VALUES, call_text
+from prime._contract import CALL, IDLE, NAME_MAX, SECRET, SKIPPED, STORE, TASK_MODULE, VALUES, call_text
 
 Spec = dict[str, Any]
 Upstreams = Mapping[str, "str | list[str]"]  # the names of upstream jobs, by the argument that would get their values
 _Function = Callable[..., Any]
 RETRY: Final = {"retries": "count", "retry_delay": "delay"}
-_OF_STEP: Final = {*RETRY, "for_each", "args", "after"}  # the other keywords of a step are keys of its YAML
-_NAME_MAX: Final = 100  # of a step
+_OF_STEP: Final = {*RETRY, "for_each", "args", "after", "approval"}  # the other keywords of a step are keys of its YAML
 
 
 def merge(base: Spec, more: Mapping[str, Any]) -> Spec:
@@ -55,6 +54,11 @@ def retry_of(keys: Mapping[str, Any]) -> Spec:
     if type(retry.get("delay")) in (int, float):
         retry["delay"] = f"{retry['delay']}s"
     return {"retry": retry} if retry else {}
+
+
+def approval_of(keys: Mapping[str, Any]) -> Spec:
+    """Return the block `approval` for the keywords of a job or a step. None asks for no approval."""
+    return {} if keys.get("approval") is None else {"approval": keys["approval"]}
 
 
 def constant_items(values: Any) -> tuple[str, str]:
@@ -96,7 +100,7 @@ class Calls:
                 self._add(name, _step_keys(self._functions[name]) or {})
             except (ValueError, TypeError) as error:  # noqa: PERF203  the message names the step
                 raise ValueError(f"step {name}: {error}") from None
-        own: Spec = {key: job.keys[key] for key in ("for_each", "args") if key in job.keys}
+        own: Spec = {key: job.keys[key] for key in ("for_each", "args", "approval") if key in job.keys}
         if "values" in job.keys.get("task", {}).get("for_each", {}):
             own["for_each"] = ""  # a template, which the keyword `task` replaces
         self._add(last, {**(_step_keys(job.function) or {}), **own})
@@ -146,7 +150,7 @@ class Calls:
         if any("state" in source for source in sources.values()) and not self._keys.get("state"):
             raise ValueError('prime.State needs the keyword `state` with the first values, such as state={"last": ""}')
         merge(step, self._task(function, sources, reads))
-        merge(step, retry_of(keys))
+        merge(step, retry_of(keys) | approval_of(keys))
         self._steps[name] = merge(step, {key: value for key, value in keys.items() if key not in _OF_STEP})
 
     def _task(self, function: _Function, sources: Mapping[str, Source], reads: Spec, split: str = "") -> Spec:
@@ -185,7 +189,7 @@ class Calls:
             raise ValueError(f"for_each: {job} is no upstream of this job; name it in `after` or `needs` too")
         source = {"job": job} if job and not is_step else {"step": self._step_named(values, "for_each")}
         (producer,) = source.values()
-        split = f"each-{producer}".replace("/", "-")[:_NAME_MAX]
+        split = f"each-{producer}".replace("/", "-")[:NAME_MAX]
         if split not in self._steps:
             place = {key: keys[key] for key in ("executor", "config") if key in keys}  # for the same packages
             self._steps[split] = merge(self._task(function, {"values": source}, {}, producer), place)

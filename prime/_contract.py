@@ -68,6 +68,9 @@ ITEMS_MAX: Final = 1024  # values of a `for_each`
 ITEMS_BYTES_MAX: Final = 64 * 1024  # of all of them: the run table keeps them
 OUTPUTS_BYTES_MAX: Final = 1024 * 1024  # per file, and for all outputs of an attempt
 STATE_BYTES_MAX: Final = 64 * 1024  # of the state of a job or an asset, as JSON
+QUESTION_BYTES_MAX: Final = 16 * 1024  # of the text of a question to a person
+CHOICES_MAX: Final = 100  # options of a question, and names of those who may decide it
+NAME_MAX: Final = 100  # characters in the name of an instance
 DEPTH_MAX: Final = 32  # of nested lists and maps in outputs
 VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # of a value that the agents keep
 
@@ -78,6 +81,9 @@ WARNING_KEY: Final = "_prime_warning"  # no output: its text becomes the message
 STATE_KEY: Final = "_state"  # the output with the changes of the state
 STATE_LOAD: Final = "state-load"  # the generated hooks of a job with state
 STATE_SAVE: Final = "state-save"
+APPROVAL_OF: Final = "approve-"  # before the name of a step, in that of its generated approval
+APPROVE: Final = "Approve"  # the options of an approval. The words are Airflow's
+REJECT: Final = "Reject"
 IDLE: Final = {"position": -1, "label": "no items", "hash": ""}  # the only item of an empty list
 _HEAD: Final = ('{"function": ', ', "split": ')
 

@@ -13,11 +13,12 @@ from typing import Any, Final
 
 import prime
 from prime._arguments import is_json
-from prime._calls import RETRY, Calls, Spec, Upstreams, constant_items, layers, listed, merge, retry_of
+from prime._calls import RETRY, Calls, Spec, Upstreams, approval_of, constant_items, layers, listed, merge, retry_of
 from prime._dag_contract import TIMES_MAX
 
 _SCHEDULE: Final = {"cron": "interval", "times": "times", "start": "start_date"}
-_SHORT: Final = {*_SCHEDULE, *RETRY, "after", "needs", "window", "timezone", "for_each", "args", "assets", "store"}
+_OF_TASK: Final = ("for_each", "approval")
+_SHORT: Final = {*_SCHEDULE, *RETRY, *_OF_TASK, "after", "needs", "window", "timezone", "args", "assets", "store"}
 _KEYS: Final = {
     *("revision", "revision_since", "requires_prime", "state"),
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
@@ -86,9 +87,10 @@ def _without_function(keys: Spec) -> Spec:
     )
     if any(map(callable, tasks)):
         raise ValueError("steps: a step of prime.spec names a plugin; for functions, write @prime.job(steps=[...])")
-    if "steps" in keys and "for_each" in keys:
-        raise ValueError("for_each: a job with steps has none; give it to one of its steps")
+    for keyword in keys.keys() & _OF_TASK if "steps" in keys else ():
+        raise ValueError(f"{keyword}: a job with steps has none; give it to one of its steps")
     spec = {"task": {"for_each": {"values": _plain_items(keys["for_each"])}}} if "for_each" in keys else {}
+    merge(spec, {"task": approval} if (approval := approval_of(keys)) else {})
     return merge(spec, {key: keys[key] for key in ("task", "steps") if key in keys})
 
 

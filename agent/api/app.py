@@ -18,6 +18,7 @@ from agent.api.airflow import routes as airflow
 from agent.api.context import ApiContext
 from agent.api.routes import (
     access,
+    approvals,
     board,
     catalog,
     changes,
@@ -179,6 +180,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     *repairs.ROUTES,
     *pools.ROUTES,
     *states.ROUTES,
+    *approvals.ROUTES,
     *access.ROUTES,
     *tests.ROUTES,
     *logs.ROUTES,

@@ -89,7 +89,7 @@ def _gate(row: Gate) -> r.GateView:
 
 
 def _provisional_state(report: Report) -> str:
-    if isinstance(report, InstanceStarted):
+    if isinstance(report, InstanceStarted) or report.question is not None:
         return "running"
     return "success" if report.reason is None else "failed"
 

@@ -38,6 +38,7 @@ SECTIONS: Final = {
         "open": ("agent.cli.commands.open:open_console", "Open the web console in the browser"),
         "table": ("agent.cli.commands.table:table", "Tables: how complete they are, and their lineage"),
         "schedule": ("agent.cli.commands.schedule:schedule", "When jobs run: states and ticks"),
+        "approval": ("agent.cli.commands.approval:approval", "Questions that wait for a person"),
         "event": ("agent.cli.commands.notification:event", "Undelivered notifications"),
         "mcp": ("agent.cli.assistant.command:mcp", "Let an assistant read problems, runs, logs and tables"),
     },

@@ -34,6 +34,7 @@ from agent.jobspec.python_calls import has_sources
 from agent.jobspec.timeline import Part, Timeline
 from agent.jobspec.timing.window import Interval
 from agent.jobspec.yaml_document import nearest
+from prime._contract import APPROVAL_OF
 
 DEFAULT_EXECUTOR: Final = "docker"
 EXECUTOR_KEY: Final = "executor"  # key in a project's config
@@ -194,6 +195,7 @@ class Planned:
         name: unique in the run, see `instance_name`.
         after: names of the instances it waits for, by `rule`.
         timeout_s: in seconds; None = it has no time-out of its own.
+        needs_approval: a run has a generated instance before it.
     """
 
     name: str
@@ -207,6 +209,7 @@ class Planned:
     skip_exit_codes: tuple[int, ...]
     latest_only: bool = False
     decides: bool = True
+    needs_approval: bool = False
 
 
 def used_plugins(job: JobSpec, plugins: Mapping[str, Plugin]) -> dict[str, Plugin]:
@@ -260,7 +263,17 @@ def before(planned: Iterable[Planned], name: str) -> frozenset[str]:
         if current not in found:
             found.add(current)
             pending += instances[current].after
-    return frozenset(found)
+    return names_of([instances[each] for each in (*found, name)]) - {name}
+
+
+def approvals_of(planned: Iterable[Planned]) -> list[str]:
+    """Return the names of the generated instances that ask for the approval of these."""
+    return [APPROVAL_OF + instance.name for instance in planned if instance.needs_approval]
+
+
+def names_of(planned: Collection[Planned]) -> frozenset[str]:
+    """Return the names of instances and of their approvals."""
+    return frozenset((*(instance.name for instance in planned), *approvals_of(planned)))
 
 
 def place_of(hook: HookSpec, plugin: Plugin) -> Place:
@@ -364,6 +377,7 @@ def _planned(bundle: Bundle, spec: TaskSpec | HookSpec, place: Place, after: tup
         skip_exit_codes=spec.skip_exit_code,
         latest_only=spec.latest_only,
         decides=not isinstance(spec, StepSpec) or spec.decides,
+        needs_approval=isinstance(spec, TaskSpec) and bool(spec.approval),
     )
 
 

@@ -37,6 +37,12 @@ def written_instances(job: JobSpec) -> Iterator[tuple[str, TaskSpec | HookSpec]]
     yield from ((f"hooks[{number}]", hook) for number, hook in enumerate(job.hooks))
 
 
+def written_names(job: JobSpec) -> set[str]:
+    """Return the names of the job's own instances, which no generated one can have."""
+    commands = (one.command.name for one in job.dependencies if one.command is not None)
+    return {*tasks_of(job), *(hook.instance or hook.name for hook in job.hooks), *commands}
+
+
 def has_items(job: JobSpec, name: str) -> bool:
     """Return whether an instance is a task or a step with `for_each`."""
     task = task_called(job, name)

@@ -23,6 +23,7 @@ from agent.jobspec.timing import time_lists
 RUN_TIMEOUT_S: Final = 72 * 3600.0
 QUEUE_TIMEOUT_S: Final = 24 * 3600.0
 DEPENDENCY_TIMEOUT_S: Final = 15 * 3600.0
+APPROVAL_WITHIN_S: Final = 48 * 3600.0
 STEPS_MAX: Final = 1000  # of one job (P12)
 RETRY_COUNT: Final = 3
 """Retries if there is a `retry` block without a count, as in Optimus. Without a block there are none."""
@@ -251,6 +252,15 @@ class ForEachSpec:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ApprovalSpec:
+    """What a person is asked before a task starts. by: who may decide; () = every operator."""
+
+    text: str = ""
+    by: tuple[str, ...] = ()
+    within_s: float = APPROVAL_WITHIN_S
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TaskSpec:
     """The job's task: its plugin, config and window."""
 
@@ -264,6 +274,7 @@ class TaskSpec:
     skip_exit_code: tuple[int, ...] = ()
     latest_only: bool = False
     for_each: ForEachSpec | None = None
+    approval: ApprovalSpec | UnsetType = UNSET
     alert: AlertSpec = field(default_factory=AlertSpec)
 
 

@@ -22,6 +22,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.errors import Code, Problem, SecretsNeeded, SpecError
 from agent.jobspec.guarded_secrets import guarded
+from agent.jobspec.render.approval import question_text
 from agent.jobspec.render.compile import Compiled, compile_instance, with_secrets_apart
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import HttpRequest, http_request
@@ -31,7 +32,8 @@ from agent.rendering import task_outputs
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets
 from agent.rendering.task_outputs import InstanceOutputs
 from agent.runtable.rows.catalog_rows import Secret
-from agent.runtable.rows.model import Instance, Run
+from agent.runtable.rows.model import Instance, InstanceKind, Run
+from agent.runtable.runs.approvals import step_of
 from agent.runtable.table import Table
 from agent.security.keyring import Keyring, SecretError
 from agent.store.blobs import BlobStore, name_of
@@ -296,13 +298,25 @@ class Renderer:
         assert found is not None, "in a run every value is known"
         return found
 
+    def question(self, run: Run, step: str, outputs: Mapping[str, InstanceOutputs]) -> str:
+        """Return the text that asks for the approval of a step. Raises SpecError, BlobError."""
+        return question_text(
+            self.bundle(run.bundle),
+            step,
+            scheduled_at=moment(run.scheduled_at_ms),
+            started_at=moment(run.created_at_ms),
+            outputs=task_outputs.RunOutputs(outputs, self.blobs),
+        )
+
     def lacks_output(self, run: Run, instance: Instance) -> bool:
         """Return whether a template of an instance reads an output that the run lacks. Raises BlobError."""
         plan, outputs = instance.plan, task_outputs.outputs_of_run(run)
-        if plan.is_generated:
-            return False
         try:
-            if plan.at_once is None or plan.item_of:
+            if plan.kind is InstanceKind.APPROVAL:
+                self.question(run, step_of(plan), outputs)
+            elif plan.is_generated:
+                return False
+            elif plan.at_once is None or plan.item_of:
                 self._compile(run, plan.name, Masked(), outputs)
             else:
                 self.items(run, plan.name, outputs)

@@ -83,6 +83,7 @@ AnyCommand = (
     | c.SetPool
     | c.SetKeptFolder
     | c.PutState
+    | c.Decide
     | c.FillRecord
     | c.CreateRepair
     | c.RepairTick
@@ -102,7 +103,7 @@ _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
     9: (c.PutGrantedToken, c.PutAccess, c.StartSession, c.EndSessions),
     18: (c.AnnounceProblem, c.StartRepairTick, c.EndRepairPart),
     19: (c.SetSlot, c.RetryBlocked, c.SetKeptFolder, c.SubmitPausable),
-    20: (c.PutState,),
+    20: (c.PutState, c.Decide),
 }
 LEVELS: Final = dict.fromkeys(get_args(AnyCommand), 1) | {one: at for at, added in _ADDED.items() for one in added}
 _NO_LEVEL: Final = 0x80  # first bytes from here on begin a msgpack array

@@ -71,6 +71,7 @@ class Table:
         assigned: by agent, the instances of which it has open attempts.
         lenders: by agent, those of them that hold no slot.
         wanting: the attempts that have lent their slots and want them back, in the order of their requests.
+        asking: by run and name, the instances that are waiting for approval.
         taken: the pool slots that open attempts take.
         unfinished: the number of runs by `project/namespace`.
         claims: which namespace may claim to write which resource.
@@ -221,7 +222,7 @@ class Table:
         size = len(data) + len(key) if row is not None else 0
         # Earlier releases lack the last fields of these rows, and must agree on whether the table is full.
         if isinstance(row, Run):
-            size -= 2 + len(row.gates) + 2 * sum([1 + len(instance.attempts) for instance in row.instances])
+            size -= 2 + len(row.gates) + sum([3 + 2 * len(instance.attempts) for instance in row.instances])
         elif isinstance(row, Replay) and row.plan.repair is not None:
             size -= 5
         elif isinstance(row, TickRecord):
@@ -250,6 +251,12 @@ class Table:
         elif key in self.ready:
             del self.ready[key]
             self.waiting.remove(run, instance, served=instance.open_attempt is not None)
+        if instance.asks:
+            self.asking.setdefault(run.id, {})[instance.plan.name] = instance
+        elif run.id in self.asking:
+            self.asking[run.id].pop(instance.plan.name, None)
+            if not self.asking[run.id]:
+                del self.asking[run.id]
         self.deadlines.add_instance(run, instance)
 
     def hand_over(self, run: Run, instance: Instance, agent: Agent) -> None:
@@ -563,6 +570,7 @@ class Table:
         self.wanting: dict[tuple[str, str], Attempt] = {}
         self.orphans: dict[tuple[str, str], dict[tuple[str, str], None]] = {}
         self.outbox: dict[str, dict[str, None]] = {}
+        self.asking: dict[str, dict[str, Instance]] = {}
         self.taken = Taken()
         self.unfinished = Counter(scope_of(run.project, run.namespace) for run in self.rows.runs.values())
         self.claims = Claims(self.rows.access)

@@ -18,6 +18,7 @@ from agent.service.actions.run_plans import RunPlans
 from agent.service.agents import Agents
 from agent.service.alerts.alert_causes import AlertCauses
 from agent.service.alerts.problem_alerts import ProblemAlerts
+from agent.service.approvals.approvals import Approvals
 from agent.service.auth.caller import Caller
 from agent.service.auth.sessions import Sessions
 from agent.service.auth.sign_on import SignOn
@@ -88,6 +89,7 @@ class Service:
         self.dags = Dags(context, self.catalog)
         self.dag_runs = DagRuns(context, self.catalog, self.queries, self.runs)
         self.run_actions = RunActions(context, self.queries)
+        self.approvals = Approvals(context, self.queries, self.data_days)
         self.webhooks = Webhooks(context, self.catalog, self.runs)
         self.failed_events = FailedEvents(context, self.queries, self.run_actions, self.problems.endings)
         self.repairs = Repairs(context, self.catalog, self.queries, self.runs, self.problems, self.stale)

@@ -14,8 +14,9 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.instances import tasks_of
 from agent.rendering.task_outputs import items_of
 from agent.runtable.commands import KeptInstance
-from agent.runtable.rows.model import Instance, InstanceKind, InstancePlan, InstanceState, Run, RunState
+from agent.runtable.rows.model import Instance, InstancePlan, InstanceState, Run, RunState
 from agent.runtable.ticks.tick_runs import tick_run
+from agent.runtable.views.steps import last_steps
 from agent.service.context import Context
 from agent.store.errors import BlobError, BlobLost
 from agent.store.run_records import run_of
@@ -68,8 +69,7 @@ async def gone_tick(context: Context, project: str, job: str, tick_ms: int) -> t
     """Return the successful run of a tick and why its value is gone; None if it is not."""
     if (run := await successful_run(context, project, job, tick_ms)) is None:
         return None
-    steps = [one.plan for one in run.instances if one.plan.kind is InstanceKind.TASK and not one.plan.item_of]
-    last = {step.name for step in steps} - {name for step in steps for name in step.after}
+    last = last_steps(run)
     cause = await cause_of(context, _with_items(run, *last)) if len(last) == 1 else ""
     return (run, cause) if cause else None
 

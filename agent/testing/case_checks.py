@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from agent.jobspec import state
-from agent.jobspec.bundle import Place, with_upper_case
+from agent.jobspec.bundle import Place, approvals_of, names_of, with_upper_case
 from agent.jobspec.errors import PluginError, Problem, SpecError
 from agent.jobspec.files import params
 from agent.jobspec.given import INPUT
@@ -86,16 +86,20 @@ class CaseChecks:
                 yield case.problem(f"given.{address.name}", message)
 
     def _commands(self, case: Case) -> Iterator[Problem]:
-        """Check that the instances which are `met`, or which `fails`, are commands that a job depends on."""
+        """Check that the instances which are `met`, or which `fails`, are approvals or commands that a job awaits."""
         for address, given in case.given.items():
             if given not in (World.MET, World.FAILS) or not address.job:
                 continue
             instances = self._instances_of(address.job)
             if instances is None or not self._has(address, instances):
                 continue  # `_names` reports it
-            places = {instance.name: instance.place for instance in self._index.instances(address.job)}
-            if places.get(address.name) is not Place.SENSOR:
-                message = f"{given} is for an HTTP dependency or a command; a task or hook is `real`, or has a result"
+            planned = self._index.instances(address.job)
+            if address.name not in (
+                *approvals_of(planned),
+                *(one.name for one in planned if one.place is Place.SENSOR),
+            ):
+                message = f"{given} is for an HTTP dependency, a command or an approval"
+                message += "; a task or hook is `real`, or has a result"
                 yield case.problem(f"given.{_written(case, address)}", message)
 
     def _names(self, case: Case, key: str, named: Iterable[tuple[str, Address]]) -> Iterator[Problem]:
@@ -135,7 +139,7 @@ class CaseChecks:
     def _instances_of(self, name: str) -> frozenset[str] | None:
         """Return the names of a job's instances, None if the job has errors."""
         try:
-            return frozenset(instance.name for instance in self._index.instances(name))
+            return names_of(self._index.instances(name))
         except (SpecError, PluginError):
             return None
 

@@ -104,7 +104,7 @@ def _started(sandbox: Sandbox, runs: dict[str, dict[str, Any]], *, real: bool) -
         f"{job}/{instance['item_of'] or instance['name']}"
         for job, run in sorted(runs.items())
         for instance in run["instances"]
-        if instance["name"] not in (STATE_LOAD, STATE_SAVE)
+        if instance["name"] not in (STATE_LOAD, STATE_SAVE) and instance["hook_type"] != "approval"
         if instance["attempts"] and instance["items"] is None and sandbox.is_real(job, instance["name"]) is real
     )
     return tuple(dict.fromkeys(found))

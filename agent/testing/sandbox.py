@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from agent.client import Client, Refused
 from agent.errors import PrimeError
+from agent.jobspec.bundle import approvals_of
 from agent.jobspec.given import INPUT
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.python_calls import Kind, step_kind
@@ -60,11 +61,13 @@ def given_for(index: JobIndex, jobs: Iterable[IndexedJob], case: Case) -> dict[A
         names += [f"{HTTP}{one.http.name}" for one in job.spec.dependencies if one.http is not None]
         inputs = (Address(job.spec.name, INPUT + name) for name in job.spec.inputs or ())
         found |= {address: case.given[address] for address in inputs if address in case.given}
-        # A step that splits a list follows its producer.
+        # A step that splits a list follows its producer, and an approval is given unless the test names it.
         splits = {name for name, task in tasks_of(job.spec).items() if step_kind(task.config).kind is Kind.SPLIT}
-        for name in names:
+        approvals = approvals_of(index.instances(job.spec.name))
+        only_named = {*splits, *approvals}
+        for name in (*names, *approvals):
             addresses = [Address(job.spec.name, name), Address("", name)]
-            addresses += [] if name.startswith(HTTP) or name in splits else [Address(job.spec.name), Address("")]
+            addresses += [] if name.startswith(HTTP) or name in only_named else [Address(job.spec.name), Address("")]
             given = next((case.given[address] for address in addresses if address in case.given), None)
             if given is not None:
                 found[Address(job.spec.name, name)] = given

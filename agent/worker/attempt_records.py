@@ -72,10 +72,12 @@ class AttemptRecords:
             count = "no values, and one item that does nothing"
         return EndNote(None, None, f"for_each has {count}", None, self._clock_ms(), {}, None, items=items)
 
-    async def without_process(self, attempt: LocalAttempt, outputs: bytes) -> EndNote:
-        """Record the success of a generated instance."""
+    async def without_process(self, attempt: LocalAttempt, result: bytes | EndNote) -> EndNote:
+        """Record the end of a generated instance. result: that end, or the outputs of its success."""
         await self._journaled(partial(self._journal.refuse, attempt.name, "it needs no process"))
-        return EndNote(None, None, "", None, self._clock_ms(), {}, None, outputs)
+        if isinstance(result, EndNote):
+            return result
+        return EndNote(None, None, "", None, self._clock_ms(), {}, None, result)
 
     async def started(self, attempt: LocalAttempt, started: Started) -> None:
         """Record the start of an attempt that was found again."""

@@ -25,7 +25,7 @@ from agent.leases.interface import FOREVER, LeaseGuard
 from agent.rendering.renderer import Renderer
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
-from agent.runtable.rows.model import Reason, Run, policy_of
+from agent.runtable.rows.model import InstanceKind, Reason, Run, policy_of
 from agent.security.keyring import SecretError
 from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, StoreError, ValueGone, is_full
 from agent.store.journal import JournalEntry
@@ -45,6 +45,7 @@ from agent.worker.log_copier import copy_logs_to_end
 from agent.worker.name_case import ignores_case, refuse_twin
 from agent.worker.output_collector import VALUE, CollectedOutputs, fetch_closed
 from agent.worker.preparation import STOP_GRACE_S, Blocked, Preparer, Settings
+from agent.worker.questions import Questions
 from agent.worker.reporter import Reporter
 from agent.worker.run_state import RunStates
 from agent.worker.value_collector import LargeValue
@@ -58,7 +59,7 @@ from executors.given import NAME as GIVEN
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
-_OwnWork = Callable[[LocalAttempt], Awaitable[tuple[str, ...] | bytes]]  # gives items, or outputs
+_OwnWork = Callable[[LocalAttempt], Awaitable[tuple[str, ...] | bytes | EndNote]]  # items, outputs, or any end
 
 UNPREPARED: Final = (SpecError, PluginError, StoreError, ValueError, OSError)  # why an attempt cannot be prepared
 LOG_DRAIN_S: Final = 60.0  # how long the end of an attempt waits for the rest of its output
@@ -86,7 +87,7 @@ class AttemptRunner:
         self.replica, self._records, self._workspaces, self._kept = replica, records, workspaces, kept
         self._executors, self._preparer, self._reporter = executors, preparer, reporter
         self._logs, self._settings, self._lease, self._keyring = logs, settings, lease, renderer.keyring
-        self._states = RunStates(replica, renderer)
+        self._states, self._questions = RunStates(replica, renderer), Questions(replica, renderer)
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)
         self._ignores_case = ignores_case(settings.attempts.parent)
         self.starts = 0
@@ -119,11 +120,12 @@ class AttemptRunner:
         return await self._with_outputs(attempt, note)
 
     def _own_work(self, attempt: LocalAttempt) -> _OwnWork | None:
-        """Return what the worker does in place of a process: it finds the values of a `for_each`, or moves a state."""
+        """Return what the worker does in place of a process: it lists items, moves a state or asks a person."""
         run = self.replica.table.rows.runs.get(attempt.run_id)
         instance = run.instance(attempt.instance) if run is not None else None
         if instance is not None and instance.plan.is_generated:
-            return self._states.run_hook
+            asks = instance.plan.kind is InstanceKind.APPROVAL
+            return self._questions.run_approval if asks else self._states.run_hook
         return self._items_from_disk if instance is not None and instance.plan.at_once is not None else None
 
     async def _without_process(self, attempt: LocalAttempt, work: _OwnWork) -> EndNote:
@@ -133,7 +135,7 @@ class AttemptRunner:
             return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, str(error))
         if result is None:
             return await self._records.refuse(attempt, Reason.CANCELLED, "it was stopped before it began")
-        if isinstance(result, bytes):
+        if not isinstance(result, tuple):
             return await self._records.without_process(attempt, result)
         return await self._records.found_items(attempt, result)
 

@@ -34,7 +34,7 @@ from agent.runtable.rows.model import AttemptState, Instance, InstanceKind, Inst
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_runs import tick_run
-from agent.runtable.views.steps import is_step
+from agent.runtable.views.steps import is_step, last_steps
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, HistoryError
 from agent.store.run_records import run_of
@@ -243,7 +243,7 @@ class Inputs:
         steps = [one for one in tasks if not one.plan.item_of]
         if not is_step(run, steps[0]):
             return entry | await self._of_task(run, steps[0], what)
-        last = {step.plan.name for step in steps} - {name for step in steps for name in step.plan.after}
+        last = last_steps(run)
         if self._exact and len(last) == 1 and await self._is_function(run, *last):  # its steps may have gigabytes
             return entry | await self._of_step(run, next(one for one in steps if one.plan.name in last), what)
         results = {step.plan.name: await self._of_step(run, step, what) for step in steps}

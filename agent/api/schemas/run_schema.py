@@ -239,6 +239,7 @@ class InstanceView(View, frozen=True):
     """The task, a step or a hook of a run. A step has the `type` task.
 
     - `since`, `until`: when its state began, and when it changes at the latest.
+    - `state`, `reason`: up_for_retry with the reason approval means that it is waiting for approval.
     - `provisional`: the newest report of its agent, if the run table does not have it yet: running, success or failed.
     - `items`: of a task with `for_each`, how many values it has. null: not known yet, or no `for_each`.
     - `item_of`, `item`: of the instance for one of these values, the name of its task and the value. Otherwise null.

@@ -237,10 +237,12 @@ def _earlier_outputs(folder: Folder, bundle: Bundle, file: Path | None) -> dict[
     """Return the outputs of each instance from --outputs. A list has the `results` of a task with `for_each`."""
     import msgspec
 
-    from agent.jobspec.bundle import plan
+    from agent.jobspec.bundle import approvals_of, plan
     from agent.jobspec.template_lookups import TaskOutputs
 
-    found = {planned.name: TaskOutputs({}, NOT_GIVEN) for planned in checked(folder, lambda: plan(bundle))}
+    planned = checked(folder, lambda: plan(bundle))
+    found = {one.name: TaskOutputs({}, NOT_GIVEN) for one in planned}
+    found |= dict.fromkeys(approvals_of(planned), TaskOutputs({"by": "", "at": "", "reason": ""}))  # nobody is asked
     kind = dict[str, dict[str, object] | list[dict[str, object]]]
     try:
         given = msgspec.json.decode(file.read_bytes(), type=kind) if file is not None else {}

@@ -160,7 +160,7 @@ def _show(pipeline: api.PipelineView) -> None:
         (
             run["id"],
             f"{run['project']}/{run['job']}",
-            run["state"],
+            formatting.state_of(run),
             run["reason"],
             formatting.duration(run["started_at"], run["finished_at"]) or None,
             formatting.day(run),
@@ -188,11 +188,7 @@ def explain(client: api.Client, pipeline: str) -> None:
 
 def _show_explained(current: api.PipelineView, explained: dict[str, api.ExplainAnswer]) -> None:
     names = _names(current)
-    rows = [
-        (names[run_id], one["instance"], one["state"], one["since"], one["until"], one["why"])
-        for run_id, response in explained.items()
-        for one in response["explanations"]
-    ]
+    rows = [(names[run_id], *row) for run_id, response in explained.items() for row in formatting.explained(response)]
     if rows:
         formatting.table(["JOB", "INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], rows)
     if len(explained) < len(current["runs"]):

@@ -12,6 +12,7 @@ import click
 
 from agent.cli.api_choices import MARKED_STATES, ORIGINS, RUN_STATES
 from agent.cli.commands import pipeline as pipelines
+from agent.cli.commands.approval import approve, reject, show_questions
 from agent.cli.commands.days import note_data, option_of_a_day, period_of_days
 from agent.cli.commands.import_run import import_run
 from agent.cli.commands.named_run import IDS, on_a_run, on_the_run_of_a_tick, run_argument, stripped
@@ -58,6 +59,8 @@ def run() -> None:
 
 
 run.add_command(import_run)
+run.add_command(approve)
+run.add_command(reject)
 
 
 @run.command("list")
@@ -116,7 +119,7 @@ def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_on
         (
             run["id"],
             f"{run['project']}/{run['job']}",
-            run["state"],
+            formatting.state_of(run),
             run["reason"],
             run["origin"],
             run["scheduled_at"],
@@ -170,6 +173,7 @@ def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
             if error.code != "invalid":  # an older agent has no values
                 formatting.note(f"note: the values of this run cannot be shown: {error}")
     formatting.show_notifications(response)
+    show_questions(client, response["run"])
 
 
 @run.command(epilog=IDS)
@@ -256,7 +260,7 @@ def _with_output(
         if others:
             fail(f"the run has steps: name the one with attempt {attempt}, as in --instance {instance}", USAGE)
     chosen = [member for member in run["instances"] if instance in (None, member["name"], member.get("item_of"))]
-    members = [member for member in chosen if not member.get("items") and (instance or not _moves_state(member))]
+    members = [member for member in chosen if not member.get("items") and (instance or not _is_generated(member))]
     if not any(member.get("for_each") or member.get("items") for member in chosen):
         return members[0]["name"] if len(members) == 1 else instance, None, members
     if attempt is not None:
@@ -266,8 +270,10 @@ def _with_output(
     return members[0]["name"] if len(members) == 1 and not follow else None, instance, members
 
 
-def _moves_state(instance: api.InstanceView) -> bool:
-    """Return whether an instance is a generated hook of a job with state. It has no process, and so no output."""
+def _is_generated(instance: api.InstanceView) -> bool:
+    """Return whether an instance asks for an approval or moves a state. It has no process, and so no output."""
+    if instance["hook_type"] == "approval":
+        return True
     has_started = any(attempt["started_at"] for attempt in instance["attempts"])
     return instance["name"] in (STATE_LOAD, STATE_SAVE) and instance["type"] != "task" and not has_started
 
@@ -645,11 +651,7 @@ def _show_explained(response: api.ExplainAnswer, run_id: str) -> None:
         click.echo(f"started by {formatting.cell(trigger)}")
     if not response["explanations"]:
         formatting.note("this run was imported: another scheduler ran it and reported how it ended")
-    rows = [
-        (explanation["instance"], explanation["state"], explanation["since"], explanation["until"], explanation["why"])
-        for explanation in response["explanations"]
-    ]
-    formatting.table(["INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], rows)
+    formatting.table(["INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], formatting.explained(response))
     for member in response["run"]["instances"]:
         if (member["state"], member["reason"]) == ("failed", "exit_code") and not member.get("items"):
             formatting.note(f"output of {member['name']}: `prime run logs {run_id} --instance {member['name']}`")

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
 
 FORM: Final = "prime.form"  # key of the value of `-o` in the context that all commands share
+ASKING: Final = "waiting for approval"
 COLOURS: Final = {
     "success": "green",
     "failed": "red",
@@ -36,6 +37,7 @@ COLOURS: Final = {
     "cancelled": "yellow",
     "running": "cyan",
     "up_for_retry": "yellow",
+    ASKING: "yellow",
     "waiting": "yellow",
     "given_up": "red",
 }
@@ -273,12 +275,31 @@ def duration(begin: str | None, end: str | None) -> str:
     return f"{hours}h{minutes:02d}m{seconds_left:02d}s" if hours else f"{minutes}m{seconds_left:02d}s"
 
 
+def asks(instance: api.InstanceView) -> bool:
+    """Return whether an instance is waiting for approval."""
+    return (instance["state"], instance["reason"]) == ("up_for_retry", "approval")
+
+
+def state_of(run: api.RunView) -> str:
+    """Return the state of a run for people."""
+    return ASKING if any(map(asks, run["instances"])) else run["state"]
+
+
+def explained(response: api.ExplainAnswer) -> list[tuple[str | None, ...]]:
+    """Return a row for the explanation of each instance."""
+    states = {one["name"]: ASKING for one in response["run"]["instances"] if asks(one)}
+    return [
+        (one["instance"], states.get(one["instance"], one["state"]), one["since"], one["until"], one["why"])
+        for one in response["explanations"]
+    ]
+
+
 def show_run(
     run: api.RunView, params: Mapping[str, Any] | None = None, window: api.RunWindowView | None = None
 ) -> None:
     """Print a run with its instances, their attempts and the audit entries."""
     reason = f" ({run['reason']})" if run["reason"] else ""
-    state = coloured(run["state"], COLOURS.get(run["state"]))
+    state = coloured(state_of(run), COLOURS.get(state_of(run)))
     click.echo(f"run {run['id']}  {run['project']}/{run['namespace'] or '-'}/{run['job']}  {state}{reason}")
     origin = f"{run.get('replay_kind') or 'replay'} {run['replay']}" if run.get("replay") else run["origin"]
     request = f"{origin} by {run['requested_by']} via {run['via']} at {cell(run['created_at'])}"
@@ -355,7 +376,8 @@ def _instance_rows(instance: api.InstanceView) -> list[list[object]]:
         kind += ", dropped" if instance.get("dropped") else ""
     elif not instance.get("decides", True):
         kind += ", does not decide"
-    own: list[object] = [instance["name"], kind, instance["state"], None, None, None, None, None, instance["reason"]]
+    state, reason = (ASKING, None) if asks(instance) else (instance["state"], instance["reason"])
+    own: list[object] = [instance["name"], kind, state, None, None, None, None, None, reason]
     return [own, *(_attempt_row(attempt) for attempt in instance["attempts"])]
 
 
@@ -364,7 +386,7 @@ def _attempt_row(attempt: api.AttemptView) -> list[object]:
     return [
         "",
         "",
-        "not ready" if not_ready else attempt["state"],
+        "asked" if attempt["reason"] == "approval" else "not ready" if not_ready else attempt["state"],
         attempt["number"],
         ", then ".join([*attempt["earlier_agents"], attempt["agent"]]),
         attempt["exit_code"],

@@ -18,6 +18,7 @@ from agent.jobspec.checks.sql_warnings import sql_warnings
 from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
 from agent.jobspec.instances import has_items, plugin_key
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.render.approval import question_text
 from agent.jobspec.render.compile import STEPS_MAX, Compiled, Siblings, render_instance, spec_file, spec_path
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import http_problems
@@ -109,6 +110,8 @@ def try_bundle(
             left_out.append(made.left_out)
             if instance.place is Place.TASK:
                 tasks.append(made.compiled)
+            if instance.needs_approval:
+                question_text(bundle, instance.name, scheduled_at=at, started_at=at, budget=budget)
             if executor is not None and not (made.problems or made.param_problems or made.output_problems):
                 launch(
                     bundle, instance.name, {**made.compiled.environment, **made.compiled.secrets}, executor(instance)

@@ -6,6 +6,7 @@ import re
 from dataclasses import replace
 from typing import Any, Final
 
+from agent.jobspec.files.approval import read_approval
 from agent.jobspec.files.item_lists import listed
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
@@ -51,6 +52,7 @@ def task_keys(reader: Reader, plugin_key: str) -> dict[str, Any]:
         "skip_exit_code": _exit_codes(reader, "skip_exit_code"),
         "latest_only": reader.boolean("latest_only", False),
         "for_each": _for_each(reader),
+        "approval": read_approval(reader),
         "alert": _alert(reader),
     }
 

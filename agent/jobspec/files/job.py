@@ -19,6 +19,7 @@ from agent import __version__
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.file_entries import normal_entry
 from agent.jobspec.files import channels
+from agent.jobspec.files.approval import check_approvals
 from agent.jobspec.files.declared_params import read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
 from agent.jobspec.files.inherit import inherit
@@ -95,6 +96,7 @@ _NOTES: Final = {
 # Keys that users put at the top level, where Optimus silently ignores them, and keywords of `@prime.job`.
 _MOVED = {
     "after": "schedule.after",
+    "approval": "task.approval",
     "catch_up": "behavior.catch_up",
     "catchup": "behavior.catch_up",
     "cron": "schedule.interval",
@@ -230,6 +232,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     if not reader.has("steps") and reader.find("window") is not None:
         reader.problem("window", "has no effect here; it belongs to task.window", Severity.WARNING)
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
+    check_approvals(job, reader)
     reader.close(_MOVED)
     return job
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from agent.jobspec import state
 from agent.jobspec.files.declared_params import as_json
 from agent.jobspec.files.node_reader import Reader
-from agent.jobspec.instances import tasks_of
+from agent.jobspec.instances import written_names
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, Overlap
 from agent.jobspec.yaml_document import MappingNode
 from prime._contract import STATE_LOAD, STATE_SAVE
@@ -44,8 +44,6 @@ def with_state(job: JobSpec, reader: Reader) -> JobSpec:
         if contradicts:
             message = f"contradicts `state`, with which each run continues the last successful one; set it to {cure}"
             reader.child("behavior").problem(key, message)
-    commands = (one.command.name for one in job.dependencies if one.command is not None)
-    names = {*tasks_of(job), *(hook.instance or hook.name for hook in job.hooks), *commands}
-    for name in sorted(names & {STATE_LOAD, STATE_SAVE}):
+    for name in sorted(written_names(job) & {STATE_LOAD, STATE_SAVE}):
         reader.problem("state", f"adds the instance {name}; give the job's own {name} another name")
     return replace(job, state=first, behavior=replace(behavior, max_active_runs=1, needs_ticks=NeedsTicks.LATEST))

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from agent.jobspec import state
-from agent.jobspec.bundle import Bundle, Planned, SensorSpec, before, plan, spec_of
+from agent.jobspec.bundle import Bundle, Planned, SensorSpec, before, names_of, plan, spec_of
 from agent.jobspec.errors import PluginError, Problem, SecretsNeeded, Severity, SpecError
 from agent.jobspec.files.params import Value
 from agent.jobspec.instances import has_items, plugin_key, task_called, task_path
@@ -269,7 +269,7 @@ class _Order:
     @cached_property
     def names(self) -> frozenset[str]:
         """The names of all instances of the run. Raises SpecError."""
-        return frozenset(instance.name for instance in self._planned)
+        return names_of(self._planned)
 
 
 class _Compiler:

@@ -3,25 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import UTC, datetime
-from functools import cache, partial
+from datetime import datetime
 
 import msgspec
 
-from agent.jobspec import state
-from agent.jobspec.bundle import Bundle, before, plan
+from agent.jobspec.bundle import Bundle
 from agent.jobspec.errors import Code, Problem, SpecError
 from agent.jobspec.files.item_lists import listed, without_null
-from agent.jobspec.instances import has_items, task_called, task_path
-from agent.jobspec.intervals import interval_of
+from agent.jobspec.instances import task_called, task_path
 from agent.jobspec.jobspec import TaskSpec
 from agent.jobspec.python_calls import has_sources
 from agent.jobspec.render.compile import STEPS_MAX, spec_file
-from agent.jobspec.render.template_context import fixed_context, system_variables
+from agent.jobspec.render.open_context import open_context, reads_open_params
 from agent.jobspec.template import Budget, TemplateError, evaluate
 from agent.jobspec.template.literals import printable
 from agent.jobspec.template.reads import paths_read
-from agent.jobspec.template_lookups import TaskOutputs, Tasks
+from agent.jobspec.template_lookups import TaskOutputs
 from prime._contract import ITEMS_BYTES_MAX, ITEMS_MAX
 
 
@@ -52,21 +49,7 @@ def items_of(
     assert task is not None
     assert task.for_each is not None
     budget, for_each, key = budget or Budget(STEPS_MAX), task.for_each, key_of(task)
-    planned = cache(lambda: plan(bundle))
-    earlier = cache(lambda: before(planned(), name))
-    tasks = Tasks(earlier, lambda: frozenset(each.name for each in planned()), outputs, partial(has_items, job))
-    at = scheduled_at.astimezone(UTC)
-    system = system_variables(
-        job.version, interval_of(bundle, at), scheduled_at=at, started_at=started_at.astimezone(UTC)
-    )
-    context = {
-        **fixed_context(bundle, {}),
-        **system,
-        "inst": system,
-        "tasks": tasks,
-        **state.for_templates(job, outputs),
-    }
-    open_params = bundle.open_params
+    context, tasks = open_context(bundle, name, scheduled_at, started_at, outputs)
     found: list[object] = []
     for text in for_each.values:
         if "{{" not in text:
@@ -75,7 +58,7 @@ def items_of(
         paths = paths_read(text)
         if any(path[0] == "secret" for path in paths):
             raise _refused(bundle, key, "it reads a secret, and everybody who can see the run sees its values")
-        if any(path[0] == "params" and open_params.intersection(path[1:2] or open_params) for path in paths):
+        if reads_open_params(bundle, paths):
             return None
         try:
             value = evaluate(text, context, name=key, budget=budget)

@@ -31,6 +31,7 @@ from agent.runtable.rows.gate_rows import TriggerRule as TriggerRule
 from agent.runtable.rows.grant_rows import Token
 from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.rows.notification_rows import Announcement, Endpoint, Event, NotificationRule, Unsent
+from agent.runtable.rows.question_rows import Question
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Dag, MissedReason, Schedule
 from agent.runtable.rows.session_rows import Session
@@ -101,6 +102,8 @@ class Reason(StrEnum):
     BLOCKED = "blocked"  # it could not start: a secret is missing, or something else that only a person can fix
     LATE = "late"  # the run could not start as soon after its tick as its job demands
     WORKSPACE_LOST = "workspace_lost"  # the folder that the instances of the run share is gone, or its agent is
+    APPROVAL = "approval"  # it has asked a person, and waits for the decision
+    REJECTED = "rejected"  # that person has said no
 
 
 class Origin(StrEnum):
@@ -131,6 +134,7 @@ class InstanceKind(StrEnum):
     SENSOR = "sensor"  # a dependency that runs a command until it succeeds; comes before all others (`sensors.py`)
     SETUP = "setup"
     PRE = "pre"
+    APPROVAL = "approval"  # asks a person before a task starts (`approvals.py`)
     TASK = "task"
     POST = "post"
     FAIL = "fail"
@@ -374,6 +378,7 @@ class Instance(Row):
         dropped: of an item: its value is no longer in the list. It is kept for its attempts, and decides nothing.
         read_index: in the run of a tick: the log index at which its work began (`stale_ticks.assigned`); 0 = none.
         kept: it has its result from an earlier run, until it is cleared. If it has not ended, it continues that work.
+        question: the last one that it has asked since its last clear, with the answer.
     """
 
     plan: InstancePlan
@@ -392,6 +397,7 @@ class Instance(Row):
     dropped: bool = False
     read_index: Count = 0
     kept: Kept | None = None
+    question: Question | None = None
 
     @property
     def final(self) -> bool:
@@ -432,6 +438,17 @@ class Instance(Row):
     def blocked(self) -> bool:
         """Whether its last attempt could not start, and waits until a person has fixed the cause."""
         return self.state is InstanceState.UP_FOR_RETRY and self.attempts[-1].blocked
+
+    @property
+    def asks(self) -> bool:
+        """Whether it is waiting for approval."""
+        return self.question is not None and (self.state, self.reason) == (InstanceState.UP_FOR_RETRY, Reason.APPROVAL)
+
+    @property
+    def open_question(self) -> Question | None:
+        """The question that a person can answer now. That of a test has its answer from the start."""
+        question = self.question if self.asks else None
+        return question if question is not None and question.answer is None else None
 
     @property
     def outlives_loss(self) -> bool:
@@ -729,7 +746,7 @@ class TableImage(Row):
         pause: set while a restored cluster has no effect on the world outside (`handlers/pause.py`).
         spared: the rows in `finished` that are beyond its limits, oldest first, each with its log index.
         forgotten_index: no run that has ended after this log index, and that a rule needs, is forgotten.
-        overrides: audit entries about overrides and ad hoc specs. They are apart, so that they displace no `changes`.
+        overrides: audit entries about overrides, ad hoc specs and decisions. They displace no `changes`.
         sessions: sign-ins by the digest of their token, oldest first.
         announced: the problems of which endpoints have been notified, until they are gone.
     """

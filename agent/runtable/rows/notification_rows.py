@@ -29,6 +29,7 @@ class EventKind(StrEnum):
     RESOLVED = "resolved"  # a run succeeded after its failure was notified, or a replay ran missed ticks
     MISSED = "missed"  # ticks of a schedule got no run
     PROBLEM = "problem"  # ticks with one cause are open, or no longer
+    APPROVAL = "approval"  # an instance has asked a person
 
 
 class EventState(StrEnum):

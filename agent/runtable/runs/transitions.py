@@ -47,7 +47,8 @@ ALLOWED: dict[S, frozenset[S]] = {
     ),
     S.UP_FOR_RETRY: frozenset(
         {
-            S.SCHEDULED,  # the delay is over
+            S.SCHEDULED,  # the delay is over, or its question is decided
+            S.PENDING,  # an operator has cleared it, and so withdrawn its question
             S.CANCELLED,  # a cancel takes precedence over a retry
             S.SUCCESS,  # an operator marked it
             S.FAILED,  # as above, or it may have run before a restore (`new_generation.py`), or a sensor gives up

@@ -248,6 +248,9 @@ def _why_unknown(table: Table, instance: Instance, attempt: Attempt, need: Sched
 
 
 def _why_retried(instance: Instance) -> str:
+    if (question := instance.open_question) is not None:
+        who = listed(question.by) or "any operator"
+        return f"is waiting for approval by {who}, with `prime run approve` or in the console; it holds no slot"
     if instance.blocked:
         return (
             f"attempt {instance.number} could not start: {instance.message}. This uses up no retry. The next "

@@ -19,9 +19,10 @@ from agent.runtable.rows.model import (
     TriggerRule,
 )
 from agent.runtable.rows.workspace_rows import KEEP_MS
-from agent.runtable.runs import sensors, state_hooks, workspaces
+from agent.runtable.runs import approvals, sensors, state_hooks, workspaces
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import counting_run
+from agent.runtable.views.steps import written_steps
 from agent.service.context import Context
 from agent.util.text import listed
 from prime._dag_contract import SETS
@@ -111,15 +112,15 @@ def replaced_steps(run: Run) -> set[str]:
     replaced: set[str] = set()
     bypassed: set[str] = set()
     needed: set[str] = set()
-    for name, step in reversed(steps.items()):  # each before those that it waits for
-        plan, has_failed = step.plan, step.state in {InstanceState.FAILED, InstanceState.UPSTREAM_FAILED}
+    for name, plan in reversed(written_steps(run).items()):  # each before those that it waits for
+        has_failed = steps[name].state in {InstanceState.FAILED, InstanceState.UPSTREAM_FAILED}
         if has_failed and not plan.decides and name in bypassed - needed:
             replaced.add(name)
         if name in replaced or (plan.trigger_rule is TriggerRule.ONE_SUCCESS and done.intersection(plan.after)):
             bypassed.update(plan.after)
         elif name not in done:
             needed.update(plan.after)
-    return replaced
+    return replaced | {approval.plan.name for step, approval in approvals.of_run(run).items() if step in replaced}
 
 
 def to_clear(run: Run, names: Collection[str], *, downstream: bool, only_failed: bool) -> list[str]:
@@ -189,6 +190,7 @@ def with_companions(run: Run, selected: Collection[str]) -> tuple[str, ...]:
     if (load := state_hooks.load_of(run)) is not None:
         work = [i.plan.name for i in _current(run) if i.plan.sensor is None] if load.plan.name in selected else []
         selected = with_downstream(run, [*selected, *work])
+    selected = _with_approvals(run, selected)
     torn_down = any(i.plan.kind is InstanceKind.TEARDOWN and i.final for i in run.instances)
     kinds = {*SIDE_KINDS, *({InstanceKind.SETUP} if torn_down else ())}
     hooks = [i.plan.name for i in run.instances if i.plan.kind in kinds and i.final and i is not load]
@@ -196,6 +198,21 @@ def with_companions(run: Run, selected: Collection[str]) -> tuple[str, ...]:
     sets = (i for i in run.instances if i.final and i.plan.name.endswith(SETS))
     chosen.update([i.plan.name for i in sets if i.plan.name.removesuffix(SETS) in chosen])
     return tuple(i.plan.name for i in run.instances if i.plan.name in chosen)
+
+
+def _with_approvals(run: Run, selected: Collection[str]) -> Collection[str]:
+    """Return these instances with the approvals that must ask again, and with the steps of those.
+
+    An approval asks again if an instance before it runs again, or if its step does and nobody has approved that.
+    """
+    if not (found := approvals.of_run(run)):
+        return selected
+    later, steps = set(with_downstream(run, selected)), _with_tasks(run, selected)
+    chosen = set(selected)
+    for step, approval in found.items():
+        if approval.plan.name in later or (step in steps and approvals.is_missing(approval)):
+            chosen |= {approval.plan.name, *([step] if step in steps else with_items(run, [step]))}
+    return chosen
 
 
 def held_up_by(table: Table, run: Run) -> list[str]:

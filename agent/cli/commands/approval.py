@@ -1,0 +1,162 @@
+"""`prime approval list`, `prime run approve` and `prime run reject`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import click
+
+from agent.cli.commands.named_run import find
+from agent.cli.common import (
+    REFUSED,
+    USAGE,
+    fail,
+    format_option,
+    list_format_option,
+    listed,
+    online,
+    reason_option,
+    with_reason,
+)
+from agent.cli.completion import instances, runs_and_jobs
+from agent.cli.lazy import LazyGroup
+from agent.cli.terminal import formatting
+from prime._contract import APPROVE, REJECT
+
+if TYPE_CHECKING:
+    from agent.cli import api
+
+LIMIT_MAX = 5000  # of the route
+SHOWN = 200  # characters of a question in the list
+
+runs_argument = click.argument("runs", nargs=-1, required=True, metavar="RUN...", shell_complete=runs_and_jobs)
+instance_option = click.option("--instance", shell_complete=instances, help="Its question, if several are open.")
+
+
+@click.group(cls=LazyGroup)
+def approval() -> None:
+    """Questions that wait for a person. Answer them with `prime run approve` and `prime run reject`."""
+
+
+@approval.command("list")
+@click.option("-p", "--project", help="Only those of this project.")
+@click.option(
+    "-L", "--limit", default=1000, show_default=True, type=click.IntRange(1, LIMIT_MAX), help="At most so many."
+)
+@list_format_option
+@online
+def list_approvals(client: api.Client, project: str | None, limit: int) -> None:
+    """List the open questions, oldest first. `prime run show` has the whole text, the options and the params."""
+    formatting.output(client.get(("approvals",), project=project, limit=limit), _show_list)
+
+
+def _show_list(response: api.ApprovalsAnswer) -> None:
+    if not response["approvals"]:
+        click.echo("nothing is waiting for approval")
+        return
+    rows = [
+        (
+            one["run"],
+            f"{one['project']}/{one['job']}",
+            formatting.tick(one["scheduled_at"], one.get("data")),
+            one["instance"],
+            listed(one["by"]) or "any operator",
+            one["until"],
+            one["text"] if len(one["text"]) <= SHOWN else f"{one['text'][:SHOWN]}...",
+        )
+        for one in response["approvals"]
+    ]
+    formatting.table(["RUN", "JOB", "TICK", "INSTANCE", "BY", "UNTIL", "QUESTION"], rows)
+    if response["total"] > len(rows):
+        formatting.note(f"these are the oldest {len(rows)} of {response['total']}")
+
+
+def show_questions(client: api.Client, run: api.RunView) -> None:
+    """Print the open questions of a run in full, with the commands that answer them."""
+    if not any(map(formatting.asks, run["instances"])):
+        return
+    found = client.get(("approvals",), run=run["id"])["approvals"]
+    for one in found:
+        who = formatting.cell(listed(one["by"]) or "any operator")
+        click.echo(f"\n{one['instance']} is {formatting.ASKING} by {who}, until {formatting.cell(one['until'])}:")
+        for line in one["text"].splitlines():
+            click.echo(f"  {formatting.cell(line)}")
+        for name, param in one["params"].items():
+            click.echo(f"param {formatting.cell(name)}: {formatting.inline_json(param)}")
+        named = f"{run['id']} --instance {one['instance']}" if len(found) > 1 else run["id"]
+        if one["options"] == [APPROVE, REJECT]:
+            click.echo(f"decide with `prime run approve {named}` or `prime run reject {named}`")
+        else:
+            click.echo(f"options: {formatting.inline_json(one['options'])}")
+            click.echo(f"decide with `prime run approve {named} --option TEXT`")
+
+
+@click.command()
+@runs_argument
+@instance_option
+@click.option("--option", "options", multiple=True, help="For a DAG: choose this option. Can be repeated.")
+@click.option("--param", multiple=True, help="For a DAG: a value of its form. Can be repeated.", metavar="NAME=VALUE")
+@reason_option
+@format_option
+@online
+def approve(
+    client: api.Client,
+    runs: tuple[str, ...],
+    instance: str | None,
+    options: tuple[str, ...],
+    param: tuple[str, ...],
+    reason: str,
+) -> None:
+    """Approve the open question of each run. `prime approval list` shows them."""
+    from agent.cli.commands.submission import params_of
+
+    body: api.DecisionBody = {"options": [*options], "params": params_of(param)}
+    _decide(client, runs, instance, with_reason(body, reason))
+
+
+@click.command()
+@runs_argument
+@instance_option
+@reason_option
+@format_option
+@online
+def reject(client: api.Client, runs: tuple[str, ...], instance: str | None, reason: str) -> None:
+    """Reject the open question of each run. Its step does not start, and `prime run retry` asks again."""
+    body: api.DecisionBody = {"options": [REJECT]}
+    _decide(client, runs, instance, with_reason(body, reason))
+
+
+def _decide(client: api.Client, runs: Sequence[str], instance: str | None, body: api.DecisionBody) -> None:
+    """Answer the question of each run. All are looked at first, so that a wrong id changes nothing."""
+    run_ids = dict.fromkeys(find(client, text.strip()) for text in runs)
+    questions = {one["run"]: one for one in (_question(client, run_id, instance) for run_id in run_ids)}
+    answers = [(one, _options(one, body["options"])) for one in questions.values()]
+    decided = []
+    for one, options in sorted(answers, key=lambda each: each[0]["may_decide"]):  # a refusal comes before any change
+        sent: api.DecisionBody = {**body, "options": options, "attempt": one["attempt"]}
+        decided.append(client.post(("runs", one["run"], "instances", one["instance"], "decision"), sent)["run"])
+        if not formatting.wants_document():
+            click.echo(formatting.cell(f"{one['run']} {one['instance']}: {listed(options)} ({one['text'][:SHOWN]})"))
+    formatting.output({"runs": decided}, lambda _document: None)
+
+
+def _question(client: api.Client, run_id: str, instance: str | None) -> api.ApprovalView:
+    found = client.get(("approvals",), run=run_id, limit=LIMIT_MAX, consistent=True)["approvals"]
+    if not found:
+        fail(f"run {run_id} is not {formatting.ASKING}; see `prime run show {run_id}`", REFUSED)
+    chosen = [one for one in found if instance in (None, one["instance"])]
+    if len(chosen) != 1:
+        names = listed([one["instance"] for one in found])
+        fail(f"name one of the open questions of run {run_id} with --instance: {names}", USAGE)
+    return chosen[0]
+
+
+def _options(question: api.ApprovalView, given: list[str]) -> list[str]:
+    """Return the options to send. Without any, approve; a form with a single button needs no choice."""
+    offered = question["options"]
+    chosen = given or (offered if len(offered) == 1 else [APPROVE])
+    if not set(chosen) <= set(offered):
+        command = f"prime run approve {question['run']} --option TEXT"
+        fail(f"{question['instance']} has the options {formatting.inline_json(offered)}; use `{command}`", USAGE)
+    return chosen

@@ -1,0 +1,38 @@
+"""What the texts can read that everybody sees before a step starts: its `for_each`, and its question."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime
+from functools import cache, partial
+
+from agent.jobspec import state
+from agent.jobspec.bundle import Bundle, before, names_of, plan
+from agent.jobspec.instances import has_items
+from agent.jobspec.intervals import interval_of
+from agent.jobspec.render.template_context import fixed_context, system_variables
+from agent.jobspec.template_lookups import TaskOutputs, Tasks
+
+
+def open_context(
+    bundle: Bundle,
+    name: str,
+    scheduled_at: datetime,
+    started_at: datetime,
+    outputs: Mapping[str, TaskOutputs] | None,
+) -> tuple[dict[str, object], Tasks]:
+    """Return the context of a step without any secret, and its `.tasks`. See `compile_instance` for the arguments."""
+    job, at = bundle.job, scheduled_at.astimezone(UTC)
+    planned = cache(lambda: plan(bundle))
+    earlier = cache(lambda: before(planned(), name))
+    tasks = Tasks(earlier, lambda: names_of(planned()), outputs, partial(has_items, job))
+    interval = interval_of(bundle, at)
+    system = system_variables(job.version, interval, scheduled_at=at, started_at=started_at.astimezone(UTC))
+    context = {**fixed_context(bundle, {}), **system, "inst": system, "tasks": tasks}
+    return {**context, **state.for_templates(job, outputs)}, tasks
+
+
+def reads_open_params(bundle: Bundle, paths: Iterable[tuple[str, ...]]) -> bool:
+    """Return whether a text that reads these paths needs a param which has a value only in a run."""
+    open_params = bundle.open_params
+    return any(path[0] == "params" and open_params.intersection(path[1:2] or open_params) for path in paths)

@@ -1,0 +1,73 @@
+"""The generated instance that asks for the approval of a step, and what it guards (docs/design/approval.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable.rows.model import GENERATED, Instance, InstanceKind, InstancePlan, InstanceState, Run, TriggerRule
+from agent.runtable.rows.question_rows import RUN_BYTES_MAX, Question
+from prime._contract import APPROVAL_OF
+
+TOO_LARGE: Final = f"the questions and answers of a run can have at most {RUN_BYTES_MAX} bytes; use shorter texts"
+
+
+def before(plans: Iterable[InstancePlan], steps: Collection[str]) -> tuple[InstancePlan, ...]:
+    """Return the instances of a run with an approval before each of these steps. It takes the step's place."""
+    found: list[InstancePlan] = []
+    for plan in plans:
+        if plan.name not in steps:
+            found.append(plan)
+            continue
+        approval = InstancePlan(
+            APPROVAL_OF + plan.name,
+            InstanceKind.APPROVAL,
+            GENERATED,
+            plan.after,
+            plan.executor,
+            constraints=plan.constraints,
+            trigger_rule=plan.trigger_rule,
+            priority_weight=plan.priority_weight,
+            latest_only=plan.latest_only,
+            decides=plan.decides,
+        )
+        found += approval, replace(plan, after=(approval.name,), trigger_rule=TriggerRule.ALL_SUCCESS)
+    return tuple(found)
+
+
+def step_of(approval: InstancePlan) -> str:
+    """Return the name of the step that an approval guards."""
+    return approval.name.removeprefix(APPROVAL_OF)
+
+
+def of_run(run: Run) -> dict[str, Instance]:
+    """Return the approvals of a run by the names of their steps."""
+    return {step_of(one.plan): one for one in run.instances if one.plan.kind is InstanceKind.APPROVAL}
+
+
+def is_missing(instance: Instance) -> bool:
+    """Return whether an instance is an approval that nobody has given. A mark gives it no outputs."""
+    return instance.plan.kind is InstanceKind.APPROVAL and instance.outputs is None
+
+
+def end_without(instance: Instance, by_name: Mapping[str, Instance]) -> tuple[InstanceState, None, str] | None:
+    """Return the end of an approval whose step has its result already, or of a step whose approval was only marked."""
+    plan = instance.plan
+    step = by_name.get(step_of(plan)) if plan.kind is InstanceKind.APPROVAL else None
+    if step is not None and step.final:
+        return InstanceState.SKIPPED, None, "its step does not run again"
+    approval = by_name.get(APPROVAL_OF + plan.name)
+    if approval is not None and is_missing(approval):
+        return InstanceState.UPSTREAM_FAILED, None, "nobody has approved it; a retry asks again"
+    return None
+
+
+def keep(run: Run, instance: Instance, question: Question) -> bool:
+    """Give an instance its question. Return False, and change nothing, if the run has no room for it (P12)."""
+    others = (one.question.size for one in run.instances if one.question is not None and one is not instance)
+    if sum(others) + question.size > RUN_BYTES_MAX:
+        return False
+    instance.question = question
+    return True
