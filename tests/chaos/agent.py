@@ -230,7 +230,9 @@ class AgentProcess:
         )
         nothing: Any = None
         real = self.service.context.renderer
-        renderer: Any = SimpleNamespace(blobs=real.blobs, bundle=real.bundle, keyring=None)
+        renderer: Any = SimpleNamespace(
+            blobs=real.blobs, bundle=real.bundle, question=real.question, in_thread=real.in_thread, keyring=None
+        )
         worker = Worker(
             self.replica, cast("Any", host.journal), nothing, executors, renderer, nothing, settings, leases
         )

@@ -14,6 +14,7 @@ from agent.runtable.apply import Applied
 from agent.runtable.rows.model import Origin, Run, RunState, tick_key
 from agent.runtable.table import Table
 from consensus.messages import Entry, EntryKind
+from tests.chaos.check_approvals import ApprovalChecks
 from tests.chaos.check_notifications import NotificationChecks
 from tests.chaos.check_replays import ReplayChecks
 from tests.chaos.check_schedules import ScheduleChecks
@@ -42,6 +43,7 @@ SAID_TWICE: Final = (  # of which the second does nothing, whenever it comes
     c.Delivered,
     c.NotDelivered,
     c.PutState,
+    c.Decide,
 )
 
 
@@ -74,6 +76,7 @@ class Checks:
         self.notices = NotificationChecks(cluster)
         self.schedules = ScheduleChecks()
         self.states = StateChecks()
+        self.approvals = ApprovalChecks()
         self.clocks = Clocks(cluster)
 
     def answered(self, key: str, run_id: str) -> None:
@@ -111,6 +114,8 @@ class Checks:
         self.notices.look(table, done, steps)
         self.schedules.look(table, done)
         self.states.look(table, applied)
+        self.approvals.look(done, steps)
+        self.counts["approved starts"] = len(self.approvals.started)
         if self._cluster.chaos.clocks:
             self.clocks.look(table, done, steps)
         if steps:

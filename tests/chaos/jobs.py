@@ -81,3 +81,9 @@ JOBS: Final = (
     _job(REPORT, "  max_active_runs: 3\n" + _TOLD + _DEPENDS),
 )
 WITH_STATE: Final = _job("cursor", "state: {runs: []}\n")  # its task adds the id of its run
+WITH_APPROVAL: Final = JobFile(
+    "publish/job.yaml",
+    _JOB.format(name="publish", rest="", pool="", weight=9, interval="0 * * * *").replace(
+        "window:", "approval: {within: 12s}, window:"
+    ),
+)

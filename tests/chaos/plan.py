@@ -105,7 +105,7 @@ class Chaos:
     pods: which share of these has its work in an engine that the agents share (`pods`).
     users: who run the jobs of `jobs`. schedules: whether some of these run by themselves.
     crowd: whether `check_progress` looks at a crowd in the end. clocks: whether wall clocks are compared, and jump.
-    scaling: whether ephemeral agents come and go. state: whether users also run a job with state.
+    scaling: whether ephemeral agents come and go. state: whether users also run jobs with state and approval.
     """
 
     seed: int

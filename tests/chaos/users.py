@@ -18,7 +18,7 @@ from agent.service.jobs.job_choice import JobChoice
 from agent.service.pipelines import Scope
 from agent.service.repair.request import NamedTick, RepairRequest
 from tests.chaos.cluster import ChaosCluster
-from tests.chaos.jobs import JOBS, LIMITED, PROJECT, PROJECT_CONFIG, REPORT, SOURCE, WITH_STATE
+from tests.chaos.jobs import JOBS, LIMITED, PROJECT, PROJECT_CONFIG, REPORT, SOURCE, WITH_APPROVAL, WITH_STATE
 from tests.chaos.requests import Answer, Asking, Request
 
 FIRST: Final = datetime(2023, 11, 1, tzinfo=UTC)  # of the hours that ticks are of; the simulation is later
@@ -54,8 +54,8 @@ class Users:
             (2, self._retry_pipeline),
             (1, self._retry_event),
         ]
-        self._jobs = (*JOBS, WITH_STATE) if cluster.chaos.state else JOBS
-        self._ways += [(12, self._with_state)] if cluster.chaos.state else []
+        self._jobs = (*JOBS, WITH_STATE, WITH_APPROVAL) if cluster.chaos.state else JOBS
+        self._ways += [(12, self._with_state), (12, self._with_approval)] if cluster.chaos.state else []
         if cluster.chaos.users:
             cluster.agenda.after(0, self._apply)
 
@@ -123,6 +123,26 @@ class Users:
 
     def _with_state(self) -> None:
         self.run("cursor", RunRequest())
+
+    def _with_approval(self) -> None:
+        """Start a run. Several people look for questions later, each at any agent."""
+        self.run("publish", RunRequest())
+        for _ in range(3):
+            self._cluster.agenda.after(12_000 * self._rng.random(), self._decide)
+
+    def _decide(self) -> None:
+        option = self._rng.choice(["Approve", "Approve", "Reject", "mark"])
+
+        async def ask(service: Service) -> Answer:
+            found, _total = await service.approvals.open(ME, 1, project=None, run_id=None)
+            run_id, attempt = (found[0].run, found[0].attempt) if found else ("none", 1)
+            if option == "mark":
+                return (await service.run_actions.mark(run_id, "approve-container", "success", ME)).index, run_id
+            sent = {"options": [option], "params": {}, "attempt": attempt}
+            return (await service.approvals.decide(run_id, "approve-container", ME, **sent)).index, run_id
+
+        if not self._stopped:
+            self._ask("", ask)
 
     def _gated(self) -> None:
         at = hour(self.hour + self._rng.choice([-3, -2, -1, 0, 1]))

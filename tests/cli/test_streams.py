@@ -214,6 +214,9 @@ run cancel {run}
 run retry {run}
 run mark {run} success
 run note {run} seen
+run approve {run}
+run reject {run}
+approval list
 run clear {run}
 run retry {other} --all
 run import greet --at 2026-03-01 --state failed
@@ -264,7 +267,7 @@ audit list
 """
 # What these say of a success has no text of others.
 BRIEF = {"project apply", "run clear", "run retry", "run import", "run outputs", "event list", "token list"}
-BRIEF |= {"access delete", "cluster clock", "login --issuer", "logout", "session list"}
+BRIEF |= {"access delete", "cluster clock", "login --issuer", "logout", "session list", "approval list"}
 BRIEF |= {"cluster limits", "cluster leases", "run note", "pool set", "pool reset", "problems", "repair --dry-run"}
 # Of these there is a test below, or they show nothing of others but names of files.
 OFFLINE = {"job validate", "job compile", "job exec", "job next", "config show", "config check", "config sample", "dev"}

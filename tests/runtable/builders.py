@@ -305,8 +305,10 @@ class Driver:
             )
         )
 
-    def end(self, name: str, reason: Reason | None = None, run_id: str = "r1", exit_code: int | None = None) -> Applied:
-        """The worker says how the newest attempt has ended."""
+    def end(
+        self, name: str, reason: Reason | None = None, run_id: str = "r1", exit_code: int | None = None, **more: object
+    ) -> Applied:
+        """The worker says how the newest attempt has ended. more: fields of its report."""
         attempt = self.instance(name, run_id).last
         assert attempt is not None
         self.seq += 1
@@ -329,6 +331,7 @@ class Driver:
                 None,
                 {},
                 items=self.values if finds else None,
+                **more,
             )
         )
 

@@ -263,6 +263,7 @@ def _check_indexes(table: Table, fresh: Table) -> None:
     held = {agent: keys for agent, keys in table.assigned.items() if keys}
     assert held == fresh.assigned, "assigned"
     assert {agent: keys for agent, keys in table.lenders.items() if keys} == fresh.lenders, "lent slots"
+    assert table.asking == fresh.asking, "open questions"
     assert table.wanting == fresh.wanting, "wanted slots"
     orphans = [{engine: keys for engine, keys in index.orphans.items() if keys} for index in (table, fresh)]
     assert orphans[0] == orphans[1], "what another agent is to take over"

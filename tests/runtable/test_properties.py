@@ -44,6 +44,7 @@ from agent.runtable.rows.model import (
     TriggerRule,
 )
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
+from agent.runtable.rows.question_rows import Question
 from agent.runtable.rows.replay_rows import RepairTerms, ReplayPlan, Reprocess
 from agent.runtable.rows.session_rows import Session
 from agent.runtable.rows.tick_rows import StaleEdit, TickRecord
@@ -498,6 +499,16 @@ class RunTableMachine(RuleBasedStateMachine):
             writer = run_id, name, self.driver.attempt(name, run_id).number
             self.driver.say(c.PutState(self.driver.now_ms, key, version, value, writer))
         self.driver.say(c.PutState(self.driver.now_ms, "p/j", version, value, None))
+
+    @rule(pick=PICK, within_ms=st.sampled_from([0, 60_000]))
+    def ask_a_person(self, pick: int, within_ms: int) -> None:
+        for run_id, name in self._picked(pick):
+            self.driver.end(name, Reason.APPROVAL, run_id, question=Question("May I?", within_ms))
+
+    @rule(number=st.integers(1, 2))
+    def decide(self, number: int) -> None:
+        for run_id, name in [(run_id, min(names)) for run_id, names in self.driver.table.asking.items()]:
+            self.driver.say(c.Decide(self.driver.now_ms, run_id, name, number, ("Approve",), b"{}", By("ann")))
 
     @rule(pick=PICK, slot=st.sampled_from(Slot), pool=st.booleans())
     def lend_a_slot_or_take_it_back(self, pick: int, slot: Slot, pool: bool) -> None:

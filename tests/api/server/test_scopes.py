@@ -71,6 +71,7 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
         "retryRuns": {"runs": [names["tick"]]},
         "clearPeriod": {"start": DAY, "dry_run": True},
         "markInstance": {"state": "success"},
+        "decide": {"options": ["Approve"]},
         "noteRun": {"note": "note"},
         "planRunAction": {"action": "clear"},
         "submitPipeline": {"scope": "upstream"},

@@ -20,6 +20,7 @@ from tests.bench.shop.sites import DAY_S, Agent, RefusedError, until
 LEFT_OUT: Final = {
     "declareLost": "needs an agent that has stopped; it changes only the runs with an attempt or a workspace there",
     "removeAgent": "needs a second agent; it changes only the runs with an attempt or a workspace there",
+    "decide": "needs an attempt that has asked, and changes one run",
     "moveKeep": "needs a DAG that has kept files, and changes one row",
     "transfer": "needs a second agent, and reads no job or run",
     "resumeCluster": "needs a restored cluster; it changes every schedule and run, about as `acceptClock` does",
@@ -165,6 +166,7 @@ class Tour:
         self.call("showRequest", key=self._agent.key)
         self.call("markInstance", {"state": "failed", **WHY}, run=manual)
         self.call("explainRun", run=self._run_of(LEAF))
+        self.call("listApprovals")
         self.call("cancelRun", WHY, run=self._run_of(HUB))
         self.call("retryRun", WHY, run=self._run_of(HUB))
         hub = self._run_of(HUB)

@@ -111,6 +111,11 @@ def test_files_are_loaded_whatever_their_names_and_times(reader: Shell, database
     assert rows(database, "SELECT product, cents FROM prices") == [("mate", 5), ("tea", 380)]
 
 
+def test_only_the_approved_sum_is_published(reader: Shell, database: str) -> None:
+    follow(document("docs/recipes/approval.md").replace("behavior={", 'behavior={"starts_disabled": True, '), reader)
+    assert rows(database, "SELECT day::text, cents FROM takings") == [("2026-03-01", 420)]
+
+
 def test_a_cursor_continues_after_the_last_success(reader: Shell, database: str) -> None:
     follow(on_request("docs/recipes/cursor.md").replace("8897", str(free_ports(1)[0])), reader)
     assert rows(database, "SELECT * FROM tickets") == [(1, "closed"), (2, "open")]

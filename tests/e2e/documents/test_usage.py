@@ -18,6 +18,7 @@ IN_AN_EMPTY_FOLDER = [
     "docs/plugins.md",
     "docs/steps.md",
     "docs/state.md",
+    "docs/approvals.md",
     "docs/tables.md",
     "docs/tasks.md",
     "docs/files.md",

@@ -1,0 +1,1 @@
+"""The benchmark of an idle agent with open approvals."""
