@@ -111,6 +111,30 @@ class AppliedView(TypedDict, closed=True):
     warnings: list[ProblemView]
     notes: list[str]
 
+class ApprovalView(TypedDict, closed=True):
+    run: str
+    project: str
+    namespace: str
+    job: str
+    scheduled_at: str
+    instance: str
+    attempt: int
+    text: str
+    options: list[str]
+    multiple: bool
+    defaults: list[str]
+    params: dict[str, dict[str, Any]]
+    by: list[str]
+    may_decide: bool
+    since: str
+    until: str
+    data: DataDays | None
+
+class ApprovalsAnswer(TypedDict, closed=True):
+    approvals: list[ApprovalView]
+    total: int
+    meta: MetaView
+
 class ArchivedView(TypedDict, closed=True):
     agent: str
     configured: bool
@@ -315,6 +339,12 @@ class DeadlineView(TypedDict, closed=True):
     expected_end: str | None
     if_repaired: bool
     data: DataDays | None
+
+class DecisionBody(TypedDict):
+    options: Sequence[str]
+    params: NotRequired[Mapping[str, Any]]
+    reason: NotRequired[str]
+    attempt: NotRequired[int | None]
 
 class DeliveryView(TypedDict, closed=True):
     run_id: str
@@ -2163,6 +2193,13 @@ class ShowJobStateQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
 
+class ListApprovalsQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+    project: NotRequired[str | None]
+    run: NotRequired[str | None]
+    limit: NotRequired[int | None]
+
 class ShowAccessQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
@@ -2326,6 +2363,8 @@ class Client(client.Client):
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["state"]], **query: Unpack[ShowJobStateQuery]) -> StateValueAnswer: ...
     @overload
+    def get(self, path: tuple[Literal["approvals"]], **query: Unpack[ListApprovalsQuery]) -> ApprovalsAnswer: ...
+    @overload
     def get(self, path: tuple[Literal["access"]], **query: Unpack[ShowAccessQuery]) -> AccessAnswer: ...
     @overload
     def get(self, path: tuple[Literal["access"], Literal["file"]], **query: Unpack[ShowAccessFileQuery]) -> AccessFileAnswer: ...
@@ -2425,6 +2464,8 @@ class Client(client.Client):
     def post(self, path: tuple[Literal["repairs"]], body: RepairBody | None = None, *, key: str = ..., read_s: float | None = ...) -> StartedRepairAnswer: ...
     @overload
     def post(self, path: tuple[Literal["repair-plans"]], body: RepairBody | None = None, *, key: str = ..., read_s: float | None = ...) -> RepairPlanAnswer: ...
+    @overload
+    def post(self, path: tuple[Literal["runs"], str, Literal["instances"], str, Literal["decision"]], body: DecisionBody, *, key: str = ..., read_s: float | None = ...) -> AcceptedAnswer: ...
     @overload
     def post(self, path: tuple[Literal["tests"]], body: TestBody, *, key: str = ..., read_s: float | None = ...) -> CreatedTestView: ...
     @overload

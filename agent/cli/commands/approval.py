@@ -152,7 +152,7 @@ def _question(client: api.Client, run_id: str, instance: str | None) -> api.Appr
     return chosen[0]
 
 
-def _options(question: api.ApprovalView, given: list[str]) -> list[str]:
+def _options(question: api.ApprovalView, given: Sequence[str]) -> Sequence[str]:
     """Return the options to send. Without any, approve; a form with a single button needs no choice."""
     offered = question["options"]
     chosen = given or (offered if len(offered) == 1 else [APPROVE])

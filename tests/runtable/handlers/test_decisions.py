@@ -34,8 +34,8 @@ def clear(driver: Driver, *names: str) -> str:
 def driver() -> Driver:
     """A run that is waiting for approval. Its step `other` keeps it unfinished."""
     driver = Driver().found()
-    step = task("publish", ("build",), trigger_rule=TriggerRule.ALL_DONE)
-    driver.submit(*before([task("other"), task("build", decides=False), step], {"publish"}))
+    step = replace(task("publish", ("build",)), trigger_rule=TriggerRule.ALL_DONE)
+    driver.submit(*before([task("other"), replace(task("build"), decides=False), step], {"publish"}))
     driver.go("build", Reason.EXIT_CODE)
     ask(driver)
     return driver
@@ -93,7 +93,7 @@ def test_a_clear_withdraws_the_question_and_a_late_decision_does_not_answer_the_
 
 def test_p12_tasks_that_ask_leave_their_places_and_share_a_limit() -> None:
     driver, large = Driver().found(), replace(QUESTION, text="x" * (RUN_BYTES_MAX // 3))
-    driver.submit(*(task(name, active_max=1) for name in "abc"))
+    driver.submit(*(replace(task(name), active_max=1) for name in "abc"))
     for name in "abc":
         ask(driver, name, large)
     assert (driver.states()["c"], driver.mark("a", InstanceState.SUCCESS).code) == ("failed", "needs_approval")
