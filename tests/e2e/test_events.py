@@ -32,8 +32,9 @@ class User:
 
     def __init__(self, agent: AgentProcess, folder: Path, project: str, secret: str) -> None:
         self.agent, self.folder = agent, folder
-        for path in folder.glob("jobs/*/job.yaml"):
-            path.write_text(path.read_text().replace("2026-01-01,", "2020-01-01, end_date: 2020-01-03,"))
+        ended = 'start="2020-01-01", schedule={"end_date": "2020-01-03"}'
+        for path in folder.glob("jobs/*.py"):
+            path.write_text(path.read_text().replace('start="2026-01-01"', ended))
         self("project", "apply")
         agent.client().put(f"/api/v1/projects/{project}/secrets/{secret}", {"value": SECRET})
         assert "warning" not in self("job", "apply")
@@ -63,9 +64,9 @@ def deliver(url: str, job: str, event: object, key: str) -> Any:
 def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path: Path) -> None:
     folder = tmp_path / "shop"
     page = (ROOT / "docs/events.md").read_text().replace(ADDRESS, agent.url)
-    files = {"optimus.yaml": PROJECT, **dict(re.findall(r"```yaml\n# (\S+)\n(.*?)```", page, re.DOTALL))}
+    files = {"optimus.yaml": PROJECT, **dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", page, re.DOTALL))}
     for name, hour in (("early", 1), ("late", 13)):
-        schedule = f"schedule: {{start_date: 2026-01-01, interval: 0 {hour} * * *}}"
+        schedule = f"schedule: {{start_date: 2020-01-01, end_date: 2020-01-03, interval: 0 {hour} * * *}}"
         task = "task: {name: shell, config: {SCRIPT: 'true'}}"
         files[f"jobs/{name}/job.yaml"] = f"version: 3\nname: {name}\nowner: me\n{schedule}\n{task}"
     for name, text in files.items():
@@ -77,12 +78,12 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     for shown in 2 * [one for one in commands_of(page) if one.command.startswith("curl")]:
         subprocess.run(["sh", "-c", f"SHOP_HOOK={SECRET}; {shown.command}"], check=True, capture_output=True)
     (order,), (invoice,) = user.runs("order"), user.runs("invoice")
-    assert (agent.output(order["id"]), agent.output(invoice["id"])) == (b"order 17\n", b"invoice 4\n")
+    assert [agent.output(run["id"], "python") for run in (order, invoice)] == [b"order 17\n", b"invoice 4\n"]
     assert "event order-17" in user("run", "explain", order["id"])
     user("job", "run", "order", "--param", 'event={"id": "$(a); b"}', "--wait")
-    assert agent.output(user.runs("order")[0]["id"]) == b"order $(a); b\n"
+    assert agent.output(user.runs("order")[0]["id"], "python") == b"order $(a); b\n"
     case = {"name": "an order", "at": "2020-01-02T00:00:00Z", "with": {"params": {"event": {"id": 17}}}}
-    (folder / "jobs/order/order.test.yaml").write_text(json.dumps({"version": 1, "tests": [case]}))
+    (folder / "jobs/order.test.yaml").write_text(json.dumps({"version": 1, "job": "order", "tests": [case]}))
     assert "1 passed" in user("test")
 
     for job in ("early", "late", "either"):
