@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 import pytest
+from uv import find_uv_bin
 
 from tests.e2e.agents import JOB
 from tests.e2e.documents.machine import ROOT, Machine
@@ -42,9 +43,11 @@ def end_task(machine: Machine, run: str) -> None:
 def test_in_a_clone_to_try_it_and_to_change_it(start_machine: Start, open_terminal: Open) -> None:
     machine = start_machine()
     machine.connect()
-    shell = open_terminal(machine)
+    machine.run("install", find_uv_bin(), "/usr/local/bin/uv")
+    shell = open_terminal(machine, UV_TOOL_BIN_DIR="/usr/local/bin")
     follow(document("docs/tutorial.md").partition(IN_CLONE)[0], shell)
-    assert shell.run("type prime") == (0, f"prime is {ROOT}/.venv/bin/prime\n")
+    assert shell.run(f"/{PROGRAM} version")[0] == 0
+    assert shell.run("scripts/setup")[0] == 0
     follow(document("CONTRIBUTING.md"), shell)
 
 
