@@ -90,6 +90,7 @@ def test_users_are_known_by_tokens_prometheus_too_and_agents_by_certificates(
     assert heading
     follow(tokens, *shells)
     follow(document("docs/secrets.md").partition(KEYS)[0], *shells)
+    shells[0].run("cd ..")
 
     first.add("prometheus")
     first.run("sh", "-c", "id prometheus || useradd --system prometheus")  # the machine may have the package itself

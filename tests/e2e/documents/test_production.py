@@ -86,9 +86,9 @@ def test_a_job_goes_from_the_laptop_to_production(clusters: Clusters, user: dict
     with closing(Shell(tmp_path, user)) as shell:
         follow(on_laptop, shell)
 
-        script = shop / "jobs/export/main.py"
+        script = shop / "jobs/export_jobs.py"
         text = script.read_text()
-        script.write_text(text.replace("file.write_text", "breakpoint()\nfile.write_text"))
+        script.write_text(text.replace("file.write_text", "breakpoint()\n    file.write_text"))
         code, screen = debugged(shop, user, "p file.name\n", "!file = file.with_stem('debugged')\n", "continue\n")
         assert (code, "'2026-02-01.csv'" in screen) == (0, True), screen
         script.write_text(text)

@@ -26,6 +26,7 @@ def test_a_cluster_is_founded_saved_and_given_a_first_token(
     shells = [open_terminal(machine) for machine in hosts(3, start_machine)]
     follow(section(document("docs/cluster.md"), "Three agents"), *shells)
     follow(document("docs/secrets.md").partition("\n## ")[0], *shells)
+    shells[0].run("cd ..")
     follow(section(document("docs/backup.md"), "Save"), *shells)
     before_tokens, heading, _ = document("docs/security.md").partition("\n## Tokens")
     assert heading
