@@ -89,6 +89,18 @@ class Packer:
                     if stat.S_ISDIR(status.st_mode) and self._rules_in(path):
                         yield Path(path, IGNORE_FILE)
 
+    def has_files(self, job: str, entry: str) -> bool:
+        """Return whether an entry would send a file. One that cannot be read counts, so that `pack` reports it."""
+        base, place = self.start(job, entry)
+        try:
+            self._rules_above(base, place)
+        except ArchiveError:  # it is left out
+            return False
+        try:
+            return any(stat.S_ISREG(status.st_mode) for _path, status in self._walk(base, place))
+        except ArchiveError:
+            return os.path.lexists(base / place)
+
     def start(self, job: str, entry: str) -> tuple[Path, str]:
         """Return the folder at which an entry starts, and its path from there."""
         from agent.jobspec.file_entries import OF_JOB, place_of

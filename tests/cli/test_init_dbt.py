@@ -66,7 +66,25 @@ def test_the_job_has_the_project_with_its_profile_and_local_packages_and_no_arti
 )
 def test_the_versions_are_those_of_the_repository(tmp_path: Path, file: str, text: str | bytes, packages: str) -> None:
     job, _notes = made(tmp_path, {"dbt_project.yml": PROJECT, "profiles.yml": PROFILE, file: text})
-    assert (job["files"], job["task"]["config"]["PACKAGES"]) == (["."], f"dbt-core{packages}")
+    assert job["task"]["config"]["PACKAGES"] == f"dbt-core{packages}"
+
+
+def test_a_project_at_the_top_sends_only_what_dbt_reads_and_a_new_part_gets_a_warning(tmp_path: Path) -> None:
+    sent = {"dbt_project.yml": PROJECT + "model-paths: [./sql]\nclean-targets: ['target', 'dbt_packages']"}
+    sent |= {"sql/a.sql": "from 'data/a.csv', 'b.csv' -- load dev.duckdb", "data/a.csv": "", "b.csv": ""}
+    sent |= {"packages.yml": "packages: [{local: own/x}]", "own/x/dbt_project.yml": "", "ci/profiles.yml": PROFILE}
+    unsent = dict.fromkeys(("README.md", "load/api.py", "target/a", "dbt_packages/a", "dev.duckdb"), "")
+    (tmp_path / "seeds").mkdir()
+    job, _notes = made(tmp_path, sent | unsent)
+    packed, errors = Packer(tmp_path).pack("jobs/shop/job.yaml", job["files"])
+    assert ({path for one in packed.values() for path in one.listing.files}, errors) == ({*sent}, [])
+    assert "seeds" not in job["files"]
+
+    job["task"]["config"] = {"PACKAGES": DBT_POSTGRES}  # without MODELS, no dbt is installed
+    write(tmp_path, {"jobs/shop/job.yaml": yaml.safe_dump(job), "tests/new.sql": ""})
+    done = prime("job", "validate", folder=tmp_path)
+    (warning,) = (line for line in (done.out + done.err).splitlines() if "warning: files" in line)
+    assert "tests" in warning
 
 
 def test_the_profile_of_the_home_folder_is_never_used(tmp_path: Path) -> None:
@@ -84,7 +102,7 @@ def test_a_file_that_is_no_yaml_creates_nothing_and_is_not_quoted(tmp_path: Path
 def test_keys_are_not_sent_and_the_password_of_any_target_is_named(tmp_path: Path) -> None:
     sent = {"dbt_project.yml": PROJECT, "profiles.yml": PROFILE + "    ci: {password: sesame}", "seeds/secrets.csv": ""}
     unsent = {"gcp/shop[1].json": '{"private_key": "-----BEGIN PRIVATE KEY-----"}', "rsa.p8": "", "prod.env": ""}
-    job, notes = made(tmp_path, sent | unsent)
-    packed, _errors = Packer(tmp_path).pack("jobs/shop/job.yaml", job["files"])
+    _job, notes = made(tmp_path, sent | unsent)
+    packed, _errors = Packer(tmp_path).pack("jobs/shop/job.yaml", ["."])
     assert {*packed["."].listing.files} & {*sent, *unsent} == {*sent}
     assert ("rsa.p8" in notes, "password in profiles.yml" in notes) == (True, True)

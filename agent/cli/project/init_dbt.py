@@ -11,12 +11,13 @@ from pathlib import Path
 from typing import Any, Final
 
 import yaml
+from pathspec import GitIgnoreSpec
 
 from agent.jobspec.render.config_names import COMPUTED
-from agent.project.sent_files import IGNORE_FILE, NEVER_SENT
+from agent.project.dbt_parts import PROJECT_FILE, parts_of
+from agent.project.sent_files import IGNORE_FILE, NEVER_SENT, Packer
 from agent.util.text import listed
 
-PROJECT_FILE: Final = "dbt_project.yml"
 PROFILES: Final = "profiles.yml"
 TESTED: Final = {"dbt-core": "==1.10.23", "dbt-duckdb": "==1.12.0", "dbt-postgres": "==1.11.0"}
 JOB: Final = """\
@@ -40,6 +41,7 @@ task:
 _REQUIREMENTS: Final = ("uv.lock", "poetry.lock", "requirements*.txt", "requirements/*.txt", "pyproject.toml")
 _VERSIONS: Final = r"(?:\s*,?\s*[<>=~!]=?\s*\d[\w.*]*)*"
 _VARIABLE: Final = re.compile(r"""env_var\s*\([\s\\'"]+(\w+)[\s\\'"]+\)""")  # without a default
+_PATH_START: Final = re.compile(r"""(?<![\w./-])(?:\./)?([\w.-]+(?=[/'"])|[\w-]+\.[\w.]+)""")
 _INCREMENTAL: Final = re.compile(r"""materialized['"]?\s*[=:]\s*['"]?incremental""")
 _SECRET: Final = re.compile("secret|pass|token|private_key", re.IGNORECASE)
 _PRIVATE: Final = re.compile(r"(?i)\.?(secrets?|credentials)(\.\w+)?|.*\.(p8|p12|env|netrc|pgpass|tfvars|tfstate.*)")
@@ -78,11 +80,11 @@ class _Project:
         return path.relative_to(self._root).as_posix()
 
     def local_packages(self) -> Iterator[Path]:
-        """Yield the folders of the packages that are in the repository, and outside this project."""
+        """Yield the folders of the packages that are in the repository."""
         for file in ("packages.yml", "dependencies.yml"):
             for entry in _mapping(self.folder / file).get("packages") or ():
                 path = (self.folder / str(_inner(entry).get("local", "."))).resolve()
-                if path.is_relative_to(self._root) and not path.is_relative_to(self.folder):
+                if path.is_relative_to(self._root) and path != self.folder:
                     yield path
 
     def add_job(self, owner: str) -> None:
@@ -96,19 +98,31 @@ class _Project:
             config["DBT_PROFILES_DIR"] = Path(os.path.relpath(profiles.parent, self.folder)).as_posix()
         texts = [*self._sources(), *map(str, target.values())]
         lines = [f"{key}: {json.dumps(value)}" for key, value in config.items()] + self._variables(texts, job)
-        sent = (self.folder, *self.local_packages(), *([] if profiles.is_relative_to(self.folder) else [profiles]))
+        named = {*self._own_paths(job, texts, self._leave_out(profiles)), *self.local_packages(), profiles}
+        sent = sorted(path for path in named if named.isdisjoint(path.parents))
         self._files[job] = JOB.format(
             name=json.dumps(name),
             owner=owner,
-            files=json.dumps([*map(self._shown, dict.fromkeys(sent))]),
+            files=json.dumps([*map(self._shown, sent)]),
             config="".join(f"    {line}\n" for line in lines),
         )
-        self._leave_out(profiles)
         if any(map(_INCREMENTAL.search, texts)):
             self._note(
                 f"{name} has incremental models. One that only appends newer rows misses a day that is repaired later; "
                 "let it replace the rows from DSTART to DEND, and write `needs_ticks: all`"
             )
+
+    def _own_paths(self, job: str, texts: list[str], left_out: list[str]) -> list[Path]:
+        """Return the project's folder. If other jobs share it, return dbt's parts and the data that its texts name."""
+        parts = [part for part in parts_of(self._settings) if not part.startswith(("/", ".."))]
+        if self.folder != self._root or any("{{" in part for part in parts):
+            return [self.folder]
+        named = {name for text in texts for name in _PATH_START.findall(text)}
+        ignored = GitIgnoreSpec.from_lines([*left_out, "dbt_packages", "dbt_modules"])  # a clone lacks the packages
+        data = [one.name for one in self.folder.iterdir() if one.name in named]
+        parts += (name for name in data if not ignored.match_file(f"{name}/"))
+        packer = Packer(self._root)
+        return [self.folder / part for part in parts if packer.has_files(job, part)]
 
     def _target(self, job: str) -> tuple[Path, Mapping[str, Any]]:
         """Return the repository's file with the profile, and its default target. That of the home folder stays out."""
@@ -175,8 +189,8 @@ class _Project:
             self._note(f"dbt needs the secrets {listed(secret, len(secret))}; set each with `prime secret set NAME`")
         return [*(f'{name}: "{{{{ .secret.{name} }}}}"' for name in secret), *(f"# {name}: VALUE" for name in plain)]
 
-    def _leave_out(self, profiles: Path) -> None:
-        """Keep artifacts and keys out of the job's files, and what would make each change of a job one of dbt's."""
+    def _leave_out(self, profiles: Path) -> list[str]:
+        """Keep artifacts, keys and the files of prime out of the job's files. Return the patterns for that."""
         folders = [self._settings.get("target-path") or "target", self._settings.get("log-path") or "logs"]
         folders += sorted(file.parent.name for file in self.folder.glob("*/pyvenv.cfg"))
         lines = [*(f"/{str(one).strip('/')}/" for one in folders), "*.duckdb", "*.duckdb.wal", ".user.yml", ".env*"]
@@ -191,6 +205,7 @@ class _Project:
             self._note(f"{self._shown(file)} stays as it is; it should leave out {' '.join(lines)}")
         else:
             self._files[self._shown(file)] = "".join(f"{line}\n" for line in lines)
+        return lines
 
     def _private(self, left_out: list[Any]) -> Iterator[Path]:
         """Yield the files that seem to have credentials, outside dbt's sources and some other folders."""

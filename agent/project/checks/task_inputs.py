@@ -23,10 +23,10 @@ from agent.plugins import shipped, with_shipped
 from agent.project.checks.dlt_warnings import dlt_warnings
 from agent.project.checks.package_files import package_warnings
 from agent.project.checks.sql_inputs import sql_file_warnings
+from agent.project.dbt_parts import PROJECT_FILE, unsent_parts
 from agent.project.folder import Folder, FolderJob
 from agent.project.layout import ASSETS
 
-_DBT_PROJECT: Final = "dbt_project.yml"
 _CHECKS: Final = "checks"
 
 
@@ -65,6 +65,7 @@ def input_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Pr
             whole = replace(task, config=checked[task.name].default_config | task.config)
             texts = dlt_warnings(spec, whole, packed.values(), file.assets, {"./": home, "": folder.root})
             found += [(plugin_key(task_path(task)), message) for message in texts]
+    found += [("files", message) for message in unsent_parts(folder.packer, file.path, packed)]
     found += sql_file_warnings(spec, of_sql, packed.values())
     problems = (Problem(file.path, 1, 1, key, message, Severity.WARNING) for key, message in found)
     return [relocate(problem, file.path, parsed.positions) for problem in problems]
@@ -107,8 +108,8 @@ def _read_by(plugin: str, config: Mapping[str, str], paths: Collection[str]) -> 
         yield "FILE", config.get("FILE", "").strip() or "query.sql"
     elif plugin == "dbt":
         named = config.get("DIR", "").strip()
-        if named or not any(path.partition("/")[2] == _DBT_PROJECT for path in paths):
-            yield "DIR", posixpath.join(named, _DBT_PROJECT)
+        if named or not any(path.partition("/")[2] == PROJECT_FILE for path in paths):
+            yield "DIR", posixpath.join(named, PROJECT_FILE)
 
 
 def _module_of(config: Mapping[str, str]) -> str:
@@ -135,9 +136,9 @@ def _is_known(path: str) -> bool:
 def _missing(path: str, paths: Collection[str], home: Path, root: Path) -> str:
     """Return the message for a missing file, with the entry of `files` that would bring it. home: the job's folder."""
     path = posixpath.normpath(path)
-    wrong, entry = f"{path} is neither in `files` nor an asset", path.removesuffix(f"/{_DBT_PROJECT}")
+    wrong, entry = f"{path} is neither in `files` nor an asset", path.removesuffix(f"/{PROJECT_FILE}")
     for start, base in (("./", home), ("", root)):
-        if path != _DBT_PROJECT and os.path.exists(base / path):  # noqa: PTH110  never raises
+        if path != PROJECT_FILE and os.path.exists(base / path):  # noqa: PTH110  never raises
             templates = f", or move it into {ASSETS}/ if it is a template" if path.endswith(".sql") else ""
             return f"{wrong}; add {start}{entry} to `files`{templates}"
     similar = sorted(other for other in paths if posixpath.splitext(other)[1] == posixpath.splitext(path)[1])
