@@ -91,6 +91,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `dismissed_inputs`: the oldest dismissed ticks that the roots need. A repair runs them only if it names them.
     - `tables`: the first of the `table_count` tables that the caller's jobs among roots and blocks write. Of a dbt
       job's models only the affected ones count, and the failed ones come first. `models`: the first 20 of these.
+      The tables that the caller's builds make from the missing data count too.
     - `ready_readers`: the blocked jobs (`project/job`) that read only complete tables of a failed dbt job.
     """
 

@@ -18,7 +18,7 @@ from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.runtable.views.explain import explain
-from agent.service.auth.reach import namespace_of
+from agent.service.auth.reach import Reach, namespace_of
 from agent.service.data_days import DataDayFinder, JobWindows
 from agent.service.problems import problem_views as v
 from agent.service.problems.cause_patterns import differ_in_words
@@ -52,7 +52,7 @@ class Affected(NamedTuple):
     ready_readers: list[str]
 
 
-AffectedBy = Callable[[OpenTickFinder, ByJob, Sequence[str]], Awaitable[Affected]]
+AffectedBy = Callable[[OpenTickFinder, Reach, ByJob, Sequence[str]], Awaitable[Affected]]
 """Takes the root ticks and the blocked jobs of a problem (`tables/affected.py`)."""
 
 
@@ -161,7 +161,7 @@ class Reports:
             key: [graph.nodes[one].ticks for one in some] for key, some in roots.items() if not graph.is_foreign(key)
         }
         blocked = [key for key in blocks if not graph.is_foreign(key)]
-        tables, models, ready = await self._affected_by(graph.finder, own, blocked)
+        tables, models, ready = await self._affected_by(graph.finder, graph.reach, own, blocked)
         for key in ready[:READERS_ADVISED] if group.kind != OpenKind.REPAIRING else ():
             remedy.advice.append(_ready_advice(graph.nodes[blocks[key][-1]].ticks, await self._days.of_jobs([key])))
         return v.ProblemGroupView(

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from agent.lineage.job_links import written_by
-from agent.service.auth.reach import UNLIMITED
+from agent.lineage.job_links import downstreams, may_be_build, written_by
+from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problem_views import ProblemModelView
 from agent.service.problems.reports import Affected
@@ -14,7 +14,7 @@ from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.tables.failed_models import urgency
 from agent.service.tables.index import identity
 from agent.service.tables.look import Look, Shared
-from agent.service.tables.progress import TableState, without
+from agent.service.tables.progress import LACKING, TableState, without
 from agent.util.pacing import in_slices
 
 MODELS_MAX: Final = 20
@@ -22,7 +22,7 @@ _LACKING: Final = frozenset({TableState.OPEN, TableState.STALE, TableState.EMPTY
 
 
 async def affected_by(
-    shared: Shared, finder: OpenTickFinder, roots: Mapping[str, Sequence[Ticks]], blocked: Sequence[str]
+    shared: Shared, finder: OpenTickFinder, reach: Reach, roots: Mapping[str, Sequence[Ticks]], blocked: Sequence[str]
 ) -> Affected:
     """Return what the root ticks of a problem affect. All jobs are `project/job`, and the caller may read them."""
     models, spared = dict[str, ProblemModelView](), dict[str, set[str]]()
@@ -41,8 +41,29 @@ async def affected_by(
     async for key, name in in_slices(written):
         if key not in spared or identity(name) not in spared[key]:
             tables[name] = None
+    tables |= dict.fromkeys(await _built_from(shared, finder, reach, [*roots, *blocked]))
     ready = await _ready(Look(shared, await shared.index(), finder, UNLIMITED), spared, blocked) if spared else []
     return Affected([*{one.table: None for one in first if one.table in tables} | tables], first[:MODELS_MAX], ready)
+
+
+async def _built_from(shared: Shared, finder: OpenTickFinder, reach: Reach, keys: Sequence[str]) -> list[str]:
+    """Return the tables of the builds that lack data of some jobs. Such a build need not be blocked by them."""
+    table, causes, line = finder.table, {*keys}, [*map(job_of, keys)]
+    seen = {*line}
+    async for job in in_slices(line):  # grows in the loop
+        below = [one for one in downstreams(table, job) if one not in seen and may_be_build(table, one)]
+        seen.update(below)
+        line += below
+    if not (builds := line[len(keys) :]):
+        return []
+    look = Look(shared, await shared.index(), finder, reach)
+    entries = [entry for key in look.own(map("/".join, builds)) for entry in look.index.written.get(key, ())]
+    await look.read(entries)
+    return [
+        entry.name
+        async for entry in in_slices(entries)
+        if any(key in causes and one.state in LACKING for key, one in look.progress(entry).items())
+    ]
 
 
 async def _ready(look: Look, spared: Mapping[str, set[str]], blocked: Sequence[str]) -> list[str]:

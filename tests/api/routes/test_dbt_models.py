@@ -61,6 +61,8 @@ async def test_p13_a_missing_day_of_a_source_counts_for_the_models_below_it_in_a
         assert await lacking(dbt) == {"copy", "costs", "margin"}
         assert [*(await models(dbt, "complete_through")).values()] == [day(1)] * 3 + [day(3)] * 2
         assert (await agent.ok("GET", f"{TABLE}?name=m.copy"))["causes"] == ["p/costs"]
+        (problem,) = (await agent.ok("GET", "/api/v1/problems?consistent=true"))["problems"]
+        assert problem["tables"] == [f"sql://p/{name}" for name in ("raw.costs", "m.costs", "m.margin", "m.copy")]
 
 
 @pytest.mark.parametrize("doubt", ["hook", "mark", "input", "revision"])
