@@ -237,6 +237,8 @@ async def test_the_build_of_a_backfill_makes_no_tick_of_its_follower_missing(tmp
     async with warehouse(tmp_path) as house:
         build = daily("site", "load", behavior={**ALL, "needs_ticks": "latest"})
         await house.apply(daily("load"), build, daily("sum", schedule={"after": "site"}))
+        plan = (await house.agent.ok("POST", PLANS, days(3, 3)))["plan"]
+        assert [tick["job"] for tick in plan["ticks"] if "latest" in tick["why"]] == ["site"]
         await house.repair(**days(3, 3))
         assert taken(house) == ["load 3", "site 20", "sum 3"]
         assert await house.wrong() == (0, 0)
