@@ -41,6 +41,7 @@ GATE_PORT: Final = 58899  # where the stored run that still waits asks. Any prog
 VARYING: Final = frozenset(
     {
         "address",
+        "advice",
         "age_ms",
         "applied_index",
         "clock_ahead",

@@ -64,7 +64,7 @@ task:
     "assets/query.sql": """\
 create table if not exists orders (day text, product text, amount integer);
 
--- Deleting the day first makes retries and replays safe.
+-- Deleting the day first makes retries and backfills safe.
 delete from orders where day = '{{ .START_DATE }}';
 
 insert into orders values ('{{ .START_DATE }}', 'tea', 3), ('{{ .START_DATE }}', 'coffee', 5);
@@ -119,7 +119,7 @@ warehouse:
     "warehouse/models/orders.sql": """\
 {{ config(materialized='incremental', incremental_strategy='delete+insert', unique_key='day') }}
 
--- DSTART is the beginning of the run's window, also in a replay.
+-- DSTART is the beginning of the run's window, also in a backfill.
 select date '{{ env_var("DSTART")[:10] }}' as day, product, amount
 from (values ('tea', 3), ('coffee', 5)) as delivered (product, amount)
 """,

@@ -152,7 +152,7 @@ def refuse_unchangeable(context: Context, run: Run) -> None:
     state = state_of(context.replica.table, run.project, run.job, run.scheduled_at_ms)
     if run.origin in TICK_ORIGINS and run.state in RUN_UNSUCCESSFUL and state is TickState.SUCCESS:
         text = f"the tick of run {run.id} has succeeded since, in a run that is no longer known"
-        advice = "`prime replay create` runs it again, and `prime repair` runs missing ticks"
+        advice = "`prime backfill --again` runs it again, and `prime repair` runs missing ticks"
         raise Refusal("run_replaced", f"{text}; {advice}", 409)
 
 

@@ -125,7 +125,8 @@ def remedy_of(
         yield from _add_resume(remedy, finder.table, named)
         yield from _add_lost_inputs(remedy, graph, roots, {graph.nodes[number].ticks.key for number in starts})
     elif remedy.replay is not None:
-        remedy.advice.append(f"a repair is under way: `prime replay show {remedy.replay}`")
+        command = row.command if (row := finder.table.rows.replays.get(remedy.replay)) else "prime replay"
+        remedy.advice.append(f"a repair is under way: `{command} show {remedy.replay}`")
     return remedy
 
 
@@ -198,7 +199,9 @@ def _add_resume(remedy: Remedy, table: Table, named: Sequence[Ticks]) -> Steps[N
         position = replay.plan.position(*job_of(ticks.key))
         own = None if position is None else table.rows.ticks.get(key_of(replay, position, ticks.last_ms))
         if ticks.state is TickState.CANCELLED and own == last_run(table, *job_of(ticks.key), ticks.last_ms)[0]:
-            remedy.advice.append(f"`prime replay resume {replay.parts[0]}` runs the ticks that its cancel has ended")
+            remedy.advice.append(
+                f"`{replay.command} resume {replay.parts[0]}` runs the ticks that its cancel has ended"
+            )
             return
         yield
 

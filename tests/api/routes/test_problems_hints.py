@@ -324,7 +324,7 @@ async def test_the_ticks_that_the_cancel_of_a_repair_has_ended_name_its_resume(t
         await house.agent.ok("POST", f"/api/v1/replays/{repair}/cancel", {})
         await house.rest()
         (problem,) = (await problems(house.agent))["problems"]
-        assert f"`prime replay resume {repair}`" in problem["advice"][-1]
+        assert f"`prime backfill resume {repair}`" in problem["advice"][-1]
         house.slow = set()
         await house.agent.ok("POST", f"/api/v1/replays/{repair}/resume", {})
         await house.rest()
