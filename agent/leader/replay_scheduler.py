@@ -1,8 +1,8 @@
 """The scheduler of replays: the leader computes the next ticks of each replay and proposes them.
 
 A replay's row has its schedules and its cursors, so no state is kept here. The next leader continues from the row. A
-late proposal of the previous one meets another cursor and has no effect (`runtable/replays.py`). Only replays that can
-continue cost work (`Table.replaying`): those that wait for their runs, or have ended, are skipped.
+late proposal of the previous one meets another cursor and has no effect (`runtable/runs/replays.py`). Only replays
+that can continue cost work (`Table.replaying`): those that wait for their runs, or have ended, are skipped.
 """
 
 from __future__ import annotations

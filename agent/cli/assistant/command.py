@@ -25,5 +25,6 @@ def mcp(client: api.Client, project: str | None, *, allow_runs: bool) -> None:
     try:
         from agent.cli.assistant.server import serve
     except ImportError as error:
-        fail(f"this command needs the package mcp ({error}); install prime-engine[mcp]", USAGE)
+        remedy = "install prime-engine[mcp], such as with `uv tool install '.[mcp]'` in prime's clone"
+        fail(f"this command needs the package mcp ({error}); {remedy}", USAGE)
     serve(client, project or job_of("")[0], allow_runs=allow_runs)

@@ -73,7 +73,7 @@ class Tools:
         return as_json(self._client.get(("runs", find(self._client, run))))
 
     def run_explain(self, run: str) -> str:
-        """Explain what a run waits for, or why it has ended as it has."""
+        """Explain the state of each instance of a run: what it waits for, or why it failed or was skipped."""
         return as_json(self._client.get(("runs", find(self._client, run), "explain")))
 
     def run_logs(self, run: str, instance: str | None = None) -> str:

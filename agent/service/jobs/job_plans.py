@@ -309,7 +309,7 @@ class JobPlans:
         """
         row, timetable = rows.schedules.get(key), terms.timetable
         if row is None:
-            disabled = off or (applied is not None and bool(applied.interval))  # as in `runtable/schedules.py`
+            disabled = off or (applied is not None and bool(applied.interval))  # as in `runtable/ticks/schedules.py`
             from_start = timetable.catch_up and timetable.start_date
         else:
             disabled, from_start = row.off is not None, ""

@@ -1,8 +1,10 @@
-"""What follows from the queued results of ticks: which ticks become stale, and which are fresh again.
+"""The examination of the queued results of ticks. It decides which ticks become stale, and which are fresh again.
 
-Results are examined in their order. Each is judged against its inputs (`tick_links.py`), and then passed on to the
-ticks below it that have data. A tick with a later result in the queue is left to that one, so it does not matter how
-late the examination is.
+Results are examined in their order. A tick is stale if its inputs are stale, or have changed since its run read them
+(`tick_links.py`). If the run has changed data, the downstream ticks with data become stale. A downstream tick is
+skipped if its own result comes later in the queue, so a delay of the examination does not change the outcome.
+
+The *roots* of a stale tick are the jobs whose changes have made it stale.
 """
 
 from __future__ import annotations
@@ -48,8 +50,8 @@ class Examination:
 
     Attributes:
         through: the number of the last result that was examined.
-        edits: what follows from the results, in order.
-        matters: a result has concerned stale ticks. Examined again after a dismissal, it might give other edits.
+        edits: the changes to the stale ticks, in order.
+        matters: whether a result has touched stale ticks. If so, a second examination could undo a dismissal.
     """
 
     def __init__(self, table: Table, read: ReadJob, after: int) -> None:
@@ -69,7 +71,8 @@ class Examination:
         if result is None:
             return False
         key = self._key(result)
-        self._links = self._released if result.is_first is None else self._present  # the upgrade finds nothing new
+        # A result from before an upgrade is judged by the earlier rules, so that the upgrade makes no tick stale.
+        self._links = self._released if result.is_first is None else self._present
         self._list_results()
         self._later.get(key, {}).pop(self.through + 1, None)
         self._bare_ms[key] = max(self._bare_ms.get(key, FOR_EVER), result.tick_ms)
@@ -120,7 +123,7 @@ class Examination:
     # -- a new revision ----------------------------------------------------------------------------------------------
 
     async def outdate(self, key: str, since: str, through_ms: int) -> dict[str, Ranges]:
-        """Make the ticks of a job stale from a date on, and those below them. Return them by job, even if they were."""
+        """Make a job's ticks since a date and their readers stale. Return all by job, including those already stale."""
         found: dict[str, Ranges] = {}
 
         async def visit(span: JobSpan) -> list[tuple[int, int]]:
@@ -149,7 +152,7 @@ class Examination:
     # -- the tick of a result ----------------------------------------------------------------------------------------
 
     async def _judge(self, key: str, result: TickResult, before: Collection[str]) -> list[str]:
-        """Decide whether the tick of a result is stale. Return its roots, as far as its run tells them."""
+        """Decide whether the tick of a result is stale. Return the roots that the inputs of its run give it."""
         roots = await self._causes(key, result, stale=bool(before)) if result.read_index else []
         has_run = result.fresh or (result.changed and result.read_index > 0)
         if not roots and not self._stale(key).stale.ends:
@@ -167,7 +170,7 @@ class Examination:
         return roots
 
     async def _refresh_newest(self, key: str, result: TickResult) -> None:
-        """End the staleness of a build's newest tick, if the run of an older one has built all that it reads."""
+        """Make a build's newest tick fresh, if the run of an older tick has rebuilt the tables from current inputs."""
         job, states = await self._links.job(key), self._table.rows.records[key].states
         newest_ms = (job and newest_tick(self._table, job_of(key), job.own.timeline)) or NEVER
         is_older = newest_ms > result.tick_ms and states.at(result.tick_ms) is TickState.SUCCESS
@@ -175,7 +178,7 @@ class Examination:
             self._edit(StaleEdit(key, NEVER, newest_ms))
 
     async def _causes(self, key: str, result: TickResult, *, stale: bool) -> list[str]:
-        """Return the roots of the awaited ticks that are stale, and the jobs whose ticks changed after it read them."""
+        """Return the roots of a result's stale inputs, and the jobs whose data has changed since its run read it."""
         table, roots = self._table, [key] if await self._is_outdated(key, result) else []
         in_doubt = result.resumed and result.changed and may_have_forgotten(table, result.read_index, stale=stale)
         inputs: list[tuple[JobKey, Sequence[int]]] = []
@@ -191,11 +194,11 @@ class Examination:
         for upstream, ticks in inputs:
             roots += self._roots("/".join(upstream), ticks)
             if in_doubt and any(is_undated(table, upstream, tick_ms) for tick_ms in ticks):
-                changed.append(upstream)  # it may have changed since the older work, and nothing can tell
+                changed.append(upstream)  # the time of its last change is unknown, so assume that it was later
         return list(dict.fromkeys((*roots, *map("/".join, changed))))
 
     def _may_be_stale(self, key: str, result: TickResult) -> bool:
-        """Return False if the table alone shows that the upstream jobs of a result are as it has read them."""
+        """Return whether an input of a result can be stale or changed. This quick check reads no spec."""
         table = self._table
         return any(
             table.changed.get(upstream, 0) > result.read_index
@@ -215,7 +218,7 @@ class Examination:
     # -- the ticks below it ------------------------------------------------------------------------------------------
 
     def _has_data_after(self, key: str, after_ms: int) -> bool:
-        """Return whether a job has data that a tick after a time can have outdated. Usually it has none."""
+        """Return whether a job has ticks with data after a time. Usually it has none."""
         if after_ms >= self._bare_ms.get(key, FOR_EVER):
             return False
         states = self._table.rows.records.get(key, _NO_RECORD).states
@@ -252,11 +255,11 @@ class Examination:
                 yield Span(tick_ms - 1, tick_ms, TickState.STALE), row
 
     async def _reach(self, roots: Sequence[str], span: JobSpan, *, imported: bool) -> list[tuple[int, int]]:
-        """Make those of some ticks stale that have data. Return the spans for which that is new."""
+        """Make the ticks with data in a span stale. Return the spans that these roots had not made stale before."""
         return [new for ticks in await self._reached(span, imported=imported) for new in await self._mark(ticks, roots)]
 
     async def _reached(self, span: JobSpan, *, imported: bool = False) -> list[JobSpan]:
-        """Return the whole spans of those of some ticks that have data.
+        """Return the ticks with data in a span. Each returned span begins right after the previous tick.
 
         imported: the cause is an import. The order of two imports says nothing about that of their runs.
         """
@@ -272,7 +275,7 @@ class Examination:
         ]
 
     async def _mark(self, span: JobSpan, roots: Sequence[str]) -> list[tuple[int, int]]:
-        """Make ticks stale, except those that a later success has replaced. Return the spans for which that is new."""
+        """Make ticks stale, except those that a later success has replaced. Return the spans that get a new root."""
         if not roots:
             return []
         self.matters = True
