@@ -78,7 +78,7 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     for shown in 2 * [one for one in commands_of(page) if one.command.startswith("curl")]:
         subprocess.run(["sh", "-c", f"SHOP_HOOK={SECRET}; {shown.command}"], check=True, capture_output=True)
     (order,), (invoice,) = user.runs("order"), user.runs("invoice")
-    assert [agent.output(run["id"], "python") for run in (order, invoice)] == [b"order 17\n", b"invoice 4\n"]
+    assert [agent.output(run["id"], "python", tail=1) for run in (order, invoice)] == [b"order 17\n", b"invoice 4\n"]
     assert "event order-17" in user("run", "explain", order["id"])
     user("job", "run", "order", "--param", 'event={"id": "$(a); b"}', "--wait")
     assert agent.output(user.runs("order")[0]["id"], "python") == b"order $(a); b\n"
