@@ -1,1 +1,1 @@
-"""Functions with pandas beside Dagster, single warm tasks, and a save under `prime dev`. Asks PyPI."""
+"""Functions with pandas beside Prefect and Dagster, single warm tasks, and a save under `prime dev`. Asks PyPI."""

@@ -1,6 +1,6 @@
-"""Measures functions and SQL on one agent, beside cold starts and Dagster. It exits with 1 if a ratio is too high.
+"""Measures functions and SQL on one agent, beside cold starts, Prefect and Dagster.
 
-CPU times are those of all processes. A system that runs only a part of a shape has its figures multiplied.
+CPU times are those of all processes. It exits with 1 if a ratio is too high.
 """
 
 from __future__ import annotations
@@ -9,15 +9,18 @@ import argparse
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import date, timedelta
 from functools import partial
+from itertools import product
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 import prime
@@ -27,13 +30,18 @@ from tests.bench.functions import shapes
 from tests.e2e.agents import PROGRAM
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE
+from tests.postgresql import own_server
 from tests.waiting import until
 
 SECTIONS: Final = ("tasks", "shapes", "save")
-PACKAGES: Final = Path(sys.prefix, "bench-functions")  # an environment for Dagster and for the cold starts
+PACKAGES: Final = Path(sys.prefix, "bench-functions")  # an environment for the other systems and for the cold starts
 PYTHON: Final = str(PACKAGES / "bin/python")
+LIBRARIES: Final = ("pandas", "pyarrow", "duckdb", "dagster", "prefect")
 SETTINGS: Final = "project: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}]\n"
 BLOCK: Final = '# /// script\n# dependencies = ["pandas", "pyarrow"]\n# ///\n'
+REST_S: Final = 0.2  # for the removal of files
+PREFECT_REST_S: Final = 2.0  # its server stores the states of tasks after the flow has returned
+Times = dict[str, tuple[float, float]]  # the wall time and CPU time of each shape
 Ratios = Iterator[tuple[str, float, float]]  # title, ratio, limit
 
 
@@ -43,15 +51,17 @@ def cpu_s() -> float:
     return sum(int(ticks) for stat in stats for ticks in stat[11:15]) / os.sysconf("SC_CLK_TCK") + sum(os.times()[2:4])
 
 
-def measured(work: Callable[[], object], times: int = 1, unmeasured: int = 0) -> tuple[float, float]:
-    """Return the mean wall time and CPU time of some work."""
+def measured(
+    work: Callable[[], object], times: int = 1, unmeasured: int = 0, rest_s: float = REST_S
+) -> tuple[float, float]:
+    """Return the mean wall time and CPU time of some work. The CPU time includes `rest_s` seconds after its end."""
     for _ in range(unmeasured):
         work()
     before_s, begin_s = cpu_s(), time.monotonic()
     for _ in range(times):
         work()
     wall_s = time.monotonic() - begin_s
-    time.sleep(0.2)  # for the removal of files
+    time.sleep(rest_s)
     return wall_s / times, (cpu_s() - before_s) / times
 
 
@@ -124,18 +134,17 @@ def save(root: Path) -> Ratios:
     yield f"save to result, 20 jobs files ({used_s[1]:.2f} s) / one", used_s[1] / used_s[0], 2
 
 
-def row(name: str, root: Path, sizes: Mapping[str, int], work: Callable[[str, int], object]) -> dict[str, float]:
-    """Print the times of a system, check its results, and return the CPU time of each shape."""
+def times_of(root: Path, sizes: Mapping[str, int], work: Callable[[str, int], object], rest_s: float = REST_S) -> Times:
+    """Measure each shape on one system, and check its results."""
     times = {}
     for shape, size in sizes.items():
         (results := root.with_name("results")).write_text("")
-        times[shape] = [one * shapes.SIZES[shape] / size for one in measured(partial(work, shape, size))]
-        assert sorted(map(int, results.read_text().split())) == shapes.expected(shape, size), (name, shape)
-    print(f"| {name} |", *(f"{wall_s:.1f} / {used_s:.1f} s |" for wall_s, used_s in times.values()), flush=True)
-    return {shape: used_s for shape, (_wall_s, used_s) in times.items()}
+        times[shape] = measured(partial(work, shape, size), rest_s=rest_s)
+        assert sorted(map(int, results.read_text().split())) == shapes.expected(shape, size), (root, shape)
+    return times
 
 
-def on_prime(root: Path, sizes: Mapping[str, int]) -> dict[str, float]:
+def on_prime(root: Path, sizes: Mapping[str, int]) -> Times:
     def work(shape: str, size: int) -> None:
         if shape != "backfill":
             run(client, shape)
@@ -146,46 +155,111 @@ def on_prime(root: Path, sizes: Mapping[str, int]) -> dict[str, float]:
 
     with development(root, {"jobs/jobs.py": BLOCK + shapes.jobs_file(sizes)}) as (client, url):
         measured(partial(run, client, "empty"), 3)
-        return row("prime", root, sizes, work)
+        return times_of(root, sizes, work)
 
 
-def on_dagster(root: Path, sizes: Mapping[str, int], how: str) -> dict[str, float]:
+@contextmanager
+def driver(root: Path, file: str, how: str, variables: Mapping[str, str]) -> Iterator[Callable[[str, int], None]]:
+    """Start the program of another system, and warm it up. Yield a function that runs a shape there."""
+
     def work(shape: str, size: int) -> None:
         print(shape, size, file=peer.stdin, flush=True)
-        assert peer.stdout.readline() == "done\n"
+        assert peer.stdout.readline() == "done\n", log.read_text()[-3000:]
 
-    write(root / how, {"dagster.yaml": "telemetry: {enabled: false}\n"})
-    command, pipe = [PYTHON, shutil.copy(Path(__file__).with_name("on_dagster.py"), root), how], subprocess.PIPE
-    variables = os.environ | {"DAGSTER_HOME": str(root / how), "DAGSTER_DISABLE_TELEMETRY": "1"}
-    with subprocess.Popen(command, cwd=root, env=variables, stdin=pipe, stdout=pipe, text=True) as peer:
+    command, pipe = [PYTHON, shutil.copy(Path(__file__).with_name(file), root), how], subprocess.PIPE
+    with (
+        (log := root / "driver.log").open("wb") as errors,
+        subprocess.Popen(command, cwd=root, env=variables, stdin=pipe, stdout=pipe, stderr=errors, text=True) as peer,
+    ):
         work("chain", 3)
-        return row(f"Dagster, `{how}`", root, sizes, work)
+        yield work
 
 
-def pipelines(root: Path, part: float, peers_part: float) -> Ratios:
-    """Compare the shapes on prime and on Dagster."""
-    write(root, {"work.py": f"{shapes.WORK}RESULTS = '{root.with_name('results')}'\n"})
-    print("| wall time / CPU time |", *(f"{title} |" for title in shapes.TITLES), "\n|---|---|---|---|---|")
-    own_s = on_prime(root, shapes.sizes_of(part))
-    if peers_part:
-        sizes = shapes.sizes_of(peers_part) | {"chain": shapes.sizes_of(part)["chain"]}  # else a run's start dominates
-        forked_s, _ = (on_dagster(root, sizes, how) for how in ("forkserver", "in_process"))
-        for title, shape in zip(shapes.TITLES[:3], shapes.SIZES, strict=False):
-            yield f"{title} / Dagster's fork server", own_s[shape] / forked_s[shape], 0.35
+def on_dagster(how: str, root: Path, sizes: Mapping[str, int]) -> Times:
+    write(root, {"dagster.yaml": "telemetry: {enabled: false}\n"})
+    variables = os.environ | {"DAGSTER_HOME": str(root), "DAGSTER_DISABLE_TELEMETRY": "1"}
+    with driver(root, "on_dagster.py", how, variables) as work:
+        return times_of(root, sizes, work)
+
+
+def on_prefect(how: str, root: Path, sizes: Mapping[str, int]) -> Times:
+    def is_listening() -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    variables = os.environ | {
+        "DO_NOT_TRACK": "1",
+        "PREFECT_HOME": str(root),
+        "PREFECT_API_URL": f"http://127.0.0.1:{port}/api",
+        "PREFECT_LOGGING_LEVEL": "ERROR",
+        "PREFECT_SERVER_ANALYTICS_ENABLED": "false",
+        "PREFECT_SERVER_UI_ENABLED": "false",
+        "PREFECT_CLOUD_ENABLE_ORCHESTRATION_TELEMETRY": "false",
+    }
+    command = [PACKAGES / "bin/prefect", "server", "start", "--host", "127.0.0.1", "--port", str(port)]
+    with own_server() as database:  # with SQLite, the client often sleeps before it repeats the request for a new run
+        variables["PREFECT_API_DATABASE_CONNECTION_URL"] = database.url.replace("://", "+asyncpg://")
+        with subprocess.Popen(command, cwd=root, env=variables, stdout=subprocess.DEVNULL) as server:
+            try:
+                until(is_listening, "Prefect's server", 120)
+                with driver(root, "on_prefect.py", how, variables) as work:
+                    time.sleep(PREFECT_REST_S)
+                    return times_of(root, sizes, work, PREFECT_REST_S)
+            finally:
+                server.terminate()
+
+
+SYSTEMS: Final = {
+    "prime": on_prime,
+    "prefect": partial(on_prefect, "default"),
+    "prefect-persist_result": partial(on_prefect, "persist_result"),
+    "dagster-in_process": partial(on_dagster, "in_process"),
+    "dagster-forkserver": partial(on_dagster, "forkserver"),
+}
+
+
+def show(name: str, times: Times) -> None:
+    print(f"| {name} |", *(f"{wall_s:.2f} / {used_s:.2f} s |" for wall_s, used_s in times.values()), flush=True)
+
+
+def pipelines(root: Path, sizes: Mapping[str, int], systems: Sequence[str], rounds: int) -> Ratios:
+    """Compare the shapes on the systems, which take turns and start with empty storage in each round."""
+    titles = {shape: shapes.TITLES[shape].format(size) for shape, size in sizes.items()}
+    print("| wall time / CPU time |", *(f"{title} |" for title in titles.values()), "\n|---|---|---|---|---|")
+    samples: dict[str, list[Times]] = {name: [] for name in systems}
+    for number, name in product(range(1, rounds + 1), systems):
+        write(folder := root / f"{name}{number}", {"work.py": f"{shapes.WORK}RESULTS = '{root / 'results'}'\n"})
+        samples[name].append(SYSTEMS[name](folder, sizes))
+        show(f"{name}, round {number}", samples[name][-1])
+    medians = {name: {shape: median_of(samples[name], shape) for shape in sizes} for name in systems}
+    if rounds > 1:
+        for name, times in medians.items():
+            show(f"{name}, median", times)
+    if (own := medians.get("prime")) and (forked := medians.get("dagster-forkserver")):
+        for shape in ("chain", "fan", "backfill"):
+            yield f"{titles[shape]} / Dagster's fork server", own[shape][1] / forked[shape][1], 0.35
+
+
+def median_of(rounds: Sequence[Times], shape: str) -> tuple[float, float]:
+    return median(times[shape][0] for times in rounds), median(times[shape][1] for times in rounds)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--sections", nargs="+", choices=SECTIONS, default=SECTIONS)
     parser.add_argument("--part", type=float, default=1.0, help="of each shape")
-    parser.add_argument("--peers-part", type=float, default=0.2, help="of the items and days; 0 = no Dagster")
+    parser.add_argument("--systems", nargs="+", choices=SYSTEMS, default=[*SYSTEMS], help="that run the shapes")
+    parser.add_argument("--rounds", type=int, default=1, help="of the shapes")
     given, uv = parser.parse_args(), Path(sys.executable).with_name("uv")
     subprocess.run([uv, "venv", "-q", "--allow-existing", "--python", sys.executable, PACKAGES], check=True)
-    subprocess.run([uv, "pip", "install", "-qp", PYTHON, "pandas", "pyarrow", "duckdb", "dagster"], check=True)
+    subprocess.run([uv, "pip", "install", "--compile-bytecode", "-qp", PYTHON, *LIBRARIES], check=True)
     prctl(PR_SET_CHILD_SUBREAPER, 1)
     os.environ |= {"PRIME_PYTHON_CACHE": str(CACHE), "PRIME_TASK_NICE": "0", "PRIME_SLOTS": "8"}
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    work = {"tasks": tasks, "shapes": partial(pipelines, part=given.part, peers_part=given.peers_part), "save": save}
+    compare = partial(pipelines, sizes=shapes.sizes_of(given.part), systems=given.systems, rounds=given.rounds)
+    work = {"tasks": tasks, "shapes": compare, "save": save}
     is_too_high = False
     with tempfile.TemporaryDirectory(prefix="prime-bench-") as folder:
         for name in given.sections:

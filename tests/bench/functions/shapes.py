@@ -6,7 +6,12 @@ from collections.abc import Mapping
 from typing import Final
 
 SIZES: Final = {"chain": 20, "fan": 100, "backfill": 60, "large": 100}
-TITLES: Final = ("20 in a row", "100 items", "60 days of 3 jobs", "a frame of 100 MiB")
+TITLES: Final = {
+    "chain": "{} in a row",
+    "fan": "{} items",
+    "backfill": "{} days of 3 jobs",
+    "large": "a frame of {} MiB",
+}
 WORK: Final = """\
 import numpy as np
 import pandas as pd

@@ -1,0 +1,31 @@
+"""The shapes on Prefect. It runs beside `work.py`, reads lines `SHAPE SIZE`, and prints one line after each."""
+
+import sys
+
+import prefect
+import work
+from prefect.task_runners import ThreadPoolTaskRunner
+
+make, change, big, note = map(prefect.task, (work.make, work.change, work.big, work.note))
+
+
+@prefect.flow(task_runner=ThreadPoolTaskRunner(max_workers=8), persist_result=sys.argv[1] == "persist_result")
+def flow(shape: str, size: int, day: int) -> None:
+    if shape == "fan":
+        note(make.map(range(size)))
+        return
+    frame = big(size) if shape == "large" else make(day)
+    for _ in range({"chain": size - 2, "backfill": 1, "large": 0}[shape]):
+        frame = change(frame)
+    note([frame])
+
+
+def main() -> None:
+    for shape, size in map(str.split, sys.stdin):
+        for day in range(int(size) if shape == "backfill" else 1):
+            flow(shape, int(size), day)
+        print("done", flush=True)
+
+
+if __name__ == "__main__":
+    main()
