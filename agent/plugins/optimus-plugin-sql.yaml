@@ -18,6 +18,7 @@ programs:
   - programs/sql/dialects.py
   - programs/sql/files.py
   - programs/sql/foreign_keys.py
+  - programs/sql/percent.py
   - programs/sql/script.py
   - programs/sql/start.py
   - programs/sql/task.py

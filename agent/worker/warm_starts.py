@@ -23,7 +23,7 @@ SERVER: Final = "programs/warm.py"
 _OF_ONE_TASK: Final = COMPUTED | {LABELS, names.DAG_ROLE, names.DAG_INDEX, names.PARAMS_JSON}
 _OF_ONE_CALL: Final = _OF_ONE_TASK | {names.CALL, names.VALUES, names.STORE, names.IMPORTS}
 _OF_ONE_QUERY: Final = _OF_ONE_TASK | {
-    *("QUERY", "FILE", "CHECKS", "TABLE", "DATABASE", "DIALECT", "SPLIT", "TRANSACTION", "CONNECT_ARGS")
+    *("QUERY", "FILE", "CHECKS", "TABLE", "DATABASE", "DIALECT", "SPLIT", "TRANSACTION", "CONNECT_ARGS", "KEEP_PERCENT")
 }
 _OWN_FILES: Final = (".env", ".secret")
 

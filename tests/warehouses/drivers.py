@@ -44,9 +44,10 @@ def on_snowflake(sql, query, checks=None, **config):
 @pytest.mark.parametrize(
     ("query", "config", "result"),
     [
-        ("CALL commits(); CREATE TABLE t (a INT); EXECUTE IMMEDIATE $$ b $$", {}, (1, ["CALL", "EXECUTE"])),
-        ("BEGIN; CALL a(); INSERT INTO t SELECT 500; COMMIT", {}, (500, ["CALL", "INSERT"])),
-        ("CALL a(); INSERT INTO t SELECT 0", {"TRANSACTION": "false"}, (0, ["CALL", "INSERT"])),
+        ("BEGIN; CALL commits(); COMMIT", {}, (1, ["DELETE", "INSERT"])),
+        ("CALL shop.etl.a(); CREATE TABLE t (a INT); EXECUTE IMMEDIATE $$ DELETE $$", {}, (1, ["INSERT", "DELETE"])),
+        ("BEGIN; CALL a(); INSERT INTO t SELECT 500; COMMIT", {}, (500, ["INSERT", "INSERT"])),
+        ("CALL hidden(); INSERT INTO t SELECT 0", {"TRANSACTION": "false"}, (0, ["INSERT", "INSERT"])),
         ("COPY INTO t FROM @stage", {}, (7, ["COPY"])),
     ],
 )
@@ -55,15 +56,23 @@ def test_snowflake_commits_procedures_and_counts_written_rows(sql, query, config
 
 
 @pytest.mark.parametrize(
-    ("query", "stays"), [("BEGIN; CALL a(); COMMIT", []), ("CALL a(); INSERT INTO t SELECT 1; CALL b()", ["CALL"])]
+    ("name", "place", "stays"),
+    [
+        ("a", "none.sql", []),
+        ("fails", "query.sql", []),
+        ("hidden", "query.sql", []),
+        ("partly", "query.sql", ["INSERT"]),
+    ],
 )
-def test_a_failed_check_undoes_the_procedures_in_the_transaction_on_snowflake(sql, query, stays):
-    log, committed = on_snowflake(sql, query, {"checks/none.sql": "SELECT 7"})
-    assert ("none.sql" in log, committed) == (True, stays)
+def test_a_failure_on_snowflake_leaves_only_what_a_procedure_has_committed_once(sql, name, place, stays):
+    log, committed = on_snowflake(sql, f"CALL {name}()", {"checks/none.sql": "SELECT 7"})
+    assert (place in log.splitlines()[-1].partition(":")[0], committed) == (True, stays), log
 
 
-@pytest.mark.parametrize("more", [{}, {"schema": {"fields": [{"name": "a", "type": "STRING"}]}}])
-def test_bigquery_gets_the_query_as_it_is_written(sql, more):
+@pytest.mark.parametrize(
+    ("keeps", "more"), [("true", {}), ("", {"schema": {"fields": [{"name": "a", "type": "STRING"}]}})]
+)
+def test_bigquery_gets_a_doubled_percent_once_unless_the_job_keeps_it(sql, keeps, more):
     query, received = "INSERT INTO d.t SELECT '%', '%%name%%', '%%%', '%s %(a)s'", []
 
     def respond(request, body):
@@ -79,7 +88,8 @@ def test_bigquery_gets_the_query_as_it_is_written(sql, more):
         files = {"key.json": json.dumps(key | {"private_key": new_key(), "token_uri": f"{url}/token"})}
         config = {"URL": "bigquery://shop?credentials_path=key.json", "PACKAGES": "sqlalchemy-bigquery"}
         config |= dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_IP"), f"127.0.0.1:{port}")
-        assert (sql(query, port, files, BIGQUERY_EMULATOR_HOST=url, **config), received) == (500, [query])
+        assert sql(query, port, files, BIGQUERY_EMULATOR_HOST=url, KEEP_PERCENT=keeps, **config) == 500
+    assert received == [query if keeps else query.replace("%%", "%")]
 
 
 @pytest.fixture(scope="module")
@@ -100,7 +110,8 @@ def test_clickhouse_gets_texts_unchanged_and_a_failed_update_fails_its_task(sql,
     query = render("INSERT INTO notes SELECT arrayJoin([{{ sqlQuote .texts }}]), 0", {"texts": HARD_TEXTS})
     with serving(clickhouse) as port:
         config = {"URL": f"{scheme}://default:@127.0.0.1:{port}/default?compress=false", "PACKAGES": package}
-        assert sql(f"{query}; ALTER TABLE notes UPDATE cents = 7 WHERE 1", port, **config) == rows
+        seven = "17 %% 10" if scheme == "clickhousedb" else "7"
+        assert sql(f"{query}; ALTER TABLE notes UPDATE cents = {seven} WHERE 1", port, **config) == rows
         assert json.loads(clickhouse.ask("SELECT * FROM notes"))["data"] == [[one, 7] for one in sorted(HARD_TEXTS)]
         assert "Cannot parse" in sql("ALTER TABLE notes UPDATE cents = toInt32(note) WHERE 1", port, **config)
 

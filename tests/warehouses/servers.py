@@ -41,6 +41,15 @@ def new_key():
     return subprocess.check_output(["openssl", "genpkey", "-quiet", "-algorithm", "RSA"], text=True)
 
 
+PROCEDURES = {
+    "A": "INSERT",
+    "COMMITS": "DELETE; INSERT; COMMIT",
+    "FAILS": "DELETE; RAISE; COMMIT",
+    "PARTLY": "BEGIN; INSERT; COMMIT; DELETE",
+    "HIDDEN": "INSERT",
+}
+
+
 class Snowflake:
     """One session, by the page "Transactions" of Snowflake's manual. An INSERT writes as many rows as its last word."""
 
@@ -57,13 +66,16 @@ class Snowflake:
             data["parameters"] = [{"name": name, "value": value} for name, value in settings.items()]
             return 200, {"success": True, "data": data}, {}
         words = sent.get("sqlText", "none").upper().split()
-        if not self._execute(words):
+        if code := self._execute(words):
             data = {"sqlState": "25000", "queryId": "1"}
-            return 200, {"success": False, "code": "090232", "message": "Scoped transaction", "data": data}, {}
+            return 200, {"success": False, "code": code, "message": "Scoped transaction", "data": data}, {}
         kind, names, rows = {
             "INSERT": (0x3100, ["number of rows inserted"], [words[-1:]]),
             "COPY": (0x3600, ["rows_parsed", "rows_loaded"], [["9", "3"], ["9", "4"]]),
         }.get(words[0], (0x1000, ["A", "B"], [["7", "7"]]))
+        if "PROCEDURE_NAME" in words:
+            name = words[-1].strip("'")
+            names, rows = ["CODE"], [[None if name == "HIDDEN" else PROCEDURES[name]]]
         column = {"type": "text" if kind == 0x1000 else "fixed", "nullable": False, "precision": 18, "scale": 0}
         columns = [{"name": name, "length": 9, "byteLength": 9, **column} for name in names]
         data = {"queryId": "1", "queryResultFormat": "json", "statementTypeId": kind, "parameters": []}
@@ -71,25 +83,39 @@ class Snowflake:
         return 200, {"success": True, "data": data}, {}
 
     def _execute(self, words):
+        """Return the code of an error, or None."""
         verb, text = words[0], " ".join(words)
         if "AUTOCOMMIT" in text:
             self.autocommit = "TRUE" in text
             self._execute(["COMMIT"])
-        elif text == "CALL COMMITS()" and self.open is not None:
-            return False
+        elif verb in ("CALL", "EXECUTE"):
+            return self._call(PROCEDURES[words[1].rpartition(".")[2].rstrip("()")] if verb == "CALL" else words[3])
         elif verb == "BEGIN":
             self.open = self.open or []
         elif verb in ("COMMIT", "CREATE", "ROLLBACK"):
             self.committed += self.open or [] if verb != "ROLLBACK" else []
             self.open = None
-        elif verb in ("CALL", "EXECUTE", "INSERT", "COPY"):
+        elif verb in ("DELETE", "INSERT", "COPY"):
             if self.open is None and self.autocommit:
                 self.committed.append(verb)
-            elif self.open is None and verb in ("CALL", "EXECUTE"):
-                return False
             else:
                 self.open = [*(self.open or ()), verb]
-        return True
+        return None
+
+    def _call(self, code):
+        """A transaction must end in the scope in which it has begun."""
+        outer = self.open is not None
+        for verb in code.split("; "):
+            if verb == "RAISE":
+                self.open = self.open if outer else None
+                return "100132"
+            if verb == "COMMIT" and outer and "BEGIN" not in code:
+                return "090232"
+            self._execute([verb])
+        if outer or self.open is None:
+            return None
+        self.open = None
+        return "090232"
 
 
 class ClickHouse:

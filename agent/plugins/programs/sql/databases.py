@@ -57,8 +57,6 @@ class Explanation(NamedTuple):
 class Database(ABC):
     """A connection. One thread uses it, and another one may call `cancel`."""
 
-    is_enclosed = False  # the query has had its own BEGIN and COMMIT, which are not sent
-
     def __init__(self, url: Url, stop: threading.Event, *, transaction: bool) -> None:
         self._url, self._stop, self._transaction = url, stop, transaction
         self._connection: Any = None

@@ -24,6 +24,7 @@ _EXECUTED_COMMENT: Final = r"/\*M?!.*?\*/"
 _LOCATION: Final = r"(?:\w+://|@)[^\s;,()'\"]+"  # `PUT file:///d/*.csv @stage/a//b` has no comment
 _WITH_BACKSLASHES: Final = (_ESCAPED_STRING, _ESCAPED_NAME, _BACKTICKS)
 _HASH_COMMENT: Final = r"(?:--|\#)[^\n]*"
+PERCENT: Final = r"\x25"
 _BACKSLASHES: Final = str.maketrans({"\\": r"\\", "'": r"\'", "\n": r"\n", "\r": r"\r"})
 
 
@@ -48,6 +49,11 @@ def _mysql(text: str) -> str:
 def _sql_server(text: str) -> str:
     """The server removes a backslash at the end of a line, together with that end."""
     return "N" + _standard(re.sub(r"\\\r?\n", lambda found: f"\\{found[0]}{found[0][1:]}", text))
+
+
+def _without_percent(text: str) -> str:
+    """The driver turns `%%` into `%`."""
+    return _backslashes(text).replace("%", PERCENT)
 
 
 def _unknown(text: str) -> str:
@@ -183,7 +189,7 @@ DIALECTS: Final = (
         nested_comments=False,
         split=False,
         cancel=Cancel.JOB,
-        quote=_backslashes,
+        quote=_without_percent,
     ),
     Dialect("Databricks", ("databricks",), transactions=False, quotes=_WITH_BACKSLASHES, quote=_backslashes),
     Dialect(
@@ -194,7 +200,7 @@ DIALECTS: Final = (
         quotes=_WITH_BACKSLASHES,
         comment=r"(?:--|\#|//)[^\n]*",
         cancel=Cancel.NEVER,
-        quote=_backslashes,
+        quote=_without_percent,
     ),
     Dialect("Trino", ("trino",), transactions=False, nested_comments=False),
 )

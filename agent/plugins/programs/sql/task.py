@@ -44,7 +44,7 @@ _OWN_DRIVERS: Final[dict[str, type[Database]]] = {
 }
 _CURES: Final = {  # by a pattern of the database's message
     r"(inside|within) (a|a user|multi-statement) transaction|transaction termination": 'set TRANSACTION: "false"',
-    r"Scoped transaction|at a different scope": 'for a procedure with DDL or COMMIT, set TRANSACTION: "false"',
+    r"Scoped transaction|at a different scope": 'set TRANSACTION: "false" for this procedure',
     r"\$WORKSPACE/": "a job has that folder only with `behavior.workspace: true`",
     r"\bconnect_args\b": "move it from URL into the config CONNECT_ARGS",
 }
@@ -145,8 +145,7 @@ class Load:
         self._database = _database_kind(url)(url, self.stop, transaction=self._transaction)
         self._early: Sequence[Statement] = ()
         if self._transaction:
-            written, self._query = self._query, sql_transaction.for_one_transaction(self._query)
-            self._database.is_enclosed = len(self._query) < len(written)
+            self._query = sql_transaction.for_one_transaction(self._query)
             self._early = self._database.before_transaction(self._query)
             if warning := sql_transaction.rollback_warning(self._query, url.dialect, checked=bool(self._checks)):
                 warn(f"warning: {warning}")

@@ -10,16 +10,11 @@ from typing import Any, Final
 from ..reporting import warn
 from .alchemy import Other
 from .databases import WRITES, Count, drain
+from .percent import DoubledPercent
 from .script import WHOLE, Statement
-from .transaction import commits
 
 _WITH_STATUS: Final = WRITES | {"COPY", "CREATE", "ALTER", "DROP", "TRUNCATE", "GRANT", "COMMENT", "USE", "SET"}
 _COUNT_COLUMNS: Final = ("rows_loaded", "num_affected_rows")  # of Snowflake's COPY, and of Databricks
-
-
-def _doubled(text: str) -> str:
-    """Return a text for a driver that turns `%%` into `%`."""
-    return text.replace("%%", "%%%%")
 
 
 class Warehouse(Other):
@@ -38,34 +33,49 @@ class Warehouse(Other):
 
 
 class Snowflake(Warehouse):
-    """Snowflake. A procedure that writes needs a transaction or AUTOCOMMIT, and one that commits needs the latter."""
+    """Snowflake, without AUTOCOMMIT. A procedure that commits must be called outside of a transaction.
 
-    _PROCEDURE: Final = re.compile(rf"({WHOLE} )?(CALL|EXECUTE|DECLARE|BEGIN(?! TRANSACTION| WORK)|WITH .* CALL)\b")
-    _may_have_changes = False  # that are not committed; setting AUTOCOMMIT would commit them
-    _doubt = ""
+    One that writes and does not commit needs a transaction, and the server rolls it back otherwise. So the first call
+    has no BEGIN. It is repeated with one only if the procedure's code shows that the rollback was complete.
+    """
 
-    def execute(self, statement: Statement) -> Count | None:
-        if self._transaction and self._PROCEDURE.match(statement.words) and not self._has_autocommit_option():
-            if self.is_enclosed:
-                self._send("BEGIN TRANSACTION")  # it is ignored within one, and any DDL has ended the last
-            elif not self._may_have_changes:
-                return self._with_autocommit(statement)
-        if commits(statement, self._url.dialect):
-            self._may_have_changes = False
-        elif statement.verb not in ("SELECT", "SHOW", "SET", "USE", "ALTER"):
-            self._may_have_changes = True
-        return super().execute(statement)
+    _ROLLED_BACK: Final = 90232
+    _NAME: Final = r'(?:[\w$]+|"[^"]+")'
+    _CALL: Final = re.compile(rf"\s*CALL\s+(?:({_NAME}\.){_NAME}?\.|{_NAME}\.)?({_NAME})\s*\([^;]*[;\s]*", re.I)
+    _BLOCK: Final = re.compile(r"\s*(?:EXECUTE\s+IMMEDIATE\s*(?=\$\$)|(?=DECLARE\b|BEGIN\b))", re.I)
+    _LASTING: Final = r"COMMIT|PUT|REMOVE|RM|SYSTEM\$\w+|INTO(?=\s*['@])"  # beside DDL and further procedures
 
-    def _with_autocommit(self, statement: Statement) -> Count | None:
-        self._doubt = f"the procedure at {statement.place()} commits each of its statements"
-        warn(f"warning: {self._doubt}; to undo them after a failure, enclose the query in BEGIN and COMMIT")
-        self._send("ALTER SESSION SET AUTOCOMMIT = TRUE")
-        count = super().execute(statement)
-        self._send("ALTER SESSION SET AUTOCOMMIT = FALSE")
-        return count
+    def _run(self, statement: Statement) -> Any:
+        try:
+            return super()._run(statement)
+        except self._engine.dialect.loaded_dbapi.Error as error:
+            is_undone = self._transaction and error.errno == self._ROLLED_BACK and self._only_changes_rows(statement)
+            if not is_undone or self._stop.is_set():
+                raise
+        what = "the procedure has no COMMIT and was rolled back, so it runs again in the task's transaction"
+        warn(f'warning: {statement.place()}: {what}; to run it once, add that COMMIT or set TRANSACTION: "false"')
+        self._send("BEGIN TRANSACTION")
+        return super()._run(statement)
 
-    def roll_back(self) -> str:
-        return super().roll_back() or self._doubt
+    def _only_changes_rows(self, statement: Statement) -> bool:
+        """Return whether the code of a procedure or a block is known, and has nothing that outlasts a rollback."""
+        words = "|".join((self._LASTING, *self._url.dialect.commits, *self._url.dialect.may_commit))
+        codes = self._codes(statement.text)
+        return bool(codes) and all(code and not re.search(rf"(?i)\b({words})\b", code) for code in codes)
+
+    def _codes(self, text: str) -> list[str | None]:
+        """Return a block, or the code of each procedure with the called name. None = it is hidden, or not in SQL."""
+        if block := self._BLOCK.match(text):
+            return [text[block.end() :]]
+        if not (call := self._CALL.fullmatch(text)):
+            return []
+        name = self._url.dialect.quote(call[2].strip('"') if call[2].startswith('"') else call[2].upper())
+        code = "IFF(procedure_language = 'SQL', procedure_definition, NULL)"
+        query = f"SELECT {code} FROM {call[1] or ''}information_schema.procedures WHERE procedure_name = {name}"  # noqa: S608
+        try:
+            return [row[0] for row in self._send(query).fetchall()]
+        except self._engine.dialect.loaded_dbapi.Error:  # the task reports the error of the call
+            return []
 
 
 class Databricks(Warehouse):
@@ -85,7 +95,7 @@ class Databricks(Warehouse):
         return arguments | {"credentials_provider": lambda: config.authenticate}
 
 
-class ClickHouse(Other):
+class ClickHouse(DoubledPercent):
     """ClickHouse, through clickhouse-connect or clickhouse-sqlalchemy."""
 
     _SYNC: Final = "mutations_sync"
@@ -100,7 +110,7 @@ class ClickHouse(Other):
         if statement.words.removeprefix(f"{WHOLE} ").startswith("ALTER"):
             self._wait_for_mutations()
         if "%%" in statement.text and self._number("length('%%')") == 1:  # it depends on the driver's version
-            statement = statement._replace(text=_doubled(statement.text))
+            statement = self._for_driver(statement)
         return super()._run(statement)
 
     def _number(self, expression: str) -> int:
@@ -127,7 +137,7 @@ class ClickHouse(Other):
         return Count(rows, written=True) if rows or statement.verb == "INSERT" else None
 
 
-class BigQuery(Other):
+class BigQuery(DoubledPercent):
     """BigQuery. Its driver does not reveal the job of a statement that runs, so a label identifies it."""
 
     _LABEL: Final = "prime_attempt"
@@ -148,7 +158,7 @@ class BigQuery(Other):
                     job.cancel()
 
     def _run(self, statement: Statement) -> Any:
-        return super()._run(statement._replace(text=_doubled(statement.text)))
+        return super()._run(self._for_driver(statement))
 
     def _count(self, cursor: Any, statement: Statement) -> Count | None:
         """A change can have the columns of its table, without rows."""
