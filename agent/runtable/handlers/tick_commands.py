@@ -1,6 +1,6 @@
 """The commands about ticks that need no run: an operator dismisses them, or they are found to be stale.
 
-These are handlers of `apply.py`. No gate reads what they write, so they start and end no run.
+These are handlers of `apply.py`. Only a gate `on_source` reads what they write.
 """
 
 from __future__ import annotations
@@ -36,6 +36,8 @@ def dismiss(table: Table, cmd: c.DismissTicks) -> str:
         return "too_many_dismissals"
     for key, record in records.items():
         table.put_record(key, record)
+        project, _, job = key.partition("/")
+        table.woken += table.awaiting.waiters_of_jobs([(project, job)])
     last = timestamp(max(each.through_ms for each in cmd.spans))
     record_change(table, cmd.by, f"dismiss ticks of {listed(list(records), _NAMED_MAX)} up to {last}: {cmd.why}")
     return "ok"

@@ -53,6 +53,7 @@ class GatePlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
         disabled: of a ticks gate: whether it waits for ticks that the schedule of the job has missed while it was
             disabled. None = it waits for a run of every tick, as replays and manual runs do.
         on_build: of a ticks gate: a later success stands for its ticks, also without `ScheduleTerms.supersedes`.
+        on_source: of a ticks gate: the run reads its ticks through a build, and does without the dismissed ones.
     """
 
     kind: GateKind
@@ -68,6 +69,7 @@ class GatePlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
     replay: str = ""
     disabled: WhenDisabled | None = None
     on_build: bool = False
+    on_source: bool = False
 
 
 class Gate(msgspec.Struct, array_like=True, gc=False):

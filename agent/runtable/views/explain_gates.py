@@ -14,7 +14,7 @@ from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.runs.past import past_of
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags
-from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, is_met
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, counted_ticks, is_met
 from agent.runtable.ticks.tick_runs import ENDED_AS, run_state
 from agent.runtable.views.explain_past import TICK_BEFORE, describe_past, why_behind
 from agent.util.timestamps import timestamp
@@ -132,7 +132,7 @@ def _awaited(table: Table, gate: Gate, final_states: Mapping[str, str]) -> list[
         state = run_state(table, plan.run_id) or final_states.get(plan.run_id, FORGOTTEN)
         return [Awaited(job, plan.run_id, None, state)]
     found = []
-    for tick_ms in plan.ticks_ms:
+    for tick_ms in counted_ticks(table, plan):
         run_id, state = awaited_tick(table, plan, tick_ms)
         if state is NoRun.MISSING and gate.state is GateState.OPEN:  # so the run existed
             state = FORGOTTEN

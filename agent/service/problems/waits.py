@@ -12,7 +12,15 @@ from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs.past import past_of
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
-from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states, is_met, stranded, supersedes
+from agent.runtable.ticks.awaited_ticks import (
+    NoRun,
+    awaited_tick,
+    awaited_tick_states,
+    counted_ticks,
+    is_met,
+    stranded,
+    supersedes,
+)
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 
@@ -63,7 +71,9 @@ def strict_gates(run: Run) -> Iterator[GatePlan]:
 
 
 def _at_gate(table: Table, plan: GatePlan) -> Iterator[Ticks]:
-    key, ticks = f"{plan.project}/{plan.job}", sorted(plan.ticks_ms)
+    key, ticks = f"{plan.project}/{plan.job}", counted_ticks(table, plan)
+    if not ticks:
+        return
     record, row = table.rows.records.get(key), table.rows.schedules.get(key)
     lenient = plan.rule not in (TriggerRule.ALL_SUCCESS, TriggerRule.NONE_FAILED)
     may_open = lenient and decide(plan.rule, awaited_tick_states(table, plan)) is Decision.WAIT

@@ -60,6 +60,8 @@ def _loaded(reader: Reader, found: Sequence[Read], gates: Sequence[GatePlan]) ->
     of_jobs = {(gate.project, gate.job): gate for gate in reversed(gates)}
     for read in () if reader.own.latest else found:
         if not read.direct:
-            yield GatePlan(GateKind.TICKS, *read.job, ticks_ms=read.awaited, rule=TriggerRule.NONE_FAILED)
+            yield GatePlan(
+                GateKind.TICKS, *read.job, ticks_ms=read.awaited, rule=TriggerRule.NONE_FAILED, on_source=True
+            )
         elif (above := reader.links[read.job].windows) is not None and not above.latest:
             yield replace(of_jobs[read.job], ticks_ms=read.of_window, disabled=None)

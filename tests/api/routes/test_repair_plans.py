@@ -282,3 +282,20 @@ async def test_a_repair_does_not_wait_for_a_replay_that_has_none_of_its_open_tic
         await house.agent.until(lambda: bool(house.written))
         plan = (await house.agent.ok("POST", PLANS, {}))["plan"]
         assert ([*map(short, plan["ticks"])], plan["others"]) == (["load 3"], [])
+
+
+@pytest.mark.parametrize("is_early", [True, False])
+@in_loop
+async def test_a_dismissed_load_holds_up_no_report_below_a_build(tmp_path: Path, is_early: bool) -> None:
+    async with warehouse(tmp_path) as house:
+        await fail_unseen(house, job("dim", "load", days=2, behavior=LATEST), job("other", days=2))
+        if is_early:
+            await dismiss(house, "load")
+        await house.begin(job("report", "dim", days=2), ticks=8)
+        if not is_early:
+            assert (await house.run("report"))["state"] != "success"
+            await dismiss(house, "load")
+            await house.rest()
+        assert ((await house.run("report"))["state"], await house.wrong()) == ("success", (0, 0))
+        await house.act("report", "mark", 1, **BAD)
+        assert await house.plan(stale=True, older=True, jobs=["report"], project="p") == (["report 1"], {})

@@ -63,3 +63,14 @@ def test_what_is_left_of_a_success_that_has_failed_since_replaces_nothing(driver
     driver.ran("up", 2)
     assert driver.say(c.ImportRun(driver.now_ms, "x", "p", "n", "up", at(2), RunState.FAILED, "me", "a1")).ok
     assert not driver.run(driver.accept("down", 1, on("up", 1))).begun
+
+
+def test_only_a_reader_through_a_build_does_without_a_dismissed_tick(driver: Hourly) -> None:
+    driver.put("up")
+    driver.failed("up", 1)
+    source = replace(on("up", 1), rule=TriggerRule.NONE_FAILED, on_source=True)
+    through, direct = driver.accept("down", 1, source), driver.accept("down", 2, on("up", 1))
+    assert not driver.run(through).begun
+    driver.dismiss("up", 1)
+    assert (driver.run(through).begun, driver.run(direct).begun) == (True, False)
+    assert [gate.awaited for gate in explain_gates(driver.table, driver.run(through))] == [()]
