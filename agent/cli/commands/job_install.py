@@ -84,6 +84,7 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
     from agent.cli.project.foreground import Execution, execute
     from agent.jobspec.bundle import plan, spec_of
     from agent.jobspec.python_calls import Kind, step_kind
+    from agent.jobspec.render.launch import uses_built_packages
     from agent.project.checks.offline_checks import TRIAL_AT, packed_files
 
     archives = {entry: one.data for entry, one in checked(folder, lambda: packed_files(folder, job)).items()}
@@ -92,7 +93,7 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
         spec = spec_of(bundle.job, name)
         step = step_kind(spec.config)
         is_added = step.of_dag and step.kind is not Kind.DAG_TASK  # it has the packages of the tasks, or none
-        if not bundle.plugins[spec.name].origin or is_added:
+        if not uses_built_packages(bundle.plugins[spec.name]) or is_added:
             continue
         config = {key: value for key, value in spec.config.items() if not key.startswith("PRIME_")}
         likeness = repr((spec.name, config, files, job.namespace if step.of_dag else job.file.path))

@@ -103,9 +103,15 @@ def image_of(bundle: Bundle, spec: TaskSpec | HookSpec, config: Mapping[str, str
     return plugin.image(spec.version, config)
 
 
+def uses_built_packages(plugin: Plugin) -> bool:
+    """Return whether a project's image has a plugin's packages. It lacks those of a copy that 0.23.0 has renamed."""
+    is_recent = "lib/prime/_contract.py" in (plugin.programs or ())
+    return bool(plugin.origin) and (plugin.name == plugin.origin or is_recent)
+
+
 def _takes_task_image(plugin: Plugin, version: str) -> bool:
     """Return whether TASK_IMAGE replaces a plugin's image. A renamed copy keeps one that its project has chosen."""
-    if not plugin.origin:
+    if not uses_built_packages(plugin):
         return False
     chosen = plugin.version(version)
     return plugin.name == plugin.origin or f"{chosen.image}:{chosen.tag}" == _shipped_image(plugin.origin)
