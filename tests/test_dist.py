@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import os
 import re
 import shutil
@@ -9,6 +10,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
+import pytest
 import yaml
 
 from agent import __version__
@@ -41,6 +43,21 @@ def test_a_tag_must_be_the_version_of_every_file(tmp_path: Path) -> None:
         file.write_text((text := file.read_text()).replace(__version__, f"{__version__}1"))
         assert check(f"v{__version__}") == 2, file
         file.write_text(text)
+
+
+@pytest.mark.parametrize(("arch", "end"), [("amd64", ""), ("arm64", "-arm64")])
+def test_the_archive_of_the_image_has_its_released_name_and_tag(tmp_path: Path, arch: str, end: str) -> None:
+    for name in (*WITH_VERSION, "scripts/dist"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, tmp_path / name)
+    for words in ("init", "add .", "-c user.name=me -c user.email=me@example.com commit -m 1"):
+        subprocess.run(["git", *words.split()], cwd=tmp_path, capture_output=True, check=True)
+    (tmp_path / "docker").write_text(f'#!/bin/sh\n[ "$1" = version ] && echo {arch} || echo "$@"\n')
+    (tmp_path / "docker").chmod(0o755)
+    variables = os.environ | {"REPOSITORY": "team/prime", "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    subprocess.run([tmp_path / "scripts/dist", "image"], env=variables, check=True)
+    saved = gzip.decompress((tmp_path / f"dist/v{__version__}/prime-image-{__version__}{end}.tar.gz").read_bytes())
+    assert f"ghcr.io/team/prime:{__version__}" in saved.decode().split()
 
 
 def test_actions_are_pinned_and_only_uploads_may_write() -> None:
