@@ -37,6 +37,7 @@ CACHE_BYTES: Final = "PRIME_CACHE_BYTES"
 UV: Final = "PRIME_UV"
 KEPT: Final = "PRIME_KEPT"  # how an attempt finds and checks the kept folder of its namespace
 VALUE_ROOM: Final = "PRIME_VALUE_ROOM"  # how many bytes of outputs a pod can return by itself
+DEADLINE: Final = "PRIME_DEADLINE"  # with STORE: the attempt does not time out before this Unix time
 COMMAND: Final = "PRIME_COMMAND"  # runs in place of the task, with its packages
 FORK_SERVER: Final = "PRIME_FORK_SERVER"  # makes the command of a task a fork server, and lists its imports
 DEBUGGER: Final = "PRIME_DEBUGGER"

@@ -13,12 +13,13 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from prime._basics import Fail
-from prime._contract import IDLE, ITEMS_BYTES_MAX, OUTPUTS_FILE, STORE, VALUE_BYTES_MAX, VALUE_ROOM
+from prime._contract import DEADLINE, IDLE, ITEMS_BYTES_MAX, OUTPUTS_FILE, STORE, VALUE_BYTES_MAX, VALUE_ROOM
 from prime._packed import BASE64, BYTES_MAX, SENT, Packed, dumps, encode, pieces, save
 
 LABEL_MAX: Final = 60
 UPLOAD_S: Final = 300.0  # by then its agent has restarted, or another one has adopted the pod
 PAUSE_MAX_S: Final = 15  # between two uploads to a store
+EXIT_S: Final = 5  # before its time-out, a task stops repeating an upload
 
 
 def leave(folder: Path, packed: Packed) -> Packed:
@@ -70,25 +71,45 @@ def _stored(packed: Packed, store: str) -> Packed:
 
 
 def _written(packed: Packed, url: str) -> str:
-    """Write a value to a URL, and return its hash. Raises the last error of the file system after `UPLOAD_S`."""
+    """Write a value to a URL, and return its hash. Raises the last error of the file system.
+
+    The tries end after `UPLOAD_S`, or before the attempt's time-out, after which a retry would repeat the function.
+    """
+    until_s, end_s = time.monotonic() + UPLOAD_S, float(os.environ.get(DEADLINE, "inf")) - EXIT_S
+    result, pause_s = _tried(packed, url), 1
+    while isinstance(result, Exception):
+        if isinstance(result, ImportError) or time.monotonic() >= until_s or time.time() + pause_s >= end_s:
+            raise result
+        sys.stderr.write(f"warning: the upload to the store is repeated: {type(result).__name__}: {result}\n")
+        time.sleep(pause_s)
+        result, pause_s = _tried_until(packed, url, end_s) or result, min(2 * pause_s, PAUSE_MAX_S)
+    return result
+
+
+def _tried(packed: Packed, url: str) -> str | Exception:
+    """Write a value once, and return its hash or the error."""
     from hashlib import sha256
 
-    until_s, pause_s = time.monotonic() + UPLOAD_S, 1
-    while True:
-        digest = sha256()
-        try:
-            with _open(url, "wb") as file:
-                for piece in packed:
-                    digest.update(piece)
-                    file.write(piece)
-        except Exception as error:  # each file system has its own
-            if isinstance(error, ImportError) or time.monotonic() >= until_s:
-                raise
-            sys.stderr.write(f"warning: the upload to the store is repeated: {type(error).__name__}: {error}\n")
-        else:
-            return digest.hexdigest()
-        time.sleep(pause_s)
-        pause_s = min(2 * pause_s, PAUSE_MAX_S)
+    digest = sha256()
+    try:
+        with _open(url, "wb") as file:
+            for piece in packed:
+                digest.update(piece)
+                file.write(piece)
+    except Exception as error:  # each file system has its own
+        return error
+    return digest.hexdigest()
+
+
+def _tried_until(packed: Packed, url: str, end_s: float) -> str | Exception | None:
+    """Return `_tried`, or None at a Unix time. File systems have no common way to cancel, so a thread stays behind."""
+    from threading import TIMEOUT_MAX, Thread
+
+    results: list[str | Exception] = []
+    thread = Thread(target=lambda: results.append(_tried(packed, url)), daemon=True)
+    thread.start()
+    thread.join(min(end_s - time.time(), TIMEOUT_MAX / 2))
+    return results[0] if results else None
 
 
 @contextmanager

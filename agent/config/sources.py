@@ -35,6 +35,7 @@ OTHERS: Final = frozenset(
         "COMMAND",
         "CONFIG",
         "CONTEXT",
+        "DEADLINE",
         "ENVIRONMENT",
         "HOST",
         "IMAGE",

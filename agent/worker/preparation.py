@@ -7,6 +7,7 @@ import errno
 import logging
 import os
 import shutil
+import time
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
@@ -51,7 +52,7 @@ from executors.container_paths import WORKSPACE_DIRECTORY
 from executors.given import NAME as GIVEN
 from executors.given import RESULT
 from executors.masking import maskable
-from prime._contract import CALL_FILE, MOUNTS
+from prime._contract import CALL_FILE, DEADLINE, MOUNTS, STORE
 
 log = logging.getLogger(__name__)
 
@@ -330,6 +331,7 @@ class Preparer:
         limit, request = bundle.job.metadata.resource.limit, bundle.job.metadata.resource.request
         memory, requested = _memory(attempt, size_bytes(limit.memory), size_bytes(request.memory))
         environment = self.environment(attempt, run, bundle, config)
+        environment |= _deadline(run, attempt) if STORE in config else {}
         workspace = self._workspace(attempt, run)
         if workspace is not None:
             environment["WORKSPACE"] = str(workspace) if attempt.executor == "process" else WORKSPACE_DIRECTORY
@@ -389,6 +391,15 @@ class Preparer:
             "PRIME_ATTEMPT": str(attempt.number),
             **(api if bundle.job.api is True else {}),
         }
+
+
+def _deadline(run: Run, attempt: LocalAttempt) -> dict[str, str]:
+    """Return the variable by which a task stops repeating an upload before a time-out would fail its finished work."""
+    instance = run.instance(attempt.instance)
+    assert instance is not None
+    own_s = instance.plan.timeout_ms and time.time() + instance.plan.timeout_ms / 1000  # it counts from the start
+    ends_s = [end_s for end_s in (own_s, run.deadline_ms / 1000) if end_s]
+    return {DEADLINE: f"{min(ends_s):.3f}"} if ends_s else {}
 
 
 def _in_job(run: Run, attempt: LocalAttempt) -> str:

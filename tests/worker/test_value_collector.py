@@ -121,8 +121,10 @@ def test_a_pod_that_cannot_send_its_value_fails_so_that_a_retry_can_p13(attempt,
             collected(attempt, "x" * 4096)
 
 
-@pytest.mark.parametrize(("mended_s", "is_gone"), [(200, False), (400, True)])
-def test_an_upload_to_a_store_is_repeated_for_five_minutes(tmp_path, monkeypatch, mended_s, is_gone):
+@pytest.mark.parametrize(
+    ("mended_s", "end_s", "is_gone"), [(200, 999, False), (400, 999, True), (20, 60, False), (70, 60, True)]
+)
+def test_an_upload_is_repeated_for_five_minutes_within_the_timeout(tmp_path, monkeypatch, mended_s, end_s, is_gone):
     (bucket := tmp_path / "bucket").touch()  # no folder can be made in it
     (tmp_path / "out").mkdir()
     pauses = []
@@ -132,12 +134,15 @@ def test_an_upload_to_a_store_is_repeated_for_five_minutes(tmp_path, monkeypatch
         if sum(pauses) > mended_s:
             bucket.unlink()
 
-    monkeypatch.setattr(_transfer, "time", SimpleNamespace(sleep=sleep, monotonic=lambda: sum(pauses)))
+    monkeypatch.setattr(
+        _transfer, "time", SimpleNamespace(sleep=sleep, monotonic=lambda: sum(pauses), time=lambda: sum(pauses))
+    )
+    monkeypatch.setenv("PRIME_DEADLINE", str(end_s))
     monkeypatch.setenv("PRIME_STORE", str(bucket))
     monkeypatch.setenv("PRIME_RUN_ID", "r")
     packed = _values.pack(bytes(2**21))
     header = _transfer.leave(tmp_path, packed).header
-    assert ("gone" in header) == is_gone
+    assert ("gone" in header, sum(pauses) < end_s) == (is_gone, True)
     if not is_gone:
         with _transfer.downloaded(header, tmp_path) as file:
             assert file.read() == b"".join(packed)
