@@ -144,7 +144,10 @@ class Client:
         if found is None:
             raise RunFailed(f"{lacks}: {name} was marked as successful", run)
         about = found.get("value")
-        if about is None and lacks_outputs(found["note"]):  # such as one with a secret
+        facts: dict[str, str] = next(
+            (one["facts"] for one in instance["attempts"] if one["number"] == found["attempt"]), {}
+        )
+        if about is None and lacks_outputs(facts, found["note"]):  # such as one with a secret
             raise RunFailed(f"{lacks}: {found['note']}", run)
         if not exact and (about is None or found["outputs"]):
             return _values.decode(found["outputs"])

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 TYPE_CHECKING = False  # `typing` takes longer to import than a short function runs
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
     from typing import Final
 
 # -- the config of a step. Agents read CALL, VALUES and DAG_ROLE through `agent/jobspec/python_calls.py` ---------------
@@ -79,6 +79,9 @@ VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # of a value that the agents keep
 
 RETURN_KEY: Final = "return_value"  # the output with a value that is no mapping. The name is Airflow's
 WARNING_KEY: Final = "_prime_warning"  # no output: its text becomes the message of the attempt
+OUTPUTS_FACT: Final = "outputs"  # among the facts of an attempt with a message: DROPPED or COMPLETE
+DROPPED: Final = "dropped"
+COMPLETE: Final = "complete"
 STATE_KEY: Final = "_state"  # the output with the changes of the state
 STATE_LOAD: Final = "state-load"  # the generated hooks of a job with state
 STATE_SAVE: Final = "state-save"
@@ -131,10 +134,6 @@ def call_head(text: str) -> tuple[str, str]:
     return found[0], found[1]
 
 
-def lacks_outputs(message: str) -> bool:
-    """Return whether the message of a successful attempt says that outputs were dropped. Released agents give no code.
-
-    A task's own warning does not count, because it can name a path such as `/opt/airflow/output`.
-    """
-    before, _, after = message.partition("warning: ")
-    return "output" in before or any(f"{word} outputs " in after for word in ("its", "the"))
+def lacks_outputs(facts: Mapping[str, str], message: str) -> bool:
+    """Return whether outputs of a successful attempt were dropped. Up to 0.23.0, only its message says so."""
+    return facts[OUTPUTS_FACT] == DROPPED if OUTPUTS_FACT in facts else "output" in message

@@ -47,16 +47,13 @@ def changed(state: State, changes: object) -> State:
     return state | changes
 
 
-def changes_in(outputs: bytes | None, note: str = "") -> object:
+def changes_in(outputs: bytes | None, *, dropped: bool = False) -> object:
     """Return the `_state` in the outputs of a successful attempt. Raises ValueError if it may have been dropped.
 
-    note: why outputs were rejected, and then the task's own warning.
+    dropped: whether some of them were rejected.
     """
     header = header_of(outputs or b"")
-    only_warns = note.startswith("warning: ") and not note.endswith("the outputs were ignored")
-    is_intact = (
-        (not note or only_warns) if header is None else bool(header.about.type)
-    )  # a value can be gone, and keep its header
+    is_intact = not dropped if header is None else bool(header.about.type)  # a value can be gone, and keep its header
     if not is_intact:
         raise ValueError("a job with state needs valid outputs, because they have its changes")
     return decoded(outputs or b"{}").get(STATE_KEY, {}) if header is None else header.state

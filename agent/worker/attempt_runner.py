@@ -55,6 +55,7 @@ from agent.worker.workspaces import WorkspaceLost, Workspaces
 from executors.base import AttemptSpec, Backlogged, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
 from executors.given import NAME as GIVEN
+from prime._contract import COMPLETE, DROPPED, OUTPUTS_FACT
 
 log = logging.getLogger(__name__)
 
@@ -488,16 +489,21 @@ class AttemptRunner:
             collected = await self._stored(collected.large, collected.note, run)
         elif collected == CollectedOutputs(of_function=True) and note.exit_code == 0 and attempt.executor != GIVEN:
             collected = CollectedOutputs.gone("its process has ended without returning one")
+        dropped = collected.dropped or note.facts.get(OUTPUTS_FACT) == DROPPED  # a pod can lose them too
         try:
             if note.reason is None:
-                await self._prepare_once(attempt, partial(self._states.check_end, run=run, outputs=collected))
+                outputs = replace(collected, dropped=dropped)
+                await self._prepare_once(attempt, partial(self._states.check_end, run=run, outputs=outputs))
         except UNPREPARED as error:
             note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, message=str(error))
             collected = CollectedOutputs(note=collected.note)
         if collected.report is not None and collected.data is not None:
             collected = await self._with_report(collected.report, collected.data, collected.note, run)
         message = "; ".join(text for text in (note.message, collected.note) if text)
-        return msgspec.structs.replace(note, outputs=collected.data, message=message[:MESSAGE_MAX])
+        fact = {OUTPUTS_FACT: DROPPED if dropped else COMPLETE} if message and note.reason is None else {}
+        return msgspec.structs.replace(
+            note, outputs=collected.data, message=message[:MESSAGE_MAX], facts=note.facts | fact
+        )
 
     async def _with_report(self, report: bytes, outputs: bytes, note: str, run: Run) -> CollectedOutputs:
         try:

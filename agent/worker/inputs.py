@@ -295,7 +295,7 @@ class Inputs:
             self._size += len(data)
             _check_size(self._size)
             entry["outputs"] = decode_outputs(data)
-        return entry | ({"note": last.message} if last is not None and lacks_outputs(last.message) else {})
+        return entry | ({"note": last.message} if last is not None and lacks_outputs(last.facts, last.message) else {})
 
     async def _value(self, header: Header, blob: bytes, source: Source) -> _Result:
         """Return the entry for the value of a function. Small JSON is not parsed for another function."""

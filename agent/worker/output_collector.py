@@ -44,6 +44,7 @@ class CollectedOutputs:
     data: the blob with them; None: there are none. note: which outputs were rejected, and why. large: the value
     of a function that has yet to be stored. of_function: the attempt was to return a value. elsewhere: its pod has
     sent the value to the agent from which this one has adopted it. report: that of dbt, yet to be stored.
+    dropped: some outputs were rejected. A note can also be a mere warning.
     """
 
     data: bytes | None = None
@@ -52,6 +53,7 @@ class CollectedOutputs:
     of_function: bool = False
     elsewhere: bool = False
     report: bytes | None = None
+    dropped: bool = False
 
     @classmethod
     def gone(cls, cause: str, header: Header | None = None, rest: bytes = b"") -> CollectedOutputs:
@@ -113,7 +115,7 @@ def collect(
             notes.append(f"out/{name} {refused}: its outputs were ignored")
         except OSError as error:
             notes.append(f"out/{name} cannot be read ({error.strerror}): its outputs were ignored")
-    report = None
+    report, dropped = None, bool(notes)
     try:
         report, more = read_report(partial(_opened, root, directory, VALUE), secrets) if values else (None, {})
         values |= more
@@ -122,6 +124,7 @@ def collect(
     values_sought = secrets() if values else ()
     hidden = containing_secret(values, values_sought)
     if hidden - ({"tables"} if _reports_tables(values.get("tables")) else set()):
+        dropped = True
         notes.append(_note_on_secrets(hidden, containing_secret(dict.fromkeys(hidden), values_sought)))
     kept = {name: value for name, value in values.items() if name not in hidden}
     if isinstance(kept.get(WARNING_KEY), str):
@@ -129,8 +132,8 @@ def collect(
     try:
         encoded = encode_outputs(kept) if kept else None
     except OutputsRefused as refused:
-        return CollectedOutputs(None, "; ".join([*notes, f"out/ {refused}: the outputs were ignored"]))
-    return CollectedOutputs(encoded, "; ".join(notes), report=report)
+        return CollectedOutputs(None, "; ".join([*notes, f"out/ {refused}: the outputs were ignored"]), dropped=True)
+    return CollectedOutputs(encoded, "; ".join(notes), report=report, dropped=dropped)
 
 
 def _reports_tables(output: object) -> bool:

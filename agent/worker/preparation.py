@@ -125,7 +125,7 @@ def _collect_and_scrub(
 
 def _unchecked_outputs(attempt: LocalAttempt, error: Exception) -> CollectedOutputs:
     log.warning("outputs cannot be searched for secrets", extra={**attempt.fields(), "error": type(error).__name__})
-    return CollectedOutputs(None, "its outputs could not be searched for secrets, so none were taken")
+    return CollectedOutputs(None, "its outputs could not be searched for secrets, so none were taken", dropped=True)
 
 
 class Preparer:

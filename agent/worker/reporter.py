@@ -22,6 +22,7 @@ from agent.util.clock import loop_time
 from agent.util.value_file import gone_blob, header_of
 from agent.worker.attempt import LocalAttempt
 from agent.worker.attempt_records import ends_the_agent
+from prime._contract import DROPPED, OUTPUTS_FACT
 
 log = logging.getLogger(__name__)
 
@@ -163,6 +164,7 @@ def _details(report: Report, refusal: Refusal) -> dict[str, object]:
 def _with_outputs(report: Report, outputs: str | None, lost: str) -> Report:
     """Return the report of an end whose outputs are lost, with what stands for them. The rest stays true."""
     assert isinstance(report, c.InstanceEnded)
+    message = f"{report.message}; {lost}" if report.message else lost
     return msgspec.structs.replace(
-        report, outputs=outputs, message=f"{report.message}; {lost}" if report.message else lost
+        report, outputs=outputs, message=message, facts=report.facts | {OUTPUTS_FACT: DROPPED}
     )

@@ -59,7 +59,7 @@ class RunStates:
         """Refuse the outputs of successful work if its changes cannot be saved."""
         if state_hooks.load_of(run) is None or (plan := _plan(run, attempt)).sensor is not None:
             return
-        if (changes := await asyncio.to_thread(state.changes_in, outputs.data, outputs.note)) == {}:
+        if (changes := await asyncio.to_thread(state.changes_in, outputs.data, dropped=outputs.dropped)) == {}:
             return
         if plan.item_of or plan.kind in SIDE_KINDS:
             what = "an item of for_each" if plan.item_of else f"a {plan.kind} hook"

@@ -36,4 +36,5 @@ def bring_outputs(pod: Pod, data: bytes | None, lost: str, outcome: Outcome, dir
         return outcome
     if pod.has_returner and outcome.succeeded:
         outcome = replace(outcome, reason="executor_error" if pod.deleted_ms is None else "agent_lost")
-    return replace(outcome, message="; ".join(filter(None, (outcome.message, lost))))
+    message = "; ".join(filter(None, (outcome.message, lost)))
+    return replace(outcome, message=message, facts={**outcome.facts, "outputs": "dropped"})

@@ -75,4 +75,4 @@ def test_changes_outlast_a_gone_value_and_are_never_dropped_silently() -> None:
     assert [state.changes_in(one) for one in (None, b'{"_state": {"a": 1}}', gone)] == [{}, {"a": 1}, {"a": 1}]
     for outputs in (None, b"{}", gone_blob("no value")):
         with pytest.raises(ValueError, match="outputs"):
-            state.changes_in(outputs, "some were left out")
+            state.changes_in(outputs, dropped=True)

@@ -78,7 +78,7 @@ def show_new_state(before: dict[str, Any], written: CollectedOutputs, *, is_item
     from agent.jobspec import state
 
     try:
-        changes = state.changes_in(written.data, written.note)
+        changes = state.changes_in(written.data, dropped=written.dropped)
         if changes and is_item:
             fail(f"an item of for_each {state.READ_ONLY}", RUN_FAILED)
         click.echo(f"state: {formatting.inline_json(state.changed(before, changes))}")
