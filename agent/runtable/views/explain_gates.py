@@ -170,7 +170,7 @@ def _why(gate: Gate, awaited: list[Awaited]) -> str:
     rule = "" if gate.plan.rule is TriggerRule.ALL_SUCCESS else f" (trigger rule {gate.plan.rule})"
     if gate.plan.kind is GateKind.HTTP:
         return _why_http(gate) + rule
-    progress = _progress(gate, awaited)
+    progress = "its ticks are dismissed" if gate.plan.on_source and not awaited else _progress(gate, awaited)
     if not gate.waits:
         return f"{_ended(gate)}; {progress}{rule}"
     repeatable = gate.plan.on_failure is OnFailure.WAIT and (

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
+from agent.runtable.rows.audit import By
 from agent.runtable.rows.gate_rows import TriggerRule
 from agent.runtable.rows.model import Reason, RunState
 from agent.runtable.rows.tick_rows import TickState
@@ -71,6 +72,7 @@ def test_only_a_reader_through_a_build_does_without_a_dismissed_tick(driver: Hou
     source = replace(on("up", 1), rule=TriggerRule.NONE_FAILED, on_source=True)
     through, direct = driver.accept("down", 1, source), driver.accept("down", 2, on("up", 1))
     assert not driver.run(through).begun
-    driver.dismiss("up", 1)
+    ticks = (c.SeenTicks("p/up", at(1) - 1, at(1), TickState.FAILED),)
+    assert driver.say(c.DismissTicks(driver.now_ms, ticks, driver.index, "no data then", By())).ok
     assert (driver.run(through).begun, driver.run(direct).begun) == (True, False)
     assert [gate.awaited for gate in explain_gates(driver.table, driver.run(through))] == [()]

@@ -41,7 +41,7 @@ def for_driver(statement: Statement, dialect: Dialect, *, keeps: bool | None) ->
 
 
 def _is_literal(text: str, dialect: Dialect) -> bool:
-    """Return whether a statement cannot have been written for the driver's rule, because that rule damages it."""
+    """Return whether the driver's rule has damaged such a statement in 0.23.0, so that no right result needs it."""
     texts = quoted_texts(text, dialect)
     lengths = [{*map(len, re.findall("%+", one))} for one in texts]
     is_doubled = "%%%" in text or text.count("%%") > sum(one.count("%%") for one in texts)  # or as an operator
