@@ -158,7 +158,8 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         times: in place of `cron`, a list of the times at which the job runs.
         timezone: that of the schedule and the window. Default: UTC.
         window: the span of data of a run, such as "1d", or "incremental". Default: that of the job in `after`.
-        after: the job runs for each successful tick of this one. Of a list, the others count as `needs`.
+        after: the job runs for each successful tick of this one. With a list, the first job starts this one, which also
+            waits for the others.
         needs: further upstream jobs, as a list or by the names of arguments.
         retries, retry_delay: how often a failed attempt is repeated, and after which time, such as "30s".
         steps: functions that run before this one. An argument with the name of one gets its value.
