@@ -25,6 +25,16 @@ ADDRESS: Final = "http://127.0.0.1:9100"
 PROJECT: Final = (
     "version: 1\nproject: {name: shop, config: {executor: process}}\nnamespaces: [{name: n, job: {path: jobs}}]"
 )
+# The manual of 0.23.0 gave this job as its approval, so it must keep working.
+HELD: Final = """\
+version: 3
+name: publish
+owner: data@example.com
+dependencies:
+  - command: {name: approval, run: "false", every: 1h}
+    timeout: 72h
+task: {name: shell, config: {SCRIPT: echo published}}
+"""
 
 
 class User:
@@ -65,6 +75,7 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     folder = tmp_path / "shop"
     page = (ROOT / "docs/events.md").read_text().replace(ADDRESS, agent.url)
     files = {"optimus.yaml": PROJECT, **dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", page, re.DOTALL))}
+    files["jobs/publish/job.yaml"] = HELD
     for name, hour in (("early", 1), ("late", 13)):
         schedule = f"schedule: {{start_date: 2020-01-01, end_date: 2020-01-03, interval: 0 {hour} * * *}}"
         task = "task: {name: shell, config: {SCRIPT: 'true'}}"
