@@ -44,6 +44,7 @@ def test_a_page_does_what_it_shows_in_an_empty_folder(page: str, empty: Shell) -
 
 def test_a_backfill_is_run_cancelled_and_resumed(empty: Shell) -> None:
     follow(document("docs/backfill.md"), empty)
+    follow(document("docs/reference/repairs.md"), empty)
     empty.run("prime replay cancel $ID")  # it is long, so that it cannot end before the page cancels it
 
 
