@@ -67,6 +67,7 @@ class AttemptRecords:
     async def found_items(self, attempt: LocalAttempt, items: tuple[str, ...]) -> EndNote:
         """Record the end of an attempt that has only found the values of a `for_each`."""
         await self._journaled(partial(self._journal.refuse, attempt.name, "it only finds the values of for_each"))
+        attempt.without_process = True
         count = f"{len(items)} value{'' if len(items) == 1 else 's'}"
         if len(items) == 1 and msgspec.json.decode(items[0]) == IDLE:
             count = "no values, and one item that does nothing"
@@ -75,6 +76,7 @@ class AttemptRecords:
     async def without_process(self, attempt: LocalAttempt, result: bytes | EndNote) -> EndNote:
         """Record the end of a generated instance. result: that end, or the outputs of its success."""
         await self._journaled(partial(self._journal.refuse, attempt.name, "it needs no process"))
+        attempt.without_process = True
         if isinstance(result, EndNote):
             return result
         return EndNote(None, None, "", None, self._clock_ms(), {}, None, result)

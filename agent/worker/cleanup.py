@@ -53,7 +53,7 @@ class AttemptCleaner:
         self._added = asyncio.Event()
 
     def add(self, name: str, executor: str, directory: Path) -> None:
-        """Schedule the removal of an ended attempt, `keep_s` seconds from now."""
+        """Schedule the removal of an ended attempt, `keep_s` seconds from now. executor: "" = none knows it."""
         self._waiting.append((loop_time() + self._keep_s, name, executor, directory))
         self._added.set()
 

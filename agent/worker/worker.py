@@ -402,7 +402,7 @@ class Worker:
             await self.reporter.report(attempt, report, note.outputs)
         if self._is_adoptable(attempt) and await self.orphans.is_adopted_elsewhere(*attempt.key):
             return  # the other agent needs the engine's state; `_hand_over` does the rest
-        self.cleanup.add(attempt.name, attempt.executor, directory)
+        self.cleanup.add(attempt.name, "" if attempt.without_process else attempt.executor, directory)
         del self.attempts[attempt.name]
         self._left.add(attempt.run_id)
         self.on_output(attempt.key)

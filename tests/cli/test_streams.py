@@ -267,7 +267,8 @@ audit list
 """
 # What these say of a success has no text of others.
 BRIEF = {"project apply", "run clear", "run retry", "run import", "run outputs", "event list", "token list"}
-BRIEF |= {"access delete", "cluster clock", "login --issuer", "logout", "session list", "approval list"}
+BRIEF |= {"access delete", "cluster clock", "login --issuer", "logout", "session list"}
+BRIEF |= {"approval list", "run approve", "run reject"}  # tests/e2e/test_approval.py gives them a question
 BRIEF |= {"cluster limits", "cluster leases", "run note", "pool set", "pool reset", "problems", "repair --dry-run"}
 # Of these there is a test below, or they show nothing of others but names of files.
 OFFLINE = {"job validate", "job compile", "job exec", "job next", "config show", "config check", "config sample", "dev"}

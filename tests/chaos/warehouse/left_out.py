@@ -63,7 +63,6 @@ ROUTES: Final = {
     "removeAgent": _MEMBERS,
     "transfer": _MEMBERS,
     "setJobState": "no job has state here",
-    "decide": "no job asks for approval here",
     "moveKeep": "no job keeps files here",
     "setLeases": _MEMBERS,
     "resumeCluster": "no cluster is restored here",
