@@ -19,6 +19,7 @@ from agent.project.airflow.yaml_texts import mapping, sequence
 
 _LOCKS: Final = ("Pipfile.lock", "pdm.lock", "pylock.toml", "poetry.lock", "uv.lock")
 _NO_INDEX: Final = frozenset({"git", "path", "url", "file", "workspace"})  # keys of the source of a package
+_PATH_OF_IMAGE: Final = re.compile(r"(?m)^[^#\n]*(?<![^\s=\"])/\w")  # an absolute one, outside comments
 _FILES: Final = r"(?!requirements-prime)[\w.-]*requirements[\w.-]*\.txt"
 
 
@@ -56,7 +57,8 @@ def read_declared(setup: Setup) -> Declared:
     pip.read_command(setup, ["install", *index_options(setup.env), *_configured(setup)], "the settings of pip", ".")
     installs = list(setup.installs)
     names_file = any(line.option == "--requirement" for lines in installs for line in lines)
-    if not (names_file or setup.has_unread_install) and (usual := _usual_file(setup, found)):
+    must_guess_file = not (names_file or setup.has_unread_install)
+    if must_guess_file and (usual := _usual_file(setup, found)):
         installs.insert(0, [Line("--requirement", usual)])
     found.is_one_file = sum(map(len, installs)) == 1
     for lines in installs:
@@ -66,7 +68,7 @@ def read_declared(setup: Setup) -> Declared:
         found.requirements[:0] = (without_version(one) if package_name(one) in replaced else one for one in before)
     for file in setup.nearest(_FILES):
         if file not in found.files:
-            may_count = not (names_file or setup.has_unread_install) and joined(file, "..") in setup.bases
+            may_count = must_guess_file and joined(file, "..") in setup.bases
             found.left_out[file] = _public_requirements(setup, file) if may_count else []
     return found
 
@@ -106,13 +108,15 @@ def _usual_file(setup: Setup, found: Declared) -> str:
     others = (file for file in others if AIRFLOW in setup.repository.text(file) or is_below(file, setup.dags))
     file = setup.beside("requirements.txt", "requirements/requirements.txt") or next(others, "")
     project = setup.beside("Pipfile", "pyproject.toml")
-    return (project or file) if AIRFLOW in found.locked and setup.beside(*_LOCKS) else (file or project)
+    locks_airflow = AIRFLOW in found.locked and setup.beside(*_LOCKS)
+    return (project or file) if locks_airflow else (file or project)
 
 
 def _add(setup: Setup, lines: Iterable[Line], found: Declared) -> None:
     for option, value in lines:
         path = joined(value.partition("[")[0]) if value.startswith("./") else ""
-        if not option and path and is_below(setup.dags, path):  # the project itself, whose code changes with each apply
+        is_project_itself = bool(path) and is_below(setup.dags, path)
+        if is_project_itself and not option:  # its code changes with each apply
             found.is_one_file = False
             _add_file(setup, joined(path, "pyproject.toml"), found)
         elif option == "--requirement" and "://" not in value:
@@ -130,7 +134,7 @@ def _add_file(setup: Setup, file: str, found: Declared) -> None:
         return
     found.files.append(file)
     if not file.endswith((".toml", "Pipfile")):
-        found.is_one_file &= not re.search(r"(?m)^[^#\n]*(?<![^\s=\"])/\w", setup.repository.text(file))  # of the image
+        found.is_one_file &= not _PATH_OF_IMAGE.search(setup.repository.text(file))
         _add(setup, pip.read_file(setup, file), found)
         return
     tables, source = setup.repository.toml(file), joined(file, "../src")
@@ -148,7 +152,8 @@ def _add_project(setup: Setup, file: str, tables: Mapping[str, Any], found: Decl
     uv, poetry, pdm = (mapping(tools.get(name)) for name in ("uv", "poetry", "pdm"))
     named = mapping(poetry.get("dependencies")) | mapping(tables.get("packages"))
     lines = [*map(str, sequence(project.get("dependencies"))), *_of_table(named, found.locked)]
-    found.is_one_file &= not (named or poetry.get("source") or pdm.get("source"))
+    needs_other_tool = any((named, poetry.get("source"), pdm.get("source")))  # uv does not read these tables
+    found.is_one_file &= not needs_other_tool
     if not any(map(is_airflow, lines)):  # it is in a group, because the image has it
         groups = mapping(project.get("optional-dependencies")) | mapping(tables.get("dependency-groups"))
         others = [str(line) for group in groups.values() for line in sequence(group)]

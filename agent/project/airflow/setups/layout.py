@@ -108,7 +108,8 @@ class Layout:
             if one.source in self._setup.bases:
                 self._ignore(one)
             other = table.get(one.target)
-            is_merged = other is not None and other.source != one.source and one not in self._setup.volumes
+            is_taken = other is not None and other.source != one.source
+            is_merged = is_taken and one not in self._setup.volumes
             entries = self._entries(one) if is_merged or self._is_whole(one) else []
             if 0 < len(entries) <= ENTRIES_MAX:
                 pending += entries
@@ -123,7 +124,8 @@ class Layout:
         for file in sent.below(whole.source):
             is_ignored = sent.git_ignores(file) or (whole in setup.copies and sent.is_listed(file, ".dockerignore"))
             is_dag = is_below(file, setup.dags) and file.endswith(CODE)
-            if is_ignored and not is_dag and not any(is_below(file, path) for path in named):
+            is_needed = is_dag or any(is_below(file, path) for path in named)
+            if is_ignored and not is_needed:
                 sent.ignored.add(file)
 
     def _entries(self, folder: Mount) -> list[Mount]:
@@ -148,9 +150,7 @@ class Layout:
     def _add(self, one: Mount) -> None:
         setup, sent, target = self._setup, self._sent, one.target
         source = one.source or target.removeprefix(setup.home).strip("/").lstrip(".")
-        is_loose = (self._root / source).is_file() and not is_below(target, setup.home)
-        is_for_build = is_loose and (one in setup.copies or source.endswith(".sh"))
-        if (is_for_build or target == self._logs) and not self._is_named(target):
+        if self._is_unused(one, source):
             return
         if problem := target_problem(target) or self._inside_kept(source, target):
             setup.note(f"the mount of {one.source or 'a volume'} at {target} is left out: {problem}")
@@ -158,9 +158,7 @@ class Layout:
             is_taken = not one.source and setup.repository.has(source)
             self.mounts[target] = source = f"volumes/{source}" if is_taken else source
             self.keep.append(source)
-        elif (
-            one not in self._given and sent.size(source) > ARCHIVE_BYTES_MAX and not setup.repository.has_python(source)
-        ):
+        elif one not in self._given and self._is_large_data(source):
             setup.note(f"{source} is not sent, because it is large; if tasks read it, add it to mounts and to keep")
         elif one.source and sent.below(source):
             self.mounts[target] = source
@@ -168,10 +166,20 @@ class Layout:
         elif posixpath.splitext(source)[1] and not setup.repository.has(source):
             setup.note(f"{source} is missing; if tasks read it, create it and add `{target}: {source}` to mounts")
 
+    def _is_unused(self, one: Mount, source: str) -> bool:
+        """Return whether a mount serves only the build of the image or Airflow's logs, and no code names it."""
+        is_loose = (self._root / source).is_file() and not is_below(one.target, self._setup.home)
+        is_for_build = is_loose and (one in self._setup.copies or source.endswith(".sh"))
+        return (is_for_build or one.target == self._logs) and not self._is_named(one.target)
+
+    def _is_large_data(self, path: str) -> bool:
+        return self._sent.size(path) > ARCHIVE_BYTES_MAX and not self._setup.repository.has_python(path)
+
     def _inside_kept(self, source: str, target: str) -> str:
         """Return why a mount cannot be inside a kept one; "" if it is not, or shows what is there anyway."""
         for above, kept in self.mounts.items():
-            if kept in self.keep and is_below(target, above) and source != kept + target.removeprefix(above):
+            is_inside = kept in self.keep and is_below(target, above)
+            if is_inside and source != kept + target.removeprefix(above):
                 return f"it is inside the kept folder {kept}; move it there"
         return ""
 
@@ -190,7 +198,9 @@ class Layout:
         if not names and any(is_below(file, source) for file in self._sent.private):
             return False
         is_code = any(name.endswith(CODE) for name in names) and all(name.endswith(_TEXTS) for name in names)
-        return path.is_dir() and (not is_code or self._is_dbt(source) or (setup.is_astro and path.name == "include"))
+        is_astro_include = setup.is_astro and path.name == "include"
+        holds_data = not is_code or is_astro_include or self._is_dbt(source)
+        return path.is_dir() and holds_data
 
     def _is_dbt(self, folder: str) -> bool:
         return any(file.endswith("/dbt_project.yml") for file in self._sent.below(folder))
@@ -208,7 +218,7 @@ class Layout:
     def _is_seed(self, path: str) -> bool:
         if self.mounts.get(self._logs) == path:
             return False
-        if self._sent.size(path) > ARCHIVE_BYTES_MAX and not self._setup.repository.has_python(path):
+        if self._is_large_data(path):
             self._setup.note(f"the files in {path} are not sent, because they are large; tasks begin without them")
             return False
         return bool(self._sent.below(path))
