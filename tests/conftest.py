@@ -36,6 +36,8 @@ for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
     if signal.getsignal(number) == signal.SIG_IGN:
         signal.signal(number, signal.default_int_handler if number == signal.SIGINT else lambda *_: None)
 
+os.environ["PRIME_AIRFLOW_CONSTRAINTS"] = "off"  # `prime init` would download them from GitHub
+
 gc.set_threshold(10_000, 10, 10)  # with the default of 700, the collector takes a twentieth of the time
 
 

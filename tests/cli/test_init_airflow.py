@@ -18,10 +18,13 @@ from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.project import ProjectConfig
 from agent.plugins.programs.airflow import version2, version3
 from agent.project import children
+from agent.project.airflow.setups.constraints import SETTING, published_constraints
+from agent.project.airflow.setups.repository import Repository
+from agent.project.airflow.setups.setup import Setup
 from agent.project.airflow.versions import OLDEST, PYTHONS, RELEASES
 from agent.project.folder import load_folder
 from agent.project.sent_files import Packer
-from tests.cli.terminal import prime
+from tests.cli.terminal import UNUSED_URL, prime
 from tests.plugins.attempts import wheel, write
 
 PYTHON = f"3.{sys.version_info.minor}"
@@ -35,6 +38,10 @@ INDEX = {  # each version with the year of its release
     "sqlalchemy": {"2.0.59": 2016, "2.1.0": 2017},
     "dbt_core": {"1.10.0": 2010, "2.0.0": 2010},
     "tiny": {"1.0": 2010, "1.5": 2014, "2.0": 2020},
+}
+CONSTRAINTS = {
+    f"/mirror/constraints-2.9.3/constraints-{PYTHON}.txt": b"# of 2.9.3\r\nTiny==1.0\r\npyarrow==16.0\r\n",
+    f"/portal/constraints-2.9.3/constraints-{PYTHON}.txt": b"<html>Sign in</html>",
 }
 DAG = "from airflow import DAG\n\nDAG('orders')\n"
 COMPOSE = """\
@@ -100,6 +107,11 @@ Init = Callable[..., Made]
 
 class Index(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
+        if "/constraints-" in self.path:
+            self.send_response(200 if self.path in CONSTRAINTS else 404)
+            self.end_headers()
+            self.wfile.write(CONSTRAINTS.get(self.path, b""))
+            return
         _, kind, name, version, *_ = self.path.replace("-", "_").split("/")
         files = [
             {
@@ -345,6 +357,32 @@ def test_packages_are_those_of_the_last_commit(init: Init, airflow: str, committ
         {"requirements.txt": f"apache-airflow=={airflow}\ntiny", "dags/a.py": DAG}, kind=kind, committed=committed
     )
     assert (made.requirements[1], "no dates" in made.notes) == (f"tiny=={tiny}", kind == "plain")
+
+
+@pytest.mark.parametrize("kind", ["dated", pytest.param("plain", marks=pytest.mark.system)])
+def test_the_constraints_of_its_airflow_decide_what_a_project_has_not_pinned(
+    init: Init, index: str, monkeypatch: pytest.MonkeyPatch, kind: str
+) -> None:
+    monkeypatch.setenv(SETTING, f"{index}/mirror/")
+    made = init({"requirements.txt": "apache-airflow==2.9.3\ntiny\npyarrow>20", "dags/a.py": DAG}, kind=kind)
+    assert made.requirements == ["apache-airflow==2.11.2", "tiny==1.0", "pyarrow==27.0"]
+
+
+@pytest.mark.parametrize("mirror", ["INDEX/missing", "INDEX/portal", UNUSED_URL, "no URL"])
+def test_constraints_that_cannot_be_read_get_a_note_with_their_url(
+    tmp_path: Path, index: str, monkeypatch: pytest.MonkeyPatch, mirror: str
+) -> None:
+    monkeypatch.setenv(SETTING, base := mirror.replace("INDEX", index))
+    setup = Setup(Repository(tmp_path), "dags")
+    assert published_constraints(setup, "2.9.3", PYTHON) == {}
+    assert f"{base}/constraints-2.9.3/constraints-{PYTHON}.txt" in setup.repository.notes[-1]
+
+
+@pytest.mark.system
+def test_a_saved_file_of_constraints_replaces_the_download(init: Init) -> None:
+    saved = {f"constraints-{PYTHON}.txt": "apache-airflow-providers-sqlite==3.8.1\ntiny==1.5"}
+    made = init({"requirements.txt": "apache-airflow==2.10.5\ntiny", "dags/a.py": DAG, **saved})
+    assert (made.requirements, SETTING in made.notes) == (["apache-airflow==2.10.5", "tiny==1.5"], False)
 
 
 def test_the_output_of_pip_freeze_decides_all_packages(init: Init) -> None:

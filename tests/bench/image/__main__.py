@@ -51,6 +51,7 @@ def measure(root: Path, docker_host: str, version: str, rounds: int) -> dict[str
     """Return the median CPU time of the task by its image."""
     shop, programs = root / "shop", Path(sys.executable).parent
     variables = os.environ | {"DOCKER_HOST": docker_host, "PRIME_PYTHON_CACHE": str(CACHE)}
+    variables["PRIME_AIRFLOW_CONSTRAINTS"] = "off"
 
     def call(*words: str | Path) -> None:
         subprocess.run(words, cwd=shop, env=variables, stdout=sys.stderr, check=True)

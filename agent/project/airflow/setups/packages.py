@@ -6,6 +6,7 @@ import re
 import sys
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +15,7 @@ from packaging.version import Version
 from agent.project.airflow import versions
 from agent.project.airflow.setups import pip
 from agent.project.airflow.setups.code import Code, needed_packages
+from agent.project.airflow.setups.constraints import published_constraints
 from agent.project.airflow.setups.declared import Declared, with_version, without_version
 from agent.project.airflow.setups.pins import Wanted, find_versions
 from agent.project.airflow.setups.releases import choose_airflow, choose_python
@@ -65,19 +67,24 @@ def choose_packages(setup: Setup, declared: Declared, code: Code, types: Iterabl
         setup.note(f"these requirements files were left out: {', '.join(declared.left_out)}")
     is_whole = declared.is_one_file and own == version and any(map(is_airflow, declared.requirements))
     is_complete = is_whole and not (added or frozen)
-    has_history = has_image or declared.locked or setup.repository.last_commit
+    options = [_absolute(setup, one) for one in declared.options if had == version or "/constraints-" not in one]
+    nearest = _installable(had, python)
+    is_decided = bool(frozen) or _has_versions_of_airflow(declared, options)
+    constrained = {} if is_decided else published_constraints(setup, _exact(nearest, version), python)
+    has_history = any((has_image, declared.locked, constrained, setup.repository.last_commit))
     as_it_is = Packages("".join(declared.files[:1]), python, [*declared.files[1:], *declared.paths])
     if is_complete and (as_it_is.requirements.endswith("uv.lock") or not has_history):
         return as_it_is
     lines = _lines(setup, declared, added, frozen, version)
     wanted = Wanted(
         python=python,
-        had=_installable(had, python),
+        had=nearest,
         airflow=lines[0],
-        options=[_absolute(setup, one) for one in declared.options if had == version or "/constraints-" not in one],
+        options=options,
         requirements=[_absolute(setup, line) for line in lines[1:]],
         of_image=_of_image(setup, added, lines) if has_image else None,
         locked=pins_in(added.values()) | declared.locked | pins_in(frozen),
+        constrained=constrained,
         is_frozen=bool(frozen),
     )
     try:
@@ -91,6 +98,17 @@ def choose_packages(setup: Setup, declared: Declared, code: Code, types: Iterabl
             return as_it_is
     is_replaced = had.split(".")[:2] != version.split(".")[:2]
     return Packages(OWN_FILE, python, declared.paths, is_replaced, _text(setup, declared, lines, pins))
+
+
+def _has_versions_of_airflow(declared: Declared, options: Iterable[str]) -> bool:
+    """Return whether a project locks Airflow's packages, or has Airflow's constraints. These list every provider."""
+    is_locked = not declared.locked.keys().isdisjoint((AIRFLOW, f"{PROVIDER}sqlite"))
+    return is_locked or any("/constraints-" in line for line in options)
+
+
+def _exact(had: str, version: str) -> str:
+    """Return a release for a pattern such as `2.9.*`: the one that tasks get if it matches, else the first."""
+    return (version if fnmatchcase(version, had) else had).replace("*", "0")
 
 
 def _missing(declared: Declared, code: Code, needed: set[str], version: str) -> dict[str, str]:

@@ -1,6 +1,6 @@
 """The exact versions of a project's packages. uv repeats the steps by which the project got them.
 
-1. The image has the newest packages of the day on which its Airflow was released, as Airflow's constraints do.
+1. The image has the versions of Airflow's constraints. Without these, take the newest of the day of that release.
 2. The project has added its own by its last commit. pip keeps what is installed, if that fits.
 3. If prime needs a later Airflow, only what does not fit that changes.
 """
@@ -37,6 +37,7 @@ class Wanted:
         had: its version of Airflow, or the oldest that runs with `python`.
         airflow: the requirement of the release that it gets.
         of_image: the packages that came with its image; None = it had no image.
+        constrained: the versions in Airflow's published constraints.
         locked: the versions that it had for sure.
         is_frozen: these come from its running Airflow, so they can be later than its last commit.
     """
@@ -47,6 +48,7 @@ class Wanted:
     options: Sequence[str]
     requirements: Sequence[str]
     of_image: Sequence[str] | None
+    constrained: Mapping[str, str]
     locked: Mapping[str, str]
     is_frozen: bool
 
@@ -87,13 +89,14 @@ def _history(setup: Setup, wanted: Wanted, uv: _Uv, own: Mapping[str, str]) -> t
     """Return the versions of the first two steps, and the date of the last one."""
     old, commit = with_version(AIRFLOW, wanted.had), setup.repository.last_commit
     if (released := uv.release_date(wanted.airflow)) is None:
-        setup.note("the package index has no dates, so packages without a pin are today's; prefer `init --freeze`")
-        return {}, None
-    versions, built = dict[str, str](), released
+        which = "packages without a pin or constraint"
+        setup.note(f"the package index has no dates, so {which} are today's; prefer `init --freeze`")
+        return dict(wanted.constrained), None
+    versions, built = dict(wanted.constrained), released
     try:
         if pins_in([old]) != pins_in([wanted.airflow]):
             built = uv.release_date(old) or released
-        if wanted.of_image is not None:
+        if wanted.of_image is not None and not versions:
             versions = _versions(uv.resolve([old, *wanted.of_image, uv.BOUNDED], {}, built), only_wheels=True)
         if commit is not None and max(commit, built) < released:
             lines = [old, *map(without_version, wanted.requirements), uv.BOUNDED]
