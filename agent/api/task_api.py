@@ -141,7 +141,7 @@ class VariableBody(s.Request, frozen=True):
 
 
 class VariableAnswer(s.View, frozen=True):
-    """The value of a Variable of Airflow; null if no secret has it. `key`: with which a task has written it."""
+    """The value of a Variable of Airflow; null if no secret has it. `key`: with which it was imported or written."""
 
     value: str | None
     key: str | None = None

@@ -1600,6 +1600,7 @@ class SchedulesAnswer(TypedDict, closed=True):
 class SecretBody(TypedDict):
     value: str
     namespace: NotRequired[str]
+    key: NotRequired[str]
 
 class SecretView(TypedDict, closed=True):
     name: str

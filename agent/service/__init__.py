@@ -87,7 +87,7 @@ class Service:
         self.data_days = self.problems.data_days
         self.runs = Runs(context, self.catalog, self.queries)
         self.dags = Dags(context, self.catalog)
-        self.dag_runs = DagRuns(context, self.catalog, self.queries, self.runs)
+        self.dag_runs = DagRuns(context, self.catalog, self.dags, self.queries, self.runs)
         self.run_actions = RunActions(context, self.queries)
         self.approvals = Approvals(context, self.queries, self.data_days)
         self.webhooks = Webhooks(context, self.catalog, self.runs)

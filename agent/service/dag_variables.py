@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from msgspec.structs import replace
-
 from agent.errors import Refusal
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.python_calls import step_kind
@@ -21,7 +19,6 @@ from prime._dag_contract import VARIABLE
 
 COUNT_MAX: Final = 1000  # of a namespace's Variables (P12): each task has all of them in its environment
 BYTES_MAX: Final = 512 * 1024
-_LEVEL_OF_KEYS: Final = 20
 
 
 async def read(context: Context, run: Run, name: str) -> str | None:
@@ -36,9 +33,10 @@ async def read(context: Context, run: Run, name: str) -> str | None:
 
 
 def key_of(context: Context, run: Run, name: str) -> str | None:
-    """Return the key under which a task has written a Variable; None = a person has set it, for any such key."""
-    secret = context.replica.table.rows.secrets.get(secret_key(run.project, run.namespace, VARIABLE + name))
-    return None if secret is None else secret.key or None
+    """Return the key with which a Variable was imported or written; None = its secret serves every such key."""
+    secrets = context.replica.table.rows.secrets
+    places = (secret_key(run.project, namespace, VARIABLE + name) for namespace in (run.namespace, ""))
+    return next((secrets[place].key or None for place in places if place in secrets), None)
 
 
 async def write(context: Context, run: Run, name: str, value: str | None, key: str = "") -> None:
@@ -48,15 +46,21 @@ async def write(context: Context, run: Run, name: str, value: str | None, key: s
     key: as the task has written it. Keys such as `a-b` and `a.b` have one name, and only the first gets it.
     """
     await require_dag(context, run)
-    if value is None and key and key_of(context, run, name) not in (None, key):
-        return
+    if key and key_of(context, run, name) not in (None, key):
+        if value is None:  # as in Airflow, which has no such Variable
+            return
+        raise _collision(context, run, name)
     try:
-        await _write(context, run, name, value, key if context.replica.table.rows.level >= _LEVEL_OF_KEYS else "")
+        await _write(context, run, name, value, key)
     except Refusal as refusal:
-        if refusal.code != "exists":
+        if refusal.code != "exists":  # another task was faster
             raise
-        text = f"its secret {VARIABLE}{name} has the Variable {key_of(context, run, name)} already"
-        raise Refusal("exists", f"{text}; use keys that differ in a digit or a letter from A to Z", 409) from None
+        raise _collision(context, run, name) from None
+
+
+def _collision(context: Context, run: Run, name: str) -> Refusal:
+    text = f"its secret {VARIABLE}{name} has the Variable {key_of(context, run, name)} already"
+    return Refusal("exists", f"{text}; use keys that differ in a digit or a letter from A to Z", 409)
 
 
 async def _write(context: Context, run: Run, name: str, value: str | None, key: str) -> None:
@@ -65,7 +69,7 @@ async def _write(context: Context, run: Run, name: str, value: str | None, key: 
         text = f"{name} has an external source, which prime cannot change; use another Variable"
         raise Refusal("not_allowed", text, 403)
     if value is not None:
-        secret = replace(sealed_secret(context, run.project, run.namespace, name, value), key=key)
+        secret = sealed_secret(context, run.project, run.namespace, name, value, key)
         _check_room(context, run, name, len(secret.ciphertext))
         await context.propose(
             c.PutSecret(secret.updated_at_ms, run.project, run.namespace, name, secret, unblocks=False)

@@ -71,3 +71,17 @@ async def test_a_key_neither_overwrites_nor_deletes_another_one_with_the_same_se
             200,
         ]
         assert (await task.ask("variables/A_B"))[1] == {"value": "2", "key": "a/b"}
+
+
+@pytest.mark.parametrize("namespace", ["", "n"])
+@in_loop
+async def test_an_imported_variable_takes_only_writes_with_its_own_key(tmp_path: Path, namespace: str) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "dag", config=OF_A_DAG, api=True)
+        imported = {"value": "1", "key": "a/b"}
+        await agent.ok("PUT", "/api/v1/projects/p/secrets/AIRFLOW_VAR_A_B", {**imported, "namespace": namespace})
+        task = await running(agent, "dag")
+        assert (await task.ask("variables/A_B", {"key": "a_b", "value": "2"}))[1]["code"] == "exists"
+        assert (await task.ask("variables/A_B"))[1] == imported
+        assert (await task.ask("variables/A_B", {"key": "a/b", "value": "3"}))[0] == 200
+        assert (await task.ask("variables/C", {"key": "a/b", "value": "3"}))[1]["code"] == "invalid"

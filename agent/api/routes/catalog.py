@@ -231,7 +231,9 @@ async def _list_secrets(request: web.Request, _parameters: s.ReadQuery) -> c.Sec
 async def _put_secret(request: web.Request, sent: c.SecretBody) -> s.AppliedView:
     info = request.match_info
     catalog = context_of(request).service.catalog
-    done = await catalog.put_secret(info["project"], sent.namespace, info["name"], sent.value, caller(request))
+    done = await catalog.put_secret(
+        info["project"], sent.namespace, info["name"], sent.value, caller(request), sent.key
+    )
     return views.applied(done)
 
 

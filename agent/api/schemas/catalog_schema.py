@@ -106,10 +106,14 @@ class ProjectBody(Request, frozen=True):
 
 
 class SecretBody(Request, frozen=True):
-    """The value of a secret. With an empty `namespace` it is for the whole project."""
+    """The value of a secret. With an empty `namespace` it is for the whole project.
+
+    `key`: that of Airflow's Variable in it. Keys such as `a-b` and `a.b` have the same secret.
+    """
 
     value: str
     namespace: str = ""
+    key: str = ""
 
 
 class JobsAppliedView(AppliedView, frozen=True):

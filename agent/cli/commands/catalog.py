@@ -235,12 +235,12 @@ def import_secrets(client: api.Client, file: IO[bytes], namespace: str, project:
     JSON or YAML, and can be Astronomer's airflow_settings.yaml. Of Airflow's compose file, it sets the secrets that
     `prime init` has named. If the file has an error, nothing is set.
     """
-    values = secrets_in(file)
+    values, keys = _read_file(file)
     project = project_name(project)
     _create_if_missing(client, project, namespace)
     for number, (name, value) in enumerate(values.items()):
         try:
-            client.put(("projects", project, "secrets", name), {"value": value, "namespace": namespace})
+            _put_secret(client, project, name, {"value": value, "namespace": namespace}, keys.get(name, ""))
         except ClientError:
             formatting.note(f"only {number} of {len(values)} secrets were set: repeat the import to set all")
             raise
@@ -248,23 +248,39 @@ def import_secrets(client: api.Client, file: IO[bytes], namespace: str, project:
     click.echo(f"set {count(len(values), 'secret')} in {place}: {listed(list(values))}")
 
 
+def _put_secret(client: api.Client, project: str, name: str, body: api.SecretBody, key: str) -> None:
+    """Set a secret, with the key of its Variable if it has one."""
+    try:
+        client.put(("projects", project, "secrets", name), {**body, "key": key} if key else body)
+    except Refused as error:
+        if not key or error.code != "invalid":  # an agent of 0.23.0 takes no key
+            raise
+        client.put(("projects", project, "secrets", name), body)
+
+
 def secrets_in(file: IO[bytes]) -> dict[str, str]:
     """Return the secrets in a file of any kind that can be imported. Exits with code 2 if it has an error."""
+    return _read_file(file)[0]
+
+
+def _read_file(file: IO[bytes]) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the secrets in a file, and the keys of those that Airflow has exported as Variables."""
     text, name = _text(file.read()), str(getattr(file, "name", "<stdin>"))
     is_export = name.lower().endswith((".json", ".yaml", ".yml")) or text.lstrip().startswith(("{", "["))
-    return _read_export(text, name) if is_export else _read_env(text, name)
+    return _read_export(text, name) if is_export else (_read_env(text, name), {})
 
 
-def _read_export(text: str, file: str) -> dict[str, str]:
-    """Return the secrets of an export or a compose file. Exits with code 2 if an agent would refuse one."""
+def _read_export(text: str, file: str) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the secrets and keys of an export or a compose file. Exits with code 2 if an agent would refuse one."""
     from agent.jobspec.guarded_secrets import is_sensitive
-    from agent.project.airflow.secrets import HasPools, read_export
+    from agent.project.airflow.secrets import HasPools, read_export, variable_keys
     from agent.project.airflow.setups import compose, compose_secrets
     from agent.project.layout import find_folder
 
     path = Path(file).resolve()
+    is_compose = re.fullmatch(compose.NAME, path.name) and "services" in text
     try:
-        if re.fullmatch(compose.NAME, path.name) and "services" in text:
+        if is_compose:
             root = find_folder(path.parent) or path.parent
             values, problems, notes = compose_secrets(root, path.relative_to(root).as_posix())
         else:
@@ -281,7 +297,7 @@ def _read_export(text: str, file: str) -> dict[str, str]:
         formatting.note(
             f"note: as in Airflow, logs and XCom values can show Variables that do not look sensitive: {listed(shown)}"
         )
-    return values
+    return values, {} if is_compose else variable_keys(text)
 
 
 def _read_env(text: str, file: str) -> dict[str, str]:

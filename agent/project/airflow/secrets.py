@@ -32,10 +32,7 @@ def read_export(text: str) -> tuple[dict[str, str], list[str], list[str]]:
 
     It also reads Astronomer's airflow_settings.yaml. No message quotes a value. Raises HasPools.
     """
-    try:
-        entries, unread = json.loads(text), list[tuple[int, str]]()
-    except (ValueError, RecursionError):
-        entries, unread = read_yaml(text)
+    entries, unread = _parsed(text)
     if unread:  # a password that begins with `*` or `!` is read as an alias or a tag
         return {}, [f"line {line}: {re.sub(_QUOTES_VALUE, _NEEDS_QUOTES, message)}" for line, message in unread], []
     if not isinstance(entries, dict) or not entries:
@@ -46,6 +43,18 @@ def read_export(text: str) -> tuple[dict[str, str], list[str], list[str]]:
     return *checked((secret_name(prefix, key), key, value) for prefix, key, value in _exported(entries)), list(
         _unread(entries)
     )
+
+
+def variable_keys(text: str) -> dict[str, str]:
+    """Return the keys of the Variables in a valid export, by the names of their secrets."""
+    return {secret_name(prefix, key): key for prefix, key, _value in _exported(_parsed(text)[0]) if prefix == VARIABLE}
+
+
+def _parsed(text: str) -> tuple[Any, list[tuple[int, str]]]:
+    try:
+        return json.loads(text), []
+    except (ValueError, RecursionError):
+        return read_yaml(text)
 
 
 def checked(given: Iterable[tuple[str, str, str]]) -> tuple[dict[str, str], list[str]]:

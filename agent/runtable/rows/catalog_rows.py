@@ -150,7 +150,7 @@ class Plugin(FrozenRow, frozen=True):
 class Secret(FrozenRow, frozen=True):
     """An encrypted value. The keyring of each agent can decrypt it, the table cannot.
 
-    key: of the Variable of Airflow that a task has written into it. Several keys have the same secret.
+    key: of the Variable of Airflow that was imported or written into it. Several keys have the same secret.
     """
 
     ciphertext: bytes

@@ -99,10 +99,23 @@ class Off(FrozenRow, frozen=True):
     text: str = ""
 
 
+class FormerDating(FrozenRow, frozen=True):
+    """How a DAG dated its runs before the apply at `until_ms`. Only the service reads `rule` (`dags/datings.py`)."""
+
+    until_ms: int
+    rule: bytes
+
+
 class Dag(FrozenRow, frozen=True):
-    """An applied job that runs a DAG of Airflow. off: why it is paused, unless it has a `Schedule` that says so."""
+    """An applied job that runs a DAG of Airflow.
+
+    Attributes:
+        off: why it is paused, unless it has a `Schedule` that says so.
+        datings: for the runs that another scheduler has reported, oldest first.
+    """
 
     off: Off | None = None
+    datings: tuple[FormerDating, ...] = ()
 
 
 class Stretch(FrozenRow, frozen=True):

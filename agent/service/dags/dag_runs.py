@@ -22,7 +22,9 @@ from agent.service.auth.caller import Caller
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Accepted, Context, RunRequest, new_id
 from agent.service.dags import identities
-from agent.service.dags.dags import Dag, description_of
+from agent.service.dags.dags import Dag, Dags
+from agent.service.dags.datings import former_dating
+from agent.service.dags.descriptions import description_of
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import PARAMS_S, Queries
 from agent.service.submit.runs import Runs
@@ -80,8 +82,8 @@ class Trigger:
 class DagRuns:
     """The use cases. Of the runs with one id in Airflow, only the newest counts."""
 
-    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
-        self._context, self._catalog, self._queries, self._runs = context, catalog, queries, runs
+    def __init__(self, context: Context, catalog: Catalog, dags: Dags, queries: Queries, runs: Runs) -> None:
+        self._context, self._catalog, self._dags, self._queries, self._runs = context, catalog, dags, queries, runs
         self._cached: dict[str, Identity] = {}
         self._bundles: dict[str, Inputs] = {}
         self._microseconds = itertools.cycle(range(1000))  # requests within one millisecond get different dates
@@ -126,9 +128,9 @@ class DagRuns:
         return identity(dag.major, moment(tick_ms), (window.start, window.end), {}, is_manual=False).dates
 
     async def inputs(self, run: Run) -> Inputs:
-        """Return the inputs of any run. One that another scheduler has reported gets the window of the applied job."""
+        """Return the inputs of any run. Those of a reported run have only the timing of its job."""
         try:
-            found = await self._of_bundle(run) if run.bundle else Inputs()
+            found = await (self._of_bundle(run) if run.bundle else self._of_report(run))
             timing = found.bundle or await self._catalog.timing(run.project, run.job)
         except (Refusal, BlobError, TimeoutError):
             return Inputs()
@@ -136,6 +138,12 @@ class DagRuns:
             return replace(found, window=interval_of(timing, moment(run.scheduled_at_ms)))
         except ValueError:  # the run fails with this reason
             return found
+
+    async def _of_report(self, run: Run) -> Inputs:
+        if (dating := former_dating(self._context.replica.table.rows, run)) is not None:
+            return Inputs(dating.timing, dating.major)
+        dag = await self._dags.find(run.project, run.job)
+        return Inputs(major=None if dag is None else dag.major)
 
     async def _of_bundle(self, run: Run) -> Inputs:
         if (found := self._bundles.pop(run.bundle, None)) is None:
@@ -194,7 +202,7 @@ class DagRuns:
             if refusal.code != "unknown_run":
                 raise
             return None
-        inputs = await self.inputs(run) if run.bundle else Inputs()
+        inputs = await (self.inputs(run) if run.bundle else self._of_report(run))
         found = identities.of_run(inputs.bundle or timing, inputs.major or dag.major, run)
         if inputs.bundle is not None or not run.bundle:  # else it may be available later
             self._cached[summary.run_id] = found

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 from typing import Final
 
-import msgspec
-
-from agent.jobspec.bundle import Bundle
-from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.python_calls import is_dag
 from agent.runtable.rows.catalog_rows import Job
 from agent.service.auth.reach import Reach
 from agent.service.context import Context, not_found
+from agent.service.dags.descriptions import description_of
 from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import in_slices
-from prime._dag_contract import DAG_FILE, DagDescription, described, job_name
+from prime._dag_contract import job_name
 
 CACHED_MAX: Final = 10_000  # jobs with steps (P12)
 
@@ -46,17 +41,6 @@ class Dag:
     max_active_tasks: int
     disable_after: int
     limits_tasks: bool
-
-
-async def description_of(context: Context, source: JobBlob | Bundle) -> DagDescription | None:
-    """Return the description of a DAG, None for another kind of job. Raises BlobError."""
-    if not is_dag(source.job) or DAG_FILE not in source.assets:
-        return None
-    data = await context.load(source.assets[DAG_FILE])
-    try:
-        return await asyncio.to_thread(lambda: msgspec.convert(described(msgspec.json.decode(data)), DagDescription))
-    except (msgspec.DecodeError, ValueError, LookupError, TypeError, AttributeError):  # a user has written the asset
-        return None
 
 
 class Dags:

@@ -302,6 +302,24 @@ async def test_a_new_schedule_and_a_new_airflow_move_no_id(tmp_path: Path) -> No
 
 
 @in_loop
+async def test_a_reported_run_keeps_its_id_even_if_it_is_older_than_its_job(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await put(agent, dag_file("other"))
+        versions = [(2, PAST), (2, {**PAST, "crons": ["0 * * * *"]}), (3, {**PAST, "crons": ["0 * * * *"]}), (2, {})]
+        for day, (major, schedule) in enumerate(versions, 11):
+            report = {"scheduled_at": f"2024-01-{day}T02:00:00Z", "state": "success"}
+            await agent.ok("POST", "/api/v1/projects/shop/jobs/orders/imported", report)
+            await put(agent, dag_file("orders", major, schedule=schedule))
+        expected = [f"scheduled__2024-01-{at}:00:00+00:00" for at in ("10T02", "11T02", "13T01", "14T02")]
+        for day, run_id in enumerate(expected, 11):
+            run = await agent.ok("GET", f"{V1}/{RUNS}/{run_id}")
+            assert run["data_interval_end"] == f"2024-01-{day}T02:00:00+00:00"
+        assert await ids(agent, "order_by=logical_date") == expected
+        await put(agent, dag_file("orders", 3))
+        assert len(agent.replica.table.rows.dags["shop/orders"].datings) == 3, "no report needs the last rule"
+
+
+@in_loop
 async def test_a_task_waits_with_its_own_queue_and_slots(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await put(agent, dag_file("orders", tasks={"a": {"queue": "gpu", "pool": "db", "pool_slots": 2}}))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.runtable import commands as c
+from agent.runtable.handlers.external_runs import DATINGS_MAX
 from agent.runtable.rows.catalog_rows import JobResources
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import NEVER, Overlap, Reason, RunState
@@ -120,3 +121,14 @@ def test_a_pause_follows_a_rename_and_a_deletion_starts_no_run(driver: Schedulin
     assert "deleted" in driver.why()
     driver.put_dag("e", dag=False)
     assert driver.run().begun
+
+
+def test_a_dag_keeps_its_newest_datings_through_a_pause(driver: Scheduling) -> None:
+    driver.put_dag()
+    jobs, terms = {"d": driver.table.rows.jobs["p"]["d"]}, {"d": ScheduleTerms(Timetable(""))}
+    rules = [bytes([number]) for number in range(DATINGS_MAX + 1)]
+    for rule in rules:
+        assert driver.say(c.PutScheduledJobs(driver.now_ms, "p", jobs, {}, terms, dags=("d",), datings={"d": rule})).ok
+    driver.disable("d")
+    driver.enable("d")
+    assert [one.rule for one in driver.table.rows.dags["p/d"].datings] == rules[1:]
