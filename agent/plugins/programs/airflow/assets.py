@@ -30,6 +30,17 @@ Stamped = tuple[int, Update]
 
 def events_of(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
     """Return the events of a task's success, if a DAG runs on them. reported: by Airflow. Raises Failure."""
+    try:
+        return _events(attempt, reported)
+    except Failure as failure:
+        if attempt.dag["mounts"]:
+            raise
+        events = _events(attempt, [one for one in reported if "source_alias_name" not in one])  # as in 0.23.0
+        attempt.warn(f"the events through aliases start no DAG: {failure}")
+        return events
+
+
+def _events(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
     if not attempt.task["consumers"]:
         return []
     extras = {one["dest_asset_key"]["uri"]: one["extra"] for one in reported if "source_alias_name" not in one}

@@ -13,7 +13,7 @@ from typing import Final
 from prime._contract import DAG_INDEX, DAG_ROLE, LEFT_FILE, WARNING_KEY
 from prime._dag_contract import DAG_FILE, VALUES_FILE, described
 
-from ..reporting import Failure, job_folder
+from ..reporting import Failure, job_folder, warn
 from . import record
 from .record import Record
 from .runs import Runs, now, time_of
@@ -48,6 +48,7 @@ class Attempt:
         found = (pair for pair in self.secrets.items() if re.search(self.dag["sensitive"], "=".join(pair)))
         self.hidden = {**dict(found), **values["hidden"], "PRIME_API": os.environ.get("PRIME_API", "")}
         self.is_stopped, self.warning = False, ""
+        self._warned: set[str] = set()
         self.runs = Runs(self.dag["dag_id"], self.dag["major"], self.hidden)
         left = inputs / LEFT_FILE
         self.record = record.decode(json.loads(left.read_bytes()), self.hidden) if left.exists() else Record()
@@ -58,6 +59,13 @@ class Attempt:
     def may_retry(self) -> bool:
         """Whether another try follows a failure of this one."""
         return bool(self.record.failures < self.task["retries"])
+
+    def warn(self, text: str) -> None:
+        """Write a warning to the log, once. The run shows the first one."""
+        if text not in self._warned:
+            self._warned.add(text)
+            self.warning = self.warning or text
+            warn(f"warning: {text}")
 
     def save(self, state: str) -> None:
         """Write the record. Raises Failure."""

@@ -70,7 +70,7 @@ class View:
 
     def lack_in_file(self, file: Path) -> str:
         """Return a message if a string in a Python file begins with a missing path."""
-        with suppress(OSError, SyntaxError, ValueError):  # its import reports that
+        with suppress(OSError, SyntaxError, ValueError, RecursionError):  # its import reports that
             code = file.read_bytes() if self.missing else b""
             if any(path.encode() in code for path in self.missing):
                 found = (self.lack_in(text, f"{file.name}:{line}") for line, text in _strings(ast.parse(code)))

@@ -58,6 +58,8 @@ class Queries:
         sqlalchemy.event.listen(settings.engine, "before_execute", self._before)
 
     def _before(self, connection: Any, statement: Any, many: Any, values: Any, options: Mapping[str, Any]) -> None:
+        from sqlalchemy.exc import DBAPIError
+
         if options.get(ANSWERED):
             return
         is_of_project, is_direct = _caller(sys._getframe(1))  # noqa: SLF001  documented
@@ -65,7 +67,10 @@ class Queries:
             for one in (many or [values]) if getattr(statement.table, "name", "") in _RUNS else ():
                 self._check_write(statement, one, is_of_project=is_of_project)
         elif is_of_project and getattr(statement, "is_selectable", False):
-            self._read(connection, statement, values, is_direct=is_direct)
+            try:
+                self._read(connection, statement, values, is_direct=is_direct)
+            except DBAPIError as error:  # as when another connection of the task has the lock
+                self._refuse(f"prime cannot copy the runs for a query: {error.orig}")
         elif is_of_project:
             self._check_text(str(statement))
 

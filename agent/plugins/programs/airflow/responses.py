@@ -58,7 +58,6 @@ class Responder:
         self._attempt, self._record, self._runs = attempt, attempt.record, attempt.runs
         self._variables = Variables(attempt)
         self._asset_states: dict[str, dict[str, Any]] = {}  # of `prime job exec`, which has no agent
-        self._warned: set[str] = set()
         self.state = self.cause = self.refusal = ""
         self.began = self.resumed = False
         self.events: list[dict[str, Any]] = []
@@ -386,10 +385,7 @@ class Responder:
         if self._attempt.dag["mounts"]:
             self.refusal = message["why"]
             raise Failure(self.refusal)
-        if (why := message["why"]) not in self._warned:
-            self._warned.add(why)
-            self._attempt.warning = self._attempt.warning or why
-            warn(f"warning: {why}")
+        self._attempt.warn(message["why"])
 
     def count_runs(self, message: Message) -> Message:
         states = [run.state for run in self._selected(message)]

@@ -21,10 +21,14 @@ Write = Callable[[str, str | None], object]
 
 
 class Variables:
-    """The Variables as one process of a task sees them. Each read asks the agent, because other tasks can write."""
+    """The Variables as one process of a task sees them. Each read asks the agent, because other tasks can write.
+
+    Keys such as `a-b` and `a.b` have one secret. With mounts only the first gets it. Without, they share it as in
+    0.23.0, and the run has a warning.
+    """
 
     def __init__(self, attempt: Attempt) -> None:
-        self._attempt = attempt
+        self._attempt, self._shares = attempt, not attempt.dag["mounts"]
         self._local: dict[str, str | None] = {}
         named = {secret_name(VARIABLE, key): value for key, value in attempt.variables.items()}
         self._applied = {**named, **os.environ}  # from optimus.yaml; a secret takes precedence
@@ -32,10 +36,13 @@ class Variables:
     def get(self, key: str) -> str | None:
         """Return the value of a Variable; None = it has none. Raises Failure."""
         name = secret_name(VARIABLE, key)
-        if key in self._local:
-            return self._local[key]
+        if (own := self._local_name(key)) in self._local:
+            return self._local[own]
         value = self._stored(name, key)
         return self._applied.get(VARIABLE + key.upper(), self._applied.get(name)) if value is None else value
+
+    def _local_name(self, key: str) -> str:
+        return secret_name(VARIABLE, key) if self._shares else key
 
     def _stored(self, name: str, key: str) -> str | None:
         runs, at_start = self._attempt.runs, self._attempt.secrets.get(name)
@@ -45,7 +52,12 @@ class Variables:
             if getattr(failure.__cause__, "status", 0) != 404:  # from an agent of an earlier release
                 raise
             return at_start
-        value: str | None = found["value"] if found.get("key") in (None, key) else None
+        if (other := found.get("key")) not in (None, key):
+            if not self._shares:
+                return None
+            cure = "use keys that differ in a digit or a letter from A to Z"
+            self._attempt.warn(f"the Variables {other} and {key} share the value of the secret {name}; {cure}")
+        value: str | None = found["value"]
         self._hide(name, value)
         return value
 
@@ -55,7 +67,7 @@ class Variables:
         if lasts and not runs.has_agent:
             warn(f"the change of the Variable {key} ends with this task, because `prime job exec` has no agent")
         if not (lasts and runs.has_agent):
-            self._local[key] = value
+            self._local[self._local_name(key)] = value
             return
         if value is None and name in self._applied:
             raise Failure(f"the Variable {key} is in optimus.yaml, so a task cannot delete it; remove it there")
@@ -63,16 +75,22 @@ class Variables:
             self._send(name, key, value)
         except Failure as failure:
             raise Failure(f"the Variable {key} cannot be changed: {failure}") from failure
-        self._local.pop(key, None)
+        self._local.pop(self._local_name(key), None)
         self._hide(name, value)
 
     def _send(self, name: str, key: str, value: str | None) -> None:
-        try:
-            self._attempt.runs.request(_path(name), {"value": value, "key": key}, key=name)
-        except Failure as failure:
-            if getattr(failure.__cause__, "code", "") != "invalid":  # an agent of 0.23.0 takes no key
-                raise
-            self._attempt.runs.request(_path(name), {"value": value}, key=name)
+        """Write with the key if possible. A request without it changes the secret, whatever its key."""
+        if value is not None or not self._shares:
+            try:
+                self._attempt.runs.request(_path(name), {"value": value, "key": key}, key=name)
+            except Failure as failure:
+                harmless = ("invalid", "exists") if self._shares else ("invalid",)  # an agent of 0.23.0 takes no key
+                if getattr(failure.__cause__, "code", "") not in harmless:
+                    raise
+            else:
+                return
+        self._stored(name, key)  # warns of another key
+        self._attempt.runs.request(_path(name), {"value": value}, key=name)
 
     def _hide(self, name: str, value: str | None) -> None:
         """Keep a new sensitive value out of the XCom values, as well as the one that it replaces."""

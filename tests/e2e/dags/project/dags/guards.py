@@ -34,6 +34,29 @@ with DAG("by_alias", schedule=None):
 
     writes()
 
+with DAG("tolerated", schedule=None):
+
+    @task(outlets=[Alias("parts")])
+    def as_released(outlet_events=None):
+        """With mounts, each part would fail."""
+        Variable.set("eu/orders", "1")
+        read = Variable.get("EU_ORDERS")
+        Variable.set("eu_orders", "2")
+        written = Variable.get("eu/orders")
+        Variable.set("eu/orders", "3")
+        Variable.delete("eu.orders")
+        mark("tolerated", [read, written, Variable.get("eu/orders", None)])
+        Variable.set("inbox", "/usr/local/" + "airflow/data")
+        Variable.get("inbox")
+        Variable.delete("inbox")
+        outlet_events[Alias("parts")].add(Asset("s3://parts/a"), extra={"rows": "x" * 100_000})
+        if IS_2:
+            with airflow.settings.engine.begin() as writer:  # it has the lock of the scratch file
+                writer.exec_driver_sql("DELETE FROM connection")
+                airflow.models.DagRun.find(dag_id="guarded")
+
+    as_released()
+
 for name, schedule in {
     "on_a": [Asset("s3://parts/a")],
     "on_both": Asset("s3://parts/a") & Asset("s3://parts/b"),
