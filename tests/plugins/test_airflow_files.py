@@ -154,3 +154,15 @@ def test_a_kept_folder_with_files_that_are_not_sent_gets_a_warning(tmp_path: Pat
     source = AirflowConfig(dags="dags", requirements="r.txt", files=("sent",), keep=keep, env=env)
     found = [(one.key, one.message.split()[0]) for one in path_warnings(Packer(tmp_path), source)]
     assert found == [("airflow.env.DB", "/opt/airflow/a.db"), ("airflow.keep", "seeds")]
+
+
+@pytest.mark.parametrize(
+    "mounts", [{"/opt/airflow": "."}, {"/opt/airflow/dags": "dags", "/opt/airflow/out/a": "out/a"}]
+)
+def test_a_path_in_the_home_that_no_mount_has_gets_one_warning(tmp_path: Path, mounts: dict[str, str]) -> None:
+    paths = ("trips.csv", "trips.csv", "tmp/a", "dags/a.py", "out/a/b", "logs/a", "a.lock", "", "{folder}/a")
+    write(tmp_path, {"dags/a.py": "\n".join(f'"cat /opt/airflow/{path}"' for path in paths), "r.txt": ""})
+    keys = {"mounts": mounts, "keep": ("out/a",), "scratch": ("*.lock",)}
+    found = path_warnings(Packer(tmp_path), AirflowConfig(dags="/opt/airflow/dags", requirements="r.txt", **keys))
+    cures = [(one.line, one.message.split("`")[1]) for one in found]
+    assert cures == [(1, "/opt/airflow/data: data"), (3, "/opt/airflow/tmp: tmp")]

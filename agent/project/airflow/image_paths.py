@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -20,6 +21,7 @@ _AS_SEARCH_PATH: Final = re.compile(r"""template_searchpath\s*=\s*([\[(]\s*(["']
 _AS_DEFAULT: Final = re.compile(r"""AIRFLOW_HOME(["']\s*(,|\)\s*or)\s*(default=)?["']|:?-)$""")
 _TEXTS: Final = frozenset({".py", ".sh", ".bash", ".sql", ".yml", ".yaml", ".json", ".toml", ".ini", ".cfg", ".conf"})
 _OF_THE_IMAGE: Final = re.compile(r"(docker-)?compose\b.*\.ya?ml|airflow\.cfg|optimus\.yaml")
+_OF_EVERY_HOME: Final = ("logs", "config", "plugins", "airflow.*", ".*")
 _BYTES_MAX: Final = 1024 * 1024  # a larger file is data
 _EDITS_MAX: Final = 10  # warnings for one file
 
@@ -57,25 +59,68 @@ class _Use(NamedTuple):
 
 
 def path_warnings(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
-    """Yield a warning for each path of an image that a project without mounts uses, and for unsent kept files."""
-    yield from () if source.mounts else _of_the_image(packer, source)
+    """Yield a warning for each path of an image that tasks lack, and for unsent kept files."""
+    yield from _outside_mounts(packer, source) if source.mounts else _of_the_image(packer, source)
     yield from _not_sent(packer, source)
 
 
-def _of_the_image(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
+def _texts(packer: Packer, source: AirflowConfig) -> Iterator[tuple[str, str]]:
+    """Yield the name and the text of each sent file with code or settings, without its lines of comments."""
     root = packer.start("", ".")[0]
-    image = _Image(mounts_of(root, source.dags))
     for archive in packer.pack("", source.entries)[0].values():
         for name, member in archive.listing.files.items():
             path = root / name
             if path.suffix in _TEXTS and member.size <= _BYTES_MAX and not _OF_THE_IMAGE.fullmatch(path.name):
                 with suppress(OSError):  # it was removed just now
-                    yield from _in_file(name, path.read_text(errors="replace"), source, image)
+                    yield name, re.sub(r"(?m)^[ \t]*(#|--).*", "", path.read_text(errors="replace"))
+
+
+def _outside_mounts(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
+    """Yield a warning for each entry of the home that the DAGs name, and that is neither sent nor kept."""
+    if source.image:  # its home can have any file
+        return
+    pattern = re.compile(rf"(?<![\w.)}}/-]){re.escape(source.home)}/(\w[\w.{{}}-]*)(/?)")
+    root, folders, seen = packer.start("", ".")[0], source.dag_sources, set[str]()
+    for name, code in _texts(packer, source):
+        is_of_dags = any(folder == "." or is_within(name, folder) for folder in folders)
+        for found in pattern.finditer(code) if is_of_dags else ():
+            entry = found[1].rstrip(".}")
+            if entry not in seen and not _is_in_home(entry, source, root):
+                text = _about_unmounted(source.home, entry, is_folder=bool(found[2]) or "." not in entry)
+                yield Problem(name, code.count("\n", 0, found.start()) + 1, 1, "", text, Severity.WARNING)
+            seen.add(entry)
+
+
+def _is_in_home(entry: str, source: AirflowConfig, root: Path) -> bool:
+    """Return whether the home of a task has an entry, or may lose it."""
+    path = f"{source.home}/{entry}"
+    if any(fnmatchcase(entry, pattern.partition("/")[0]) for pattern in (*_OF_EVERY_HOME, *source.scratch)):
+        return True
+    if place := source.source_of(path):
+        has_kept = source.is_kept(place) or any(is_within(folder, place) for folder in source.keep or ())
+        return has_kept or (root / place).exists()
+    return any(is_within(target, path) for target in source.mounts)
+
+
+def _about_unmounted(home: str, entry: str, *, is_folder: bool) -> str:
+    folder = entry if is_folder and "{" not in entry else "data"
+    cure = f"add `{home}/{folder}: {folder}` to airflow.mounts and {folder} to airflow.keep"
+    if folder != entry:
+        cure = f"move it into {home}/{folder}, and {cure}"
+    return (
+        f"no mount has {home}/{entry}, so each task starts without it; if tasks share it, {cure}; "
+        "if it may vanish, list it in airflow.scratch"
+    )
+
+
+def _of_the_image(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
+    image = _Image(mounts_of(packer.start("", ".")[0], source.dags))
+    for name, code in _texts(packer, source):
+        yield from _in_file(name, code, source, image)
     yield from _in_variables(source.env, image)
 
 
-def _in_file(name: str, text: str, source: AirflowConfig, image: _Image) -> Iterator[Problem]:
-    code = re.sub(r"(?m)^[ \t]*(#|--).*", "", text)
+def _in_file(name: str, code: str, source: AirflowConfig, image: _Image) -> Iterator[Problem]:
     edits: dict[str, list[_Use]] = {}
     for use in image.uses(code):
         if not _works(use, code[max(0, use.start - 400) : use.start], source):

@@ -15,7 +15,16 @@ from tests.effort import effort
 from tests.plugins.namespaces import needs_mounts
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.system, needs_mounts]
+FAULTY = """
+with DAG("collides", schedule=None):
+    task(task_id="sets")(lambda: Variable.set("eu_orders", "2"))()
+
+with DAG("passes", schedule=None):
+    file = Path("/opt/airflow/trips.csv")
+    task(task_id="writes")(lambda: file.write_text("1"))() >> task(task_id="reads")(lambda: file.read_text())()
+"""
 MORE = {
+    "faulty.py": FAULTY,
     "named.py": 'with DAG("named", schedule=None):\n    task(task_id=Variable.get("token"))(lambda: 1)()\n',
     "loud.py": 'raise ValueError(Variable.get("token"))\n',
     "growing.py": 'with DAG("growing", schedule=None):\n'
@@ -47,7 +56,7 @@ def test_the_import_stores_no_variable_and_shows_no_secret(applied: tuple[DagPro
     project, said = applied
     client = project.agent.client()
     jobs = client.get(path("projects", "moved", "jobs"))["jobs"]
-    assert {job["name"] for job in jobs} == {"growing", "plain", "sales"}, said
+    assert {job["name"] for job in jobs} == {"collides", "growing", "passes", "plain", "sales"}, said
     assert "IMPORTED" not in json.dumps(client.get(path("projects", "moved", "secrets")))
     assert all(text in said for text in ("billing/named.py:", "billing/loud.py:9:", "ValueError: ***")), said
     assert "t0ken" not in said + project.logs(project.runs("import-of-dags.sales", 1)[0]["id"])
@@ -62,6 +71,23 @@ def test_a_run_warns_of_the_tasks_that_a_changed_variable_has_added(applied: tup
     assert "second" in message
     assert "prime job apply" in message
     assert project.agent.client().get(path("runs", run, "outputs"))["outputs"][0]["outputs"] == {"return_value": 1}
+
+
+def test_a_write_to_the_secret_of_another_imported_variable_fails(applied: tuple[DagProject, str]) -> None:
+    project = applied[0]
+    project.prime("secret", "import", "-", text='{"eu/orders": "1"}')
+    run = project.start("collides")
+    assert project.result(run) == ("failed", {"failed": "sets"}), project.logs(run)
+    assert "eu/orders" in project.log(run, "sets")[-1]
+
+
+def test_the_apply_and_the_run_name_the_cure_for_a_file_in_the_home(applied: tuple[DagProject, str]) -> None:
+    project, said = applied
+    assert "`/opt/airflow/data: data`" in said
+    run = project.start("passes")
+    assert project.result(run) == ("failed", {"success": "writes", "failed": "reads"}), project.logs(run)
+    (writes,) = (one for one in project.agent.run(run)["instances"] if one["name"] == "writes")
+    assert all(text in writes["attempts"][0]["message"] for text in ("trips.csv", "airflow.keep"))
 
 
 @long

@@ -105,7 +105,8 @@ def _differs(path: str, before: _File) -> bool:
 def sentence(verb: str, paths: Sequence[str]) -> str:
     """Return the message about files that a task has `changed` or `added`."""
     more = f" and {len(paths) - NAMED_MAX} more" if len(paths) > NAMED_MAX else ""
-    return (
-        f"the task has {verb} {', '.join(paths[:NAMED_MAX])}{more} in its own copy of the project, which no other task "
-        "sees; in optimus.yaml, list the folder in airflow.keep, or the file in airflow.scratch if it may vanish"
-    )
+    cure = "in optimus.yaml, list the folder in airflow.keep, or the file in airflow.scratch if it may vanish"
+    if any("/" not in path for path in paths):
+        cure = f"Airflow's home itself cannot be kept, so write into a folder such as data; {cure}"
+    named = ", ".join(paths[:NAMED_MAX]) + more
+    return f"the task has {verb} {named} in its own copy of the project, which no other task sees; {cure}"

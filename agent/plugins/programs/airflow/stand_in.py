@@ -110,8 +110,7 @@ class StandIn:
     def _fatal(self, lack: str) -> str:
         """Return the message about a missing path if it fails the task. A job without mounts only gets a warning."""
         if lack and not self._attempt.dag["mounts"]:
-            warn(f"warning: {lack}")
-            self._attempt.warning = self._attempt.warning or lack
+            self._attempt.warn(lack)
             self._view.missing.clear()
             return ""
         return lack
@@ -129,11 +128,13 @@ class StandIn:
     def _lost_files(self, *, may_fail: bool) -> str:
         """Warn of files that end with this attempt. Return an error instead if later tasks would read an old one."""
         attempt, (changed, added) = self._attempt, self._files.changes()
-        if added:
+        is_followed = any(attempt.task_id in task["after"] for task in attempt.dag["tasks"].values())
+        if added and is_followed and attempt.dag["mounts"]:  # the run shows why the next task may miss a file
+            attempt.warn(changes.sentence("added", added))
+        elif added:
             warn(f"warning: {changes.sentence('added', added)}")
         if not changed:
             return ""
-        is_followed = any(attempt.task_id in task["after"] for task in attempt.dag["tasks"].values())
         if may_fail and is_followed and attempt.dag["keep"] is not None:
             return changes.sentence("changed", changed)
         warn(f"warning: {changes.sentence('changed', changed)}")
