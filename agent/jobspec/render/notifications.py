@@ -36,6 +36,7 @@ EVENTS: Final = {
     "replay": "replay",
     "missed": "missed",
     "problem": "problem",
+    "approval": "approval",
 }
 """The valid values of `on`, and their events."""
 SLA_MISS: Final = "sla_miss"

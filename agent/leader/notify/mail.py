@@ -60,7 +60,7 @@ def payload(notice: Notice) -> Mail:
     lines = [first, "", *map(_printable, (*explanation(notice), *details_of(notice)))]
     if notice.link:
         lines += ["", notice.link]
-    if event.run_id and event.kind is not EventKind.REPLAY:
+    if event.run_id and event.kind not in {EventKind.REPLAY, EventKind.APPROVAL}:
         lines += ["", f"prime run explain {event.run_id}"]
     subject = first if len(first) <= SUBJECT_CHARACTERS else f"{first[:SUBJECT_CHARACTERS]}..."
     return Mail(notice.address.url, notice.rule.name, event.id, event.at_ms, subject, "\n".join(lines))

@@ -37,6 +37,7 @@ class Cause:
         upstream: what holds up the run; "" = nothing.
         data: the days of the data of its ticks; None = the job has no window.
         tables: the first of the `table_count` dbt models that a failed run affects, the failed ones first.
+        approval: a sentence about the question that the run waits for, such as who may decide; "" = none.
     """
 
     error: str = ""
@@ -44,6 +45,7 @@ class Cause:
     data: DataDays | None = None
     tables: tuple[str, ...] = ()
     table_count: int = 0
+    approval: str = ""
 
 
 NO_CAUSE: Final = Cause()
@@ -72,6 +74,8 @@ def link_of(event: Event, public_url: str) -> str:
     if event.kind is EventKind.REPLAY:
         return f"{console}/replays/{event.run_id}"
     log = f"{event.instance}/{event.attempt}" if event.kind is EventKind.RETRY else event.failed
+    if event.kind is EventKind.APPROVAL:
+        return f"{console}/runs/{event.run_id}?question={quote(event.instance)}"
     return f"{console}/runs/{event.run_id}" + (f"?instance={quote(log)}" if log else "")
 
 
@@ -142,6 +146,8 @@ def summary(notice: Notice) -> str:
         return _problem_summary(event.problem, gone=event.state == PROBLEM_GONE)
     what = f"{event.project}/{event.job}" + (f" ({event.instance})" if event.instance else "")
     what += f" for {cause.data.label}" if cause.data is not None and event.kind is not EventKind.REPLAY else ""
+    if event.kind is EventKind.APPROVAL:
+        return f"{what} is waiting for approval"
     if cause.upstream and event.kind is EventKind.FAILURE:
         return f"{what} did not start, because of {cause.upstream}"
     runs = f"{event.ticks} scheduled runs" if event.ticks > 1 else "a scheduled run"
@@ -173,13 +179,24 @@ def explanation(notice: Notice) -> list[str]:
     event, cause, facts = notice.event, notice.cause, notice.event.problem
     if facts is not None and event.state == PROBLEM_GONE:
         return []
+    if event.kind is EventKind.APPROVAL:
+        return _question(notice)
     lines = [f"error: {cause.error}"] if cause.error else []
+    lines += [cause.approval] if cause.approval else []
     lines += [f"tables: {_some(cause.tables, cause.table_count)}"] if cause.tables else []
     if facts is not None:
         lines += [f"blocks: {_some(facts.blocked, facts.blocked_count)}"] if facts.blocked else []
         lines += [f"repair: {facts.command}"] if facts.command else []
         lines += [f"note: {advice}" for advice in facts.advice]
     return lines
+
+
+def _question(notice: Notice) -> list[str]:
+    """Return a question and how to answer it. It is quoted, so that none of its lines looks like one of prime."""
+    event = notice.event
+    where = "the link below" if notice.link else f"the run in the console, or type `prime run show {event.run_id}`"
+    quoted = (f"> {line}" for line in event.message.splitlines())
+    return [*quoted, "", *filter(None, [notice.cause.approval]), f"To answer, open {where}.", ""]
 
 
 def details_of(notice: Notice) -> list[str]:

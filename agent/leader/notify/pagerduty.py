@@ -47,10 +47,12 @@ def payload(notice: Notice, url: str) -> Message:
         "dedup_key": _incident(event),
     }
     if not resolves:
+        is_question = event.kind is EventKind.APPROVAL  # nothing has failed
+        detail, severity = (event.message, "info") if is_question else (notice.cause.error, "error")
         sent["payload"] = {
-            "summary": ": ".join(filter(None, (summary(notice), notice.cause.error)))[:SUMMARY_CHARACTERS],
+            "summary": ": ".join(filter(None, (summary(notice), detail)))[:SUMMARY_CHARACTERS],
             "source": f"prime/{event.project}/{event.job}",
-            "severity": SEVERITIES.get(notice.rule.severity.lower(), "error"),
+            "severity": SEVERITIES.get(notice.rule.severity.lower(), severity),
             "timestamp": timestamp(event.at_ms),
             "component": event.job,
             "group": event.project,

@@ -20,6 +20,7 @@ import msgspec
 
 from agent.leader.notify.notice import Notice, details_of, explanation, summary
 from agent.leader.notify.post import DeliveryResult, Message, WebhookClient
+from agent.runtable.rows.notification_rows import EventKind
 
 SLACK_CHARACTERS: Final = 4_000  # per text; Slack advises against more and truncates it at 40,000
 SLACK_PAUSE_MS: Final = 1_000  # a channel accepts one message a second, with short bursts
@@ -68,6 +69,7 @@ class SlackPost:
     to: str
     event_id: str
     text: str
+    is_plain: bool = False
 
 
 def payload(notice: Notice, api: str) -> Message | SlackPost:
@@ -79,18 +81,25 @@ def payload(notice: Notice, api: str) -> Message | SlackPost:
     rule, address, event_id = notice.rule, notice.address, notice.event.id
     if address.key:
         to = rule.name if "@" in rule.name and "://#" not in rule.channel else f"#{rule.name}"
-        return SlackPost(api, address.key, to, event_id, _text(notice))
+        return SlackPost(api, address.key, to, event_id, _text(notice), _is_plain(notice))
     by_mail = "@" in rule.name
-    body = (
+    body: dict[str, object] = (
         {"text": _text(notice, f"for {rule.name}")} if by_mail else {"channel": f"#{rule.name}", "text": _text(notice)}
     )
+    body |= {"mrkdwn": False} if _is_plain(notice) else {}
     headers = {"Content-Type": "application/json", "Idempotency-Key": event_id}
     return Message(address.url, headers, json.dumps(body).encode(), SLACK_PAUSE_MS, SLACK_REFUSALS)
 
 
+def _is_plain(notice: Notice) -> bool:
+    """Return whether Slack must not format a message. `*`, `_` and `~` have no escape, and would change a question."""
+    return notice.event.kind is EventKind.APPROVAL
+
+
 def _text(notice: Notice, *more: str) -> str:
     """Return the text of a message for Slack. `&`, `<` and `>` are markup there, so they are escaped."""
-    last_line = f"\n<{notice.link}|Open in the console>" if notice.link else ""
+    link = notice.link if _is_plain(notice) else f"<{notice.link}|Open in the console>"
+    last_line = f"\n{link}" if notice.link else ""
     lines = (summary(notice), *explanation(notice), ", ".join((*details_of(notice), *more)))
     text = "\n".join(lines)[: SLACK_CHARACTERS - len(last_line)]
     return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;") + last_line
@@ -173,6 +182,7 @@ class SlackClient:
         refused: list[_Failure] = []
         for receiver in (receiver for receiver in receivers if receiver not in reached):
             arguments = {"channel": receiver, "text": post.text, "as_user": "true", "unfurl_links": "false"}
+            arguments |= {"mrkdwn": "false"} if post.is_plain else {}
             try:
                 await self._call(post, "chat.postMessage", _Status, **arguments)
             except _Failure as failure:

@@ -5,9 +5,12 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import InstanceState, Origin, Run, RunState
+from agent.runtable.table import Table
 
 LATE_MS: Final = 5 * 60_000
+ASKING: Final = "waiting for approval"
 
 
 class Progress(StrEnum):
@@ -17,6 +20,7 @@ class Progress(StrEnum):
     QUEUED = "queued"  # could start: for a slot, a pool, or an earlier run of its job
     LATE = "late"  # the same, by its schedule, for longer than LATE_MS
     RUNNING = "running"
+    APPROVAL = "approval"  # an instance is waiting for approval; others may run
 
 
 def progress_of(run: Run, now_ms: int) -> Progress:
@@ -24,9 +28,21 @@ def progress_of(run: Run, now_ms: int) -> Progress:
     if _waits(run):
         return Progress.WAITING
     if run.state is not RunState.QUEUED:
-        return Progress.RUNNING
+        return Progress.APPROVAL if asks(run) else Progress.RUNNING
     late_ms = late_from_ms(run)
     return Progress.LATE if late_ms is not None and late_ms <= now_ms else Progress.QUEUED
+
+
+def asks(run: Run) -> bool:
+    """Return whether a run is waiting for approval."""
+    return any(instance.asks for instance in run.instances)
+
+
+def asking_ticks(table: Table, project: str, job: str) -> list[int]:
+    """Return the ticks of a job whose runs are waiting for approval, in order."""
+    unfinished = table.listing.newest(project, job) if table.asking else ()
+    runs = [table.rows.runs[run_id] for run_id in unfinished if run_id in table.asking]
+    return sorted({run.scheduled_at_ms for run in runs if run.origin in TICK_ORIGINS})
 
 
 def late_from_ms(run: Run) -> int | None:

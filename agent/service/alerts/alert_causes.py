@@ -17,6 +17,7 @@ from agent.leader.notify.notice import NO_CAUSE, Cause
 from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.notification_rows import Event, EventKind
 from agent.runtable.views.explain_gates import gate_sentence
+from agent.runtable.views.run_progress import ASKING, asks
 from agent.service.auth.reach import Reach
 from agent.service.data_days import DataDayFinder
 from agent.service.problems.endings import Endings
@@ -25,13 +26,14 @@ from agent.service.queries import Queries
 from agent.service.tables.failed_models import FailedModels
 from agent.store.errors import StoreError
 from agent.util.table_names import short_name
-from agent.util.timestamps import milliseconds
+from agent.util.text import listed
+from agent.util.timestamps import milliseconds, moment
 
 log: Final = logging.getLogger(__name__)
 
 PATIENCE_S: Final = 5.0  # an alert waits no longer for its cause
 TABLES_MAX: Final = 5
-_WITH_CAUSE: Final = frozenset({EventKind.FAILURE, EventKind.RETRY, EventKind.SLA_MISS})
+_WITH_CAUSE: Final = frozenset({EventKind.FAILURE, EventKind.RETRY, EventKind.SLA_MISS, EventKind.APPROVAL})
 
 
 def reach_of_alerts(project: str, namespace: str) -> Reach:
@@ -71,11 +73,15 @@ class AlertCauses:
         try:
             async with asyncio.timeout(PATIENCE_S):
                 run = await self._queries.run(event.run_id)
+                if event.kind is EventKind.APPROVAL:
+                    return Cause(approval=_who_decides(run, event))
                 if event.failed:
                     found = Cause(error=await self._error_line(run, event))
                     damage = await self._models.of_run(run)
                     tables = [short_name(one.table, run.project) for one in damage.models] if damage.spared else []
                     return replace(found, tables=tuple(tables[:TABLES_MAX]), table_count=len(tables))
+                if event.kind is EventKind.SLA_MISS and asks(run):
+                    return Cause(approval=f"The run is {ASKING}.")
                 if run.shut_by is not None:
                     windows = await self._days.of_jobs([f"{run.shut_by.plan.project}/{run.shut_by.plan.job}"])
                     found = Cause(upstream=windows.dated(gate_sentence(run.shut_by), f"{run.project}/{run.job}"))
@@ -108,3 +114,12 @@ class AlertCauses:
         ticks = root.ticks
         tick = f"{ticks.project}/{ticks.job} {labelled(ticks.data, milliseconds(ticks.last))}"
         return Cause(error=root.output, upstream=f"{tick}: {ticks.kind.replace('_', ' ')} ({root.why})")
+
+
+def _who_decides(run: Run, event: Event) -> str:
+    """Return who may answer the question of an event, and until when. A late delivery can find it closed."""
+    instance = run.instance(event.instance)
+    if instance is None or instance.number != event.attempt or (question := instance.open_question) is None:
+        return "This question is no longer open."
+    until = moment(min(filter(None, (instance.due_ms, run.end_due_ms))))
+    return f"{listed(question.by) or 'Any operator'} may decide until {until:%Y-%m-%d %H:%M} UTC."

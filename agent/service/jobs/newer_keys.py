@@ -15,9 +15,11 @@ from functools import cache
 import msgspec
 
 from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.render.notifications import targets_of
 from agent.jobspec.template.functions import FUNCTIONS
 from agent.jobspec.timing import time_lists
 from agent.runtable import levels
+from agent.runtable.rows.notification_rows import EventKind
 from agent.service.context import Context
 from prime._contract import MOUNTS
 
@@ -62,6 +64,8 @@ def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
     if time_lists.is_list(blob.job.schedule.interval):
         yield "the key schedule.times"
+    if any(target.on == EventKind.APPROVAL for target in targets_of(blob.job)):
+        yield "a notification `on: approval`"
     texts = (msgspec.json.encode(blob.job), *assets)
     if any(MOUNTS in task.config for task in (blob.job.task, *(blob.job.steps or ()))):
         yield "airflow.mounts"
