@@ -167,6 +167,7 @@ def _runs(tally: statistics.Tally) -> Iterator[Measurement]:
     yield "prime_runs_waiting", _by_label(tally.waiting)
     yield "prime_runs_late", tally.late
     yield "prime_instances_blocked", tally.blocked
+    yield "prime_approvals_open", tally.asking
     yield (
         "prime_instances",
         _by_label({state: count for state, count in tally.instances.items() if state not in INSTANCE_FINAL}),

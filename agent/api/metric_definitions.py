@@ -130,7 +130,8 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
             "prime_runs_late",
             "Runs by a schedule that could have started 5 minutes ago. They wait for a slot, a pool or an earlier run.",
         ),
-        Metric("prime_instances", "Tasks and hooks of unfinished runs.", ("state",)),
+        Metric("prime_instances", "Tasks and hooks of unfinished runs, except those waiting for approval.", ("state",)),
+        Metric("prime_approvals_open", "Instances that are waiting for approval."),
         Metric(
             "prime_instances_blocked",
             "Instances whose last attempt could not start, because something that it needs is missing.",
@@ -223,7 +224,11 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
             ("state",),
         ),
         Metric("prime_attempts_started_total", "Attempts started by the agent."),
-        Metric("prime_attempts_ended_total", "Attempts that ended on the agent.", ("executor", "reason")),
+        Metric(
+            "prime_attempts_ended_total",
+            "Attempts that ended on the agent. The reason `approval` is no failure.",
+            ("executor", "reason"),
+        ),
         Metric("prime_attempts_unproven", "Attempts whose end the agent cannot prove. It keeps trying to stop them."),
         Metric("prime_disk_free_inodes", "Free inodes of that disk."),
         Metric("prime_disk_inodes", "All inodes of that disk; 0 if its file system does not count them."),

@@ -21,6 +21,7 @@ from agent.runtable.rows.notification_rows import Event
 from agent.runtable.rows.schedule_rows import Missed, Off
 from agent.runtable.views.explain import Explanation
 from agent.runtable.views.explain_gates import GateExplanation, what_of
+from agent.runtable.views.run_progress import asks
 from agent.service import Accepted
 from agent.service.data_days import JobWindows
 from agent.service.jobs.schedules import ForeignTick, PastTicks, Schedules
@@ -279,7 +280,9 @@ def tick(row: PastTicks) -> schedule_schema.TickView:
             message=row.message if isinstance(row, Missed) else "",
         )
     at = moment(row.scheduled_at_ms)
-    return schedule_schema.TickView(first=at, last=at, count=1, run=row.id, state=row.state, reason=row.reason)
+    return schedule_schema.TickView(
+        first=at, last=at, count=1, run=row.id, state=row.state, reason=row.reason, asking=asks(row)
+    )
 
 
 def project(name: str, row: Project, environment: str) -> c.ProjectView:
@@ -326,6 +329,7 @@ def gate_explanation(row: GateExplanation, days: JobWindows, own: str) -> r.Gate
                 run=each.run_id or None,
                 scheduled_at=maybe(each.scheduled_at_ms),
                 state=each.state,
+                asking=each.asking,
                 data=None if each.scheduled_at_ms is None else days.of(each.job, each.scheduled_at_ms),
             )
             for each in row.awaited

@@ -186,6 +186,7 @@ class AwaitedView(TypedDict, closed=True):
     scheduled_at: str | None
     state: str
     data: DataDays | None
+    asking: bool
 
 BackfillBody = TypedDict("BackfillBody", {
     "from": str,
@@ -315,6 +316,7 @@ class DayCell(TypedDict, closed=True):
     unloaded: int
     first: str | None
     last: str | None
+    asking: int
 
 class DayTickView(TypedDict, closed=True):
     scheduled_at: str
@@ -643,7 +645,7 @@ class JobSpecFile(TypedDict):
     archives: NotRequired[Mapping[str, str]]
     matches: NotRequired[Sequence[str]]
 
-JobState: TypeAlias = Literal["cancelled", "disabled", "failed", "late", "none", "queued", "running", "skipped", "stale", "success", "upstream_failed", "waiting"]
+JobState: TypeAlias = Literal["approval", "cancelled", "disabled", "failed", "late", "none", "queued", "running", "skipped", "stale", "success", "upstream_failed", "waiting"]
 
 class JobStateView(TypedDict, closed=True):
     project: str
@@ -1202,9 +1204,10 @@ class ProblemsAnswer(TypedDict, closed=True):
     failed_event_count: int
     ending_schedules: list[EndingScheduleView]
     ending_schedule_count: int
+    asking_runs: int
     meta: MetaView
 
-Progress: TypeAlias = Literal["late", "queued", "running", "waiting"]
+Progress: TypeAlias = Literal["approval", "late", "queued", "running", "waiting"]
 
 class ProjectBody(TypedDict):
     config: NotRequired[Mapping[str, str] | None]
@@ -1409,6 +1412,7 @@ class ReplayView(TypedDict, closed=True):
     audit: list[AuditView]
     repair: str | None
     backfill: BackfillView | None
+    asking: list[str]
 
 class ReplayedJobView(TypedDict, closed=True):
     project: str
@@ -1743,6 +1747,7 @@ class TableTickView(TypedDict, closed=True):
     why: str
     output: str
     data: DataDays | None
+    asking: bool
 
 class TableView(TypedDict, closed=True):
     name: str
@@ -1785,6 +1790,7 @@ class TickRangeView(TypedDict, closed=True):
     stale: bool
     dismissed: bool
     run: str | None
+    asking: int
     data: DataDays | None
 
 TickState: TypeAlias = Literal["blocked", "cancelled", "cancelled_after_task", "disabled", "dismissed", "due", "earlier", "failed", "failed_after_task", "failed_elsewhere", "failures", "followed_failed", "followed_skipped", "following", "forgotten", "input_skipped", "invalid", "late", "lost", "marked_failed", "none", "outage", "overlap_cancelled", "overlap_skipped", "restored", "running", "skipped", "stale", "started_late", "success", "upstream_failed"]
@@ -1797,6 +1803,7 @@ class TickView(TypedDict, closed=True):
     state: str
     reason: str | None
     message: str
+    asking: bool
     data: DataDays | None
 
 class TicksAnswer(TypedDict, closed=True):

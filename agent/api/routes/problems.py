@@ -107,7 +107,9 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     notes = await paced(upstream_notes(table, scope, reach(request)))
     if needs_agents(table):
         notes += await paced(absence_notes(table, await silent_ms(context), scope, reach(request)))
-    report = msgspec.structs.replace(report, notes=notes)
+    within, asking = reach(request), (table.rows.runs[run_id] for run_id in table.asking)
+    jobs = (f"{run.project}/{run.job}" for run in asking if within.has(run.project, run.namespace))
+    report = msgspec.structs.replace(report, notes=notes, asking_runs=sum(scope.has(table, key) for key in jobs))
     if not sent.problem:
         events, index = await context.service.failed_events.of([scope], caller(request), newest)
         events = [one for one in events if days is None or days.first <= moment(one.received_ms).date() <= days.last]

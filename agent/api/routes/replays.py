@@ -20,6 +20,7 @@ from agent.errors import Refusal
 from agent.runtable.notify.notifications import is_forgotten
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Progress, Replay, ReplayJob
+from agent.runtable.views.run_progress import asks
 from agent.service import ReplayRequest
 from agent.service.data_days import JobWindows
 from agent.service.replays.replays import AcceptedReplay, Replays
@@ -55,6 +56,7 @@ async def _view(request: web.Request, whole: Replay) -> r.ReplayView:
         counts=row.counts,
         jobs=jobs,
         runs=[run.id for run in replays.parts.unfinished(whole, own)],
+        asking=[run.id for run in replays.parts.unfinished(whole, own) if asks(run)],
         round=row.round,
         parallel=plan.parallel,
         reverse=plan.reverse,

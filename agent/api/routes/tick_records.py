@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from typing import Final
 
 from aiohttp import web
@@ -14,6 +15,7 @@ from agent.jobspec.data_windows import DataDays
 from agent.jobspec.timing import time_lists
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.schedule_rows import Timetable
+from agent.runtable.views.run_progress import ASKING, asking_ticks
 from agent.service.board.day_grid import JobFilter
 from agent.service.board.replay_grid import ReplayGrid
 from agent.service.schedules.recorded_ticks import MEANING, TickRange
@@ -32,8 +34,12 @@ async def _record(request: web.Request, parameters: c.RecordQuery) -> c.RecordAn
     record, terms = rows.records[f"{project}/{job}"], rows.schedules[f"{project}/{job}"].terms
     ended = [_timetable(period.timetable, period.after, period.until_ms) for period in record.periods]
     days = await context.service.data_days.of_jobs([f"{project}/{job}"])
+    asking = asking_ticks(context.service.context.replica.table, project, job)
     return c.RecordAnswer(
-        ranges=[_range(one, days.of(f"{project}/{job}", one.first_ms, one.last_ms)) async for one in in_slices(ranges)],
+        ranges=[
+            _range(one, days.of(f"{project}/{job}", one.first_ms, one.last_ms), asking)
+            async for one in in_slices(ranges)
+        ],
         more=more,
         complete=record.filled,
         timetables=[*ended, _timetable(terms.timetable, terms.after, None)],
@@ -42,13 +48,15 @@ async def _record(request: web.Request, parameters: c.RecordQuery) -> c.RecordAn
     )
 
 
-def _range(ticks: TickRange, data: DataDays | None) -> c.TickRangeView:
+def _range(ticks: TickRange, data: DataDays | None, asking_ms: list[int]) -> c.TickRangeView:
+    asking = bisect_right(asking_ms, ticks.last_ms) - bisect_left(asking_ms, ticks.first_ms)
     return c.TickRangeView(
         first=moment(ticks.first_ms),
         last=moment(ticks.last_ms),
         count=ticks.count,
         state=ticks.state,
-        why=MEANING[ticks.state],
+        why=f"{asking} {ASKING}" if asking else MEANING[ticks.state],
+        asking=asking,
         stale=ticks.stale,
         dismissed=ticks.dismissed,
         run=ticks.run_id or None,

@@ -238,6 +238,7 @@ class GridRunView(View, frozen=True):
     - `state`, `seconds`: as in `RecentRunView`.
     - `why`: why it failed, "" if it did not.
     - `cells`: the state of each instance in the order of `GridAnswer.instances`, null if the run does not have it.
+      `approval` means that it is waiting for approval.
     - `attempts`: the number of attempts of each.
     """
 

@@ -27,6 +27,7 @@ class TickRangeView(View, frozen=True):
     - `stale`: they have read data that has changed since.
     - `dismissed`: an operator or an upgrade has decided that they need no repair.
     - `run`: the newest run of a single tick. Null for several ticks, without a run, or if it ended long ago.
+    - `asking`: how many of them are waiting for approval.
     """
 
     first: datetime
@@ -37,6 +38,7 @@ class TickRangeView(View, frozen=True):
     stale: bool
     dismissed: bool
     run: str | None
+    asking: int = 0
     data: DataDays | None = None
 
 

@@ -108,7 +108,7 @@ class ReplayView(View, frozen=True):
     - `passed`: the number of ticks that were skipped because of `reprocess`.
     - `counts`: the number of ticks by the final state of their run.
     - `jobs`: the requested job, then the jobs downstream of it.
-    - `runs`: the ids of its unfinished runs.
+    - `runs`: the ids of its unfinished runs. `asking`: those of them that are waiting for approval.
     - `round`: 1, and one more after each resume.
     - `why`: what the replay waits for, since `since` and until `until` at the latest.
     - `repair`: the id of the repair of which it is a part, null if none.
@@ -144,6 +144,7 @@ class ReplayView(View, frozen=True):
     audit: list[AuditView]
     repair: str | None = None
     backfill: BackfillView | None = None
+    asking: list[str] = msgspec.field(default_factory=list)
 
 
 class ReplayAnswer(View, frozen=True):

@@ -462,6 +462,7 @@ class AwaitedView(View, frozen=True):
 
     `state` is the state of that run, or why the tick has none: `missing` = it has no run yet, `missed` = only a replay
     gives it one. For `disabled` and `earlier` (than its schedule began here) nothing waits.
+    `asking`: that run is waiting for approval.
     """
 
     job: str
@@ -469,6 +470,7 @@ class AwaitedView(View, frozen=True):
     scheduled_at: datetime | None
     state: str
     data: DataDays | None = None
+    asking: bool = False
 
 
 class GateExplanationView(GateView, frozen=True):

@@ -125,6 +125,7 @@ class TickView(View, frozen=True):
     - `state`: the state of the run, or `missed`.
     - `reason`: of a run as in the run. Of missed ticks: `outage`, `late`, `disabled`, `restored`, `replayed`,
       `imported`, `invalid`, `failures`, `followed_failed`, `followed_skipped`.
+    - `asking`: its run is waiting for approval.
     """
 
     first: datetime
@@ -134,6 +135,7 @@ class TickView(View, frozen=True):
     state: str
     reason: str | None
     message: str = ""
+    asking: bool = False
     data: DataDays | None = None
 
 

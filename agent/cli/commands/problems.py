@@ -156,6 +156,8 @@ def _summary(response: api.ProblemsAnswer) -> str:
     stale = f"; {count(response['stale_ticks'], 'stale tick')}" if response["stale_ticks"] else ""
     events = f"; {count(response['failed_event_count'], 'failed event')}" if response.get("failed_event_count") else ""
     events += f"; {count(ending, 'ending schedule')}" if (ending := response.get("ending_schedule_count")) else ""
+    if asking := response.get("asking_runs"):
+        events += f"; {count(asking, 'run')} {formatting.ASKING}, see `prime approval list`"
     if not response["open_ticks"]:
         return f"no missing ticks{stale}{events}"
     ticks, jobs = count(response["open_ticks"], "missing tick"), count(response["open_jobs"], "job")

@@ -419,7 +419,10 @@ def _show(replay: api.ReplayView) -> None:
         ],
     )
     click.echo(f"{', '.join(options)}; by {replay['requested_by']}")
-    click.echo(f"ended: {_counted(replay) or 'none yet'}; running: {', '.join(replay['runs']) or 'none'}")
+    asking = replay.get("asking", [])  # older agents do not send it
+    running = ", ".join(run_id for run_id in replay["runs"] if run_id not in asking) or "none"
+    waiting = f"; {formatting.ASKING}: {', '.join(asking)}" if asking else ""
+    click.echo(f"ended: {_counted(replay) or 'none yet'}; running: {running}{waiting}")
     until = (
         f", until {formatting.cell(replay['until'])} at most"
         if replay["until"] and replay["finished_at"] is None

@@ -136,7 +136,7 @@ def show_ticks(response: api.TicksAnswer) -> None:
         (
             _ticks_of(tick),
             tick["run"],
-            tick["state"],
+            formatting.ASKING if tick.get("asking") else tick["state"],
             formatting.day(tick),
             ": ".join(filter(None, (tick["reason"], tick["message"]))) or None,
         )
@@ -186,7 +186,7 @@ def _show_record(response: api.RecordAnswer) -> None:
     rows = []
     for each in response["ranges"]:
         flags = ["stale"] * each["stale"] + ["dismissed"] * each["dismissed"]
-        state = ", ".join((each["state"], *flags))
+        state = ", ".join((formatting.ASKING if each.get("asking") == each["count"] else each["state"], *flags))
         rows.append((_ticks_of(each), state, each["run"], formatting.day(each), each["why"] or None))
     formatting.table(["TICKS", "STATE", "RUN", "DATA", "WHY"], rows)
     if not rows:

@@ -209,7 +209,7 @@ def _show_ticks(ticks: Sequence[api.TableTickView], names: _Names) -> None:
             tick["scheduled_at"],
             *([names.jobs([tick["job"]])] if several else []),
             formatting.day(tick) or tick["day"] or tick["until"],
-            "stale" if tick["cell"] == "stale" else tick["state"],
+            formatting.ASKING if tick.get("asking") else "stale" if tick["cell"] == "stale" else tick["state"],
             _rows(tick),
             tick["run"],
             ": ".join(filter(None, (tick["why"], tick["output"]))) or None,

@@ -17,6 +17,7 @@ from agent.runtable.ticks import paused_dags
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, counted_ticks, is_met
 from agent.runtable.ticks.tick_runs import ENDED_AS, run_state
 from agent.runtable.views.explain_past import TICK_BEFORE, describe_past, why_behind
+from agent.runtable.views.run_progress import ASKING
 from agent.util.timestamps import timestamp
 
 AWAITED_MAX: Final = 1000  # shown per gate, those that keep it closed first (P12)
@@ -44,12 +45,14 @@ class Awaited:
         run_id: "" = there is no run yet.
         scheduled_at_ms: of a tick.
         state: that of the run, or what its absence means (`NoRun`).
+        asking: the run is waiting for approval.
     """
 
     job: str
     run_id: str
     scheduled_at_ms: int | None
     state: str
+    asking: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +122,9 @@ def _past(table: Table, run: Run, gate: Gate) -> GateExplanation:
     awaited: tuple[Awaited, ...] = ()
     if before is not None:
         state = before.row.state if before.row is not None else ENDED_AS.get(before.state, before.state)
-        awaited = (Awaited(f"{run.project}/{run.job}", before.run_id, before.tick_ms, state),)
+        awaited = (
+            Awaited(f"{run.project}/{run.job}", before.run_id, before.tick_ms, state, before.run_id in table.asking),
+        )
     return GateExplanation(
         gate.plan.kind, what_of(gate), gate.state, why, gate.since_ms, gate.due_ms, len(awaited), awaited
     )
@@ -130,13 +135,13 @@ def _awaited(table: Table, gate: Gate, final_states: Mapping[str, str]) -> list[
     job = f"{plan.project}/{plan.job}"
     if plan.kind is GateKind.RUN:
         state = run_state(table, plan.run_id) or final_states.get(plan.run_id, FORGOTTEN)
-        return [Awaited(job, plan.run_id, None, state)]
+        return [Awaited(job, plan.run_id, None, state, plan.run_id in table.asking)]
     found = []
     for tick_ms in counted_ticks(table, plan):
         run_id, state = awaited_tick(table, plan, tick_ms)
         if state is NoRun.MISSING and gate.state is GateState.OPEN:  # so the run existed
             state = FORGOTTEN
-        found.append(Awaited(job, run_id, tick_ms, state))
+        found.append(Awaited(job, run_id, tick_ms, state, run_id in table.asking))
     return found
 
 
@@ -185,7 +190,7 @@ def _why(gate: Gate, awaited: list[Awaited]) -> str:
 def _progress(gate: Gate, awaited: list[Awaited]) -> str:
     """Return how far the awaited runs are, and the command that creates those which the schedule does not."""
     if len(awaited) == 1:
-        state = awaited[0].state
+        state = ASKING if awaited[0].asking else awaited[0].state
         progress = f"it has {_NO_RUN[state]}" if isinstance(state, NoRun) else f"it is {state}"
     else:
         counts = Counter(run.state for run in awaited)

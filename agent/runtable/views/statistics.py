@@ -42,6 +42,7 @@ class Tally:
 
     Attributes:
         runs, instances: by state.
+        asking: instances that are waiting for approval. `instances` lacks them, because they wait for no retry.
         blocked: instances whose last attempt could not start, because something that it needs is missing.
         waiting: runs that have not begun: held (*place*), or with closed *gates*.
         late: runs that could have started long ago (`run_progress.py`).
@@ -50,7 +51,7 @@ class Tally:
     def __init__(self, now_ms: int = 0) -> None:
         """Start with zero. now_ms: the time at which a run is late."""
         self._now_ms = now_ms
-        self.late = self.blocked = 0
+        self.late = self.blocked = self.asking = 0
         self.runs: dict[str, int] = {RunState.QUEUED: 0, RunState.RUNNING: 0}
         self.instances: dict[str, int] = dict.fromkeys(InstanceState, 0)
         self.waiting = {"place": 0, "gates": 0}
@@ -63,7 +64,9 @@ class Tally:
             self.runs[run.state] += 1
             self.late += progress_of(run, self._now_ms) is Progress.LATE
             for instance in run.instances:
-                self.instances[instance.state] += 1
+                asks = instance.asks
+                self.instances[instance.state] += not asks
+                self.asking += asks
                 self.blocked += instance.blocked
             if not run.begun:
                 self.waiting["place" if run.held else "gates"] += 1

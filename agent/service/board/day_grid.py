@@ -19,6 +19,7 @@ from agent.jobspec.data_windows import Bounds, DataWindows
 from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing.cron import load_location
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.views.run_progress import asking_ticks
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
@@ -27,7 +28,7 @@ from agent.service.jobs.schedules import LOOKED_AT_MAX, SLICE
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problems import Problems
 from agent.service.problems.queued_ticks import Backfills
-from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
+from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of, one_tick
 from agent.service.schedules.recorded_ticks import TickRange, ranges_within
 from agent.service.schedules.undecided_ticks import EARLIER
 from agent.store.errors import BlobError
@@ -56,6 +57,7 @@ class DayCell(msgspec.Struct, frozen=True):
       ticks. They count as a `gap`, and a backfill loads them. For a job whose schedule has ended, only `by=data` counts
       ticks from before the schedule began here.
     - `first`, `last`: the first and the last tick, null if there is none.
+    - `asking`: how many are waiting for approval. They count as `running`, unless they are missing.
     """
 
     state: str
@@ -65,6 +67,7 @@ class DayCell(msgspec.Struct, frozen=True):
     unloaded: int
     first: datetime | None
     last: datetime | None
+    asking: int = 0
 
 
 class JobDays(msgspec.Struct, frozen=True):
@@ -210,6 +213,7 @@ def _cells(finder: OpenTickFinder, key: str, days: _Spans, *, needs_all: bool, e
         chain((each for each in ticks if each.state in _COMING), _queued(finder, key, ticks)),
         (each for each in ticks if each.state == TickState.SUCCESS),
         (each for each in ticks if each.state == EARLIER and needs_all),
+        (one_tick(key, tick_ms, TickState.RUNNING) for tick_ms in asking_ticks(finder.table, project, job)),
     )
     counts = zip(*(_by_day(timeline, spans, some) for some in kinds), strict=True)
     return [_cell(span, next(counts)) if span else DayCell("none", 0, 0, 0, 0, None, None) for span in days]
@@ -227,10 +231,10 @@ def _queued(finder: OpenTickFinder, key: str, ranges: list[TickRange]) -> Iterat
 
 
 def _cell(span: Bounds, counts: tuple[int, ...]) -> DayCell:
-    ticks, open_ticks, stale, coming, done, unloaded = counts
+    ticks, open_ticks, stale, coming, done, unloaded, asking = counts
     states = {"missing": open_ticks, "stale": stale, "running": coming, "gap": ticks - done, "complete": done}
     state = next((state for state, count in states.items() if count), "none")
-    return DayCell(state, ticks, open_ticks, stale, unloaded, moment(span[0]), moment(span[1]))
+    return DayCell(state, ticks, open_ticks, stale, unloaded, moment(span[0]), moment(span[1]), asking)
 
 
 def _by_day(timeline: Timeline, spans: list[Bounds], ranges: Iterable[TickRange | Ticks]) -> list[int]:

@@ -51,6 +51,7 @@ class JobState(StrEnum):
     FAILED = "failed"
     UPSTREAM_FAILED = "upstream_failed"
     LATE = "late"
+    APPROVAL = "approval"  # a run is waiting for approval
     WAITING = "waiting"
     STALE = "stale"
     RUNNING = "running"

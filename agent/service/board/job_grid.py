@@ -8,7 +8,7 @@ from typing import Final
 from agent.errors import Refusal
 from agent.runtable.indexes.listing import key_of
 from agent.runtable.rows.model import RUN_FAILED, InstanceKind, Run
-from agent.runtable.views.run_progress import progress_of
+from agent.runtable.views.run_progress import Progress, progress_of
 from agent.service.auth.reach import Reach
 from agent.service.auth.rights import ALL, Rights
 from agent.service.context import Context
@@ -102,10 +102,14 @@ class JobGrids:
         for instance in run.instances:
             row = instance.plan.name if items else instance.plan.item_of or instance.plan.name
             attempts[row] = max(attempts.get(row, 0), instance.number)
+        asking = {name for one in run.instances if one.asks for name in (one.plan.name, one.plan.item_of)}
         return Column(
             run,
             state,
             ": ".join(filter(None, cause(run))) if failed else "",
-            {instance.plan.name: instance.state.value for instance in run.instances},
+            {
+                one.plan.name: (Progress.APPROVAL if one.plan.name in asking else one.state).value
+                for one in run.instances
+            },
             attempts,
         )

@@ -44,7 +44,8 @@ class Order(StrEnum):
 class RecentRunView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A run of a job in short.
 
-    - `state`: that of the run. Of an unfinished one: `waiting` (for inputs or a repair), `queued`, `late` or `running`.
+    - `state`: that of the run. Of an unfinished one: `waiting` (for inputs or a repair), `queued`, `late`, `running`
+      or `approval` (waiting for approval).
     - `seconds`: its duration so far, null if it has not begun.
     """
 

@@ -236,7 +236,11 @@ class Overviews:
         return counts
 
     def _running(self, part: _Part, board: Board) -> list[tuple[Run, int | None]]:
-        runs = list(islice(unfinished_runs(self._context.replica.table, part.runs(RunState.RUNNING)), LISTED_MAX))
+        """Return the newest runs at work. Those that only wait for approval have their own list."""
+        table = self._context.replica.table
+        begun = unfinished_runs(table, part.runs(RunState.RUNNING))
+        at_work = (run for run in begun if run.id not in table.asking or any(one.open_attempt for one in run.instances))
+        runs = list(islice(at_work, LISTED_MAX))
         rows = [board.get((run.project, run.job)) for run in runs]
         return [(run, row.median_ms if row is not None else None) for run, row in zip(runs, rows, strict=True)]
 

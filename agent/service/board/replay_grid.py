@@ -25,7 +25,7 @@ from agent.util.timestamps import moment
 
 KEPT_TICKS_MAX: Final = 300_000  # whose days are kept between requests
 URGENCY: Final = (
-    *("failed", "upstream_failed", "running", "late", "queued", "waiting", "pending"),
+    *("failed", "upstream_failed", "approval", "running", "late", "queued", "waiting", "pending"),
     *("cancelled", "not_run", "skipped", "forgotten", "success"),
 )
 
@@ -37,6 +37,7 @@ class ReplayCell(msgspec.Struct, frozen=True):
 
     - `counts`: their number by the state of the replay's run, the most urgent state first. Without a run a tick is
       `pending` while it can get one, and then `not_run`. It is `forgotten` if its run may have ended long ago.
+      `approval` means that its run is waiting for approval.
     - `run`: the first run with the most urgent state, null if that has none.
     - `last`: the last of the ticks.
     """

@@ -18,11 +18,12 @@ from agent.errors import Refusal
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, GateState
 from agent.runtable.rows.model import InstanceKind, Reason, Run, RunState
 from agent.runtable.rows.workspace_rows import Workspace
+from agent.runtable.runs.approvals import step_of
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.runtable.views.steps import is_step
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
-from agent.service.problems.run_causes import cause, first_failed, how_it_failed
+from agent.service.problems.run_causes import cause, first_failed, how_it_failed, is_unapproved
 from agent.service.problems.waits import strict_gates
 from agent.store.errors import HistoryError, LogsError
 from agent.store.run_records import run_of
@@ -63,6 +64,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         again_s: when it is read again, None = never.
         scope: the project and the namespace of the run.
         workspace, ended_ms: its folder, and its end.
+        unapproved: an approval was rejected or has timed out.
     """
 
     why: str = ""
@@ -82,6 +84,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     workspace: Workspace | None = None
     ended_ms: int | None = None
     step: str = ""
+    unapproved: bool = False
 
 
 class Endings:
@@ -201,7 +204,8 @@ class Endings:
 
     async def last_line(self, run: Run, instance: str, number: int) -> str:
         """Return the masked last line of an attempt's stderr, or else of its stdout. Raises as `ReadOutput`."""
-        if self.read_output is None:
+        found_instance = run.instance(instance)
+        if self.read_output is None or (found_instance and found_instance.plan.kind is InstanceKind.APPROVAL):
             return ""
         for stream in _STREAMS:
             text = await self.read_output(run, instance, number, stream)
@@ -220,6 +224,10 @@ def _from_record(run: Run) -> Ending:
     if failed is not None and failed.reason is Reason.MARKED:
         why = f"marked as failed{_reason(run, 'mark')}"
         return Ending(why, why, failed.plan.name)
+    if failed is not None and failed.plan.kind is InstanceKind.APPROVAL:
+        why, guarded = how_it_failed(failed), run.instance(step_of(failed.plan))
+        step = guarded.plan.name if guarded is not None and is_step(run, guarded) else ""
+        return Ending(why, why, failed.plan.name, step=step, unapproved=is_unapproved(failed))
     if failed is not None:
         explains = failed.reason is Reason.EXIT_CODE
         hook = "" if failed.plan.kind in {InstanceKind.TASK, InstanceKind.SENSOR} else failed.plan.name

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from agent.runtable.rows.gate_rows import GateKind
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import InstanceKind, Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.service.context import Context
 from agent.service.problems.tick_ranges import UNFINISHED, job_of
@@ -84,6 +84,8 @@ class ExpectedEnds:
         outside = any(gate.waits and gate.plan.kind is GateKind.HTTP for gate in run.gates)
         if outside or not all(sensor.final for sensor in sensors) or key not in self._usual:
             return None
+        if any(one.plan.kind is InstanceKind.APPROVAL or one.question for one in run.instances):
+            return None  # earlier durations include the time that a person took
         if run.started_at_ms is None or not run.begun:
             return self.after(key, self._now_ms, above)
         began_ms = run.started_at_ms

@@ -183,6 +183,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
       selected jobs that get no more runs because the job that they run after is gone.
     - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
     - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
+    - `asking_runs`: how many runs of the selected jobs are waiting for approval, on any day. That is no problem.
     """
 
     open_ticks: int
@@ -199,6 +200,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     failed_event_count: int = 0
     ending_schedules: list[EndingScheduleView] = []
     ending_schedule_count: int = 0
+    asking_runs: int = 0
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):

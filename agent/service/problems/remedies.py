@@ -127,7 +127,18 @@ def remedy_of(
     elif remedy.replay is not None:
         command = row.command if (row := finder.table.rows.replays.get(remedy.replay)) else "prime replay"
         remedy.advice.append(f"a repair is under way: `{command} show {remedy.replay}`")
+    remedy.advice += _about_approvals(graph, group, roots, repairable=remedy.repairable)
     return remedy
+
+
+def _about_approvals(graph: WaitGraph, group: Group, roots: Sequence[int], *, repairable: bool) -> Iterator[str]:
+    """Yield what to do about roots that are waiting for approval, or did not get it."""
+    nodes = [graph.nodes[number] for number in roots]
+    if run_id := next((node.run_id for node in nodes if node.run_id in graph.finder.table.asking), None):
+        yield f"a person must decide: `prime run show {run_id}` has the question"
+    if repairable and any(node.ending is not None and node.ending.unapproved for node in nodes):
+        dismiss = f"prime problems dismiss --problem {group.id} --reason TEXT"
+        yield f"a repair asks for approval again; to do without this data: `{dismiss}`"
 
 
 def _options(finder: OpenTickFinder, node: Node) -> Iterator[str]:

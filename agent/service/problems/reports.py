@@ -18,6 +18,7 @@ from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.runtable.views.explain import explain
+from agent.runtable.views.run_progress import ASKING
 from agent.service.auth.reach import Reach, namespace_of
 from agent.service.data_days import DataDayFinder, JobWindows
 from agent.service.problems import problem_views as v
@@ -285,6 +286,8 @@ def cause_of(graph: WaitGraph, number: int) -> Ending:
 
 
 def _with_details(graph: WaitGraph, run: Run, cause: Ending) -> Ending:
+    if asking := graph.finder.table.asking.get(run.id):
+        return replace(cause, instance=min(asking), why=ASKING if cause.why == ASKING else f"{cause.why} ({ASKING})")
     going = {instance.plan.name for instance in run.instances if not instance.final}
     first = next((each for each in explain(graph.finder.table, run) if each.instance in going), None)
     return cause if first is None else replace(cause, instance=first.instance, why=f"{cause.why} ({first.why})")

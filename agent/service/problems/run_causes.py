@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from agent.runtable.rows.model import Instance, InstanceState, Run
+from agent.runtable.rows.model import Instance, InstanceKind, InstanceState, Reason, Run
 from prime._contract import IDLE
 
 VALUE_MAX: Final = 120  # characters of an item's value
@@ -50,8 +50,15 @@ def _which_item(run: Run, failed: Instance) -> str:
     return f"for {shown} and {others} more: " if others else f"for {shown}: "
 
 
+def is_unapproved(failed: Instance) -> bool:
+    """Return whether a failed instance is an approval that was rejected or has timed out."""
+    return failed.plan.kind is InstanceKind.APPROVAL and failed.reason in {Reason.REJECTED, Reason.TIMEOUT}
+
+
 def how_it_failed(instance: Instance) -> str:
     """Return what has happened to a failed instance, such as `exit code 2`."""
+    if is_unapproved(instance):
+        return f"not approved: {instance.message or instance.reason}"
     last = instance.last
     what = (instance.reason or "failed").replace("_", " ")
     if last is not None and last.exit_code is not None and instance.reason == "exit_code":

@@ -18,7 +18,7 @@ from agent.runtable.ticks import job_names
 from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
-from agent.runtable.views.run_progress import Progress, progress_of
+from agent.runtable.views.run_progress import ASKING, Progress, progress_of
 from agent.service.auth.reach import UNLIMITED, Reach, ask_owner
 from agent.service.problems.endings import MOVED, EndedRun, Ending, Endings
 from agent.service.problems.job_needs import ON_PURPOSE
@@ -225,7 +225,8 @@ class WaitGraph:
             return "waits for a repair"
         progress = progress_of(run, self.finder.now_ms)
         if progress is not Progress.WAITING:
-            return "still running" if progress is Progress.RUNNING else "waits for its turn to start"
+            begun = {Progress.RUNNING: "still running", Progress.APPROVAL: ASKING}
+            return begun.get(progress, "waits for its turn to start")
         requests = (f"http {gate.plan.name}" for gate in run.gates if gate.waits and gate.plan.kind is GateKind.HTTP)
         sensors = (one.plan.name for one in run.instances if one.plan.sensor is not None and not one.final)
         return f"waits for {next(requests, None) or next(sensors, 'its dependencies')}"

@@ -14,6 +14,7 @@ from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.runs.replays import parts_of, unfinished
 from agent.runtable.table import Table
 from agent.runtable.views.explain_replay import ReplayExplanation, explain_replay, named_runs
+from agent.runtable.views.run_progress import ASKING
 from agent.service.auth.reach import Reach
 from agent.service.auth.rights import Rights
 from agent.service.context import Context
@@ -84,12 +85,16 @@ class ReplayParts:
         def day_of(run: Run) -> str | None:
             return data.label if (data := days.of(f"{run.project}/{run.job}", run.scheduled_at_ms)) else None
 
+        parts, others = parts_of(self._table, replay), "it also has jobs of other namespaces"
+        runs = [run for part in parts for run in self.unfinished(part, reach)]
+        asking = [run for run in runs if run.id in self._table.asking]
+        if asking and self._table.rows.pause is None:
+            why = f"{ASKING} of {named_runs(asking, day_of)}; `prime approval list` has the questions"
+            return ReplayExplanation(why, asking[0].created_at_ms)
         if self.is_whole(replay, reach):
             return explain_replay(self._table, replay, day_of)
-        parts, others = parts_of(self._table, replay), "it also has jobs of other namespaces"
         if all(part.final for part in parts):
             return ReplayExplanation(f"has ended; {others}, which count for its state", replay.finished_at_ms)
-        runs = [run for part in parts for run in self.unfinished(part, reach)]
         if not runs:
             return ReplayExplanation(f"none of its unfinished runs is yours; {others}")
         return ReplayExplanation(f"waits for {named_runs(runs, day_of)} to end; {others}", runs[0].created_at_ms)

@@ -8,6 +8,7 @@ from typing import Final
 
 from agent.runtable.rows.model import NEVER, RUN_UNSUCCESSFUL, Run
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.views.run_progress import ASKING, asking_ticks
 from agent.service.auth.reach import Reach
 from agent.service.problems.endings import Ending, Endings
 from agent.service.problems.open_ticks import OpenTickFinder
@@ -46,11 +47,13 @@ class LastTicks:
         failed = {run.id: (run.id, run.finished_at_ms) for run in runs.values() if run.state in RUN_UNSUCCESSFUL}
         await self._endings.read(list(failed.values()), TICKS, PATIENCE_S)
         windows, found = await look.shared.ends.windows(finder, key), []
+        asking = asking_ticks(finder.table, *job_of(key))
         for tick_ms, recorded in ticks:
             run, end = runs.get((key, tick_ms)), windows and end_of(windows, tick_ms)
             ending = self._ending(run, reach) if run is not None and run.id in failed else Ending()
             cell = _cell(recorded.state, is_open=_has(open_ticks, tick_ms), is_stale=_has(stale, tick_ms))
             cell = "running" if _has(finder.queued_ticks(*job_of(key)), tick_ms) else cell
+            ending = Ending(ASKING) if tick_ms in asking else ending
             if tick_ms in spared:
                 cell, ending = "complete", Ending(SPARED)
             view = TableTickView(
@@ -66,6 +69,7 @@ class LastTicks:
                 rows=rows.get((key, tick_ms)),
                 why=ending.why or (STALE if cell == "stale" else MEANING[recorded.state]),
                 output=ending.output,
+                asking=tick_ms in asking,
             )
             found.append(view)
         return found

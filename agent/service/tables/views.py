@@ -49,6 +49,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     - `state`: as in the job's tick record. `cell`: as a day of the grid of days.
     - `run`, `seconds`, `rows`: of the run that stands for it, null if there is none.
     - `why`: the cause if it has no success. `output`: the last line of its failed attempt.
+    - `asking`: its run is waiting for approval.
     """
 
     job: str
@@ -63,6 +64,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     why: str
     output: str
     data: DataDays | None = None
+    asking: bool = False
 
 
 class TableLinkView(msgspec.Struct, frozen=True, kw_only=True):
