@@ -6,7 +6,7 @@ import { count, listed, sentence, tickText, time, withCode, withCommands } from 
 import { label, labels, urgentItems } from "./items.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
-import { fullName, runPath, word } from "./states.js";
+import { fullName, instanceState, runPath, word } from "./states.js";
 import { stepsOf } from "./steps.js";
 import { diffOf } from "./tabs.js";
 
@@ -38,7 +38,12 @@ export async function plansOf(run) {
     clear: run.finished_at ? {} : { instances: ended.map((one) => one.name) },
     mark: { state: opposite(run) },
   };
-  return Object.fromEntries(await Promise.all(ACTIONS.map(async (one) => [one, await planOf(run, one, sent[one])])));
+  const plans = Object.fromEntries(
+    await Promise.all(ACTIONS.map(async (one) => [one, await planOf(run, one, sent[one])])),
+  );
+  if (run.finished_at || !plans.mark.refused) return plans;
+  // A run that lacks an approval can still be marked as failed.
+  return { ...plans, refusedSuccess: plans.mark, mark: await planOf(run, "mark", { state: "failed" }) };
 }
 /** The buttons of the actions that are possible. @param {Run} run @param {Record<string, Plan>} plans */
 export function buttons(run, plans) {
@@ -47,6 +52,7 @@ export function buttons(run, plans) {
     clear: "Runs selected instances again, even if they succeeded.",
     mark: "Sets the result by hand. Jobs that wait for this run use it.",
   };
+  const result = plans.refusedSuccess ? "failed" : run.finished_at && opposite(run);
   return ACTIONS.filter((action) => plans[action] && !plans[action].refused).map((action) =>
     el(
       "button",
@@ -55,9 +61,9 @@ export function buttons(run, plans) {
         type: "button",
         class: action === "retry" ? "first" : null,
         "data-hint": hints[action] ?? effectOf(plans[action], run),
-        on: { click: () => open(action, run) },
+        on: { click: () => open(action, run, result) },
       }),
-      action === "mark" && run.finished_at ? `Mark as ${word(opposite(run)).toLowerCase()}` : WORDS[action],
+      action === "mark" && result ? `Mark as ${word(result).toLowerCase()}` : WORDS[action],
     ),
   );
 }
@@ -155,8 +161,8 @@ const results = (chosen) =>
   );
 
 // ---- one run ----
-/** @param {Action} action @param {Run} run */
-function open(action, run) {
+/** @param {Action} action @param {Run} run @param {string | null} result the only one that a mark can give */
+function open(action, run, result) {
   /** @type {Spec | null} */
   let spec = null;
   /** @param {HTMLFormElement} form */
@@ -164,10 +170,10 @@ function open(action, run) {
     const data = new FormData(form);
     const downstream = data.has("downstream") || wantsApplied(form);
     if (action === "clear") return { instances: data.getAll("instance"), downstream };
-    return action === "mark" ? { state: data.get("state") ?? opposite(run) } : {};
+    return action === "mark" ? { state: data.get("state") ?? result } : {};
   };
   const body = async () => {
-    if (action === "mark") return [!run.finished_at && results("success"), reasonField(run.finished_at !== null)];
+    if (action === "mark") return [!result && results("success"), reasonField(run.finished_at !== null)];
     if (action === "cancel") return null;
     spec = await specOf(run);
     if (action === "clear")
@@ -182,7 +188,7 @@ function open(action, run) {
       ];
     return differs(spec) && specChoice("The job has changed since this run", [run]);
   };
-  const marks = action === "mark" && run.finished_at && `Mark as ${word(opposite(run)).toLowerCase()}`;
+  const marks = action === "mark" && result && `Mark as ${word(result).toLowerCase()}`;
   ask({
     title: `${WORDS[action]} ${titleOf(run)}`,
     word: marks || (action === "cancel" ? "Cancel the run" : WORDS[action]),
@@ -247,7 +253,7 @@ function instanceChoice({ instances }) {
           { class: "tick" },
           box,
           el("span", {}, label(one), one.items ? `, with ${count(one.items, "item")}` : ""),
-          el("small", {}, word(one.state)),
+          el("small", {}, word(instanceState(one))),
         ),
       ),
     ),

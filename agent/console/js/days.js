@@ -21,6 +21,7 @@ export const CELLS = {
   missing: ["✕", "missing"],
   stale: ["≠", "stale"],
   running: ["▸", "running or waiting"],
+  approval: ["!", "waiting for approval"],
   unloaded: ["○", "never loaded"],
   gap: ["–", "no data, no repair needed"],
   none: ["·", "no tick is due"],
@@ -30,7 +31,10 @@ const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowD
 
 const WEEKDAY = new Intl.DateTimeFormat("en-GB", { weekday: "narrow", timeZone: "UTC" });
 /** @param {Cell} cell */
-export const stateOf = (cell) => (cell.state === "gap" && cell.unloaded ? "unloaded" : cell.state);
+export function stateOf({ state, unloaded, asking }) {
+  if (state === "running" && asking) return "approval";
+  return state === "gap" && unloaded ? "unloaded" : state;
+}
 /** The ticks of some successive cells of a job, as a range for a repair. @param {Row} row @param {Cell[]} cells */
 function rangeOf({ project, job }, cells) {
   const some = cells.filter((cell) => cell.first);
@@ -221,6 +225,7 @@ export default function days() {
         ticks > 1 && count(ticks, "tick"),
         open && `${open} missing`,
         stale && `${stale} stale`,
+        one.asking && `${one.asking} waiting for approval`,
         unloaded && `${unloaded} never loaded`,
       ];
       const told = [`${names[place]}: ${CELLS[state][1]}`, ...(ticks > 1 ? counts : [])].filter(Boolean).join(", ");

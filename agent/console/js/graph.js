@@ -18,7 +18,7 @@ import { WORDS, badge, icon, isForeign, jobPath, otherTeam, runPath, word } from
 const LARGE = 150; // with more jobs the graph begins with the namespaces
 const DRAWN_MAX = 300; // jobs; a larger picture is slow, and too tall to follow an edge
 const LISTED_MAX = 100;
-const PROBLEMS = ["failed", "upstream_failed", "late", "waiting", "stale"];
+const PROBLEMS = ["failed", "upstream_failed", "late", "approval", "waiting", "stale"];
 const DAYS = 7;
 const NAMES_MAX = 4_000; // characters of names in one request
 

@@ -50,5 +50,8 @@ export const has = (item, wanted) =>
 /** Whether its failure fails the run. Older agents do not report that. @param {Instance} one */
 export const decides = (one) => one.decides !== false;
 
+/** Whether it is the generated instance that asks before a step. It has no process. @param {Instance} one */
+export const isApproval = (one) => one.hook_type === "approval";
+
 /** Whether an instance has output. A task with `for_each` leaves that to its items. @param {Instance} one */
-export const hasLog = (one) => one.attempts.length > 0 && typeof one.items !== "number";
+export const hasLog = (one) => one.attempts.length > 0 && typeof one.items !== "number" && !isApproval(one);

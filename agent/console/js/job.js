@@ -34,6 +34,7 @@ import { local, runNow } from "./run-now.js";
 import { describeSchedule, hasSwitch, switchedOff, unscheduled } from "./schedule.js";
 import { parameters, session } from "./session.js";
 import {
+  OPEN,
   badge,
   hintOf,
   icon,
@@ -318,6 +319,15 @@ function trouble(row, grid, told) {
       ),
     );
   }
+  const asking = row.runs.find((run) => run.state === "approval");
+  if (asking)
+    return el(
+      "div",
+      { class: "why" },
+      el("p", {}, el("b", {}, `The run of ${tickText(asking)} is waiting for approval`)),
+      off,
+      el("div", { class: "row" }, el("a", { class: "button", href: runPath(asking.id) }, "Show the question")),
+    );
   const open = row.runs.findLast((run) => run.state === "late" || run.state === "waiting");
   if (open && !told)
     return el(
@@ -358,7 +368,7 @@ function pastTicks(row, record, more) {
     return el(
       "li",
       { key: ticks.first },
-      badge(state),
+      badge(ticks.asking === ticks.count ? "approval" : state),
       ticks.run ? el("a", { href: runPath(ticks.run) }, period(ticks)) : el("span", {}, period(ticks)),
       el("span", { class: "quiet" }, withCode(notes.filter(Boolean).join(", "))),
     );
@@ -407,7 +417,7 @@ function gridLines({ runs, instances }) {
  */
 function drawGrid(place, { runs, instances }, lines, hasSteps) {
   if (!runs.length) return;
-  const longest = Math.max(...runs.map((run) => run.seconds ?? 0), 0.5);
+  const longest = Math.max(...runs.map((run) => (OPEN.has(run.state) ? 0 : (run.seconds ?? 0))), 0.5);
   const step =
     [0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1200, 1800, 3600].find((one) => longest / one <= 2.4) ??
     7200 * Math.ceil(longest / 14400);
@@ -482,7 +492,7 @@ function drawGrid(place, { runs, instances }, lines, hasSteps) {
                 "aria-label": `${one.name}, ${tickText(run)}: not part of this run`,
               }),
             );
-          const tries = run.attempts[line] > 1 ? `, ${run.attempts[line]} attempts` : "";
+          const tries = run.attempts[line] > 1 && one.hook_type !== "approval" ? `, ${run.attempts[line]} attempts` : "";
           const told = one.hook_type === "fail" && state === "skipped" ? "none" : state;
           return el(
             "td",
@@ -533,7 +543,7 @@ function drawGrid(place, { runs, instances }, lines, hasSteps) {
 }
 /** @param {Column} run @param {number} tall */
 function bar(run, tall) {
-  const open = ["late", "waiting", "queued"].includes(run.state);
+  const open = OPEN.has(run.state);
   const height = open ? 36 : Math.max(2, tall);
   const inset = open ? 0.75 : 0;
   return [

@@ -18,12 +18,14 @@ const CHOICES = [
   ["failed", "Failed", ["failed"]],
   ["upstream_failed", "Upstream failed", ["upstream_failed"]],
   ["late", "Late", ["late"]],
+  ["approval", "Waiting for approval", ["approval"]],
   ["waiting", "Waiting", ["waiting"]],
   ["stale", "Stale", ["stale"]],
   ["running", "Running", ["running"]],
   ["disabled", "Disabled", ["disabled"]],
   ["recent", "Recent failures", []],
 ];
+const RARE = new Set(["upstream_failed", "approval"]); // offered only if a job has this state
 
 /** @returns {import("./session.js").Screen} */
 export default function jobs() {
@@ -170,7 +172,7 @@ export default function jobs() {
           el(
             "div",
             { class: "chips", role: "group", "aria-label": "State" },
-            CHOICES.filter(([key, , states]) => key !== "upstream_failed" || number(key, states) || state === key).map(
+            CHOICES.filter(([key, , states]) => !RARE.has(key) || number(key, states) || state === key).map(
               ([key, word, states]) =>
                 el(
                   "button",

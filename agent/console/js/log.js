@@ -8,7 +8,7 @@ import { hasLog, label } from "./items.js";
 import { ERROR, INFO, WARNING, levelReader } from "./levels.js";
 import { byTime, mergedLog } from "./merged-log.js";
 import { session } from "./session.js";
-import { word } from "./states.js";
+import { attemptState, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /**
@@ -466,7 +466,7 @@ export function logView(choose) {
               "option",
               { key: `${instance.name}/${attempt.number}`, value: `${instance.name}/${attempt.number}` },
               `${label(instance)}${instance.attempts.length > 1 ? `, attempt ${attempt.number}` : ""} (` +
-                `${word(attempt.state).toLowerCase()})`,
+                `${word(attemptState(attempt)).toLowerCase()})`,
             ),
           ),
         );

@@ -53,7 +53,8 @@ export function mergedLog(run, take) {
         cut ||= isFirst && lines.length >= tail;
         state.done = !isOpen(attempt);
         if (problem && state.done) remark(problem.message);
-        if (attempt.state === "failed") {
+        if (attempt.reason === "approval") remark("Asked for approval", undefined, attempt.finished_at);
+        else if (attempt.state === "failed") {
           const why = attempt.exit_code ? `exit code ${attempt.exit_code}` : attempt.reason?.replaceAll("_", " ");
           remark(`The attempt has failed${why ? `: ${why}` : ""}`, ERROR, attempt.finished_at);
         }

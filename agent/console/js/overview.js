@@ -1,5 +1,6 @@
 // Overview: problems and their reasons, the activity of the day, active runs, next ticks, recent failures, the cluster.
 import { get } from "./api.js";
+import { approvalList } from "./approvals.js";
 import { draw, el, own, svg } from "./dom.js";
 import {
   DAY,
@@ -37,6 +38,7 @@ const LABELS = {
   failed: "failed",
   running: "running",
   late: "late",
+  approval: "waiting for approval",
   waiting: "waiting",
   stale: "stale",
   disabled: "disabled",
@@ -59,6 +61,7 @@ export default function overview() {
     limit = Math.min(limit + GROUPS, GROUPS_MAX);
     session.refresh();
   };
+  const approvals = approvalList();
   const ruler = own(el("div", { class: "ruler-space" }));
   const size = new ResizeObserver(() => data && drawRuler(ruler, data.activity));
   size.observe(ruler);
@@ -73,6 +76,7 @@ export default function overview() {
         get("/replays", { project, state: "running", limit: 5 }).then((found) => found.replays),
         get("/events", { limit: 1 }),
         readProblems({ project, limit }),
+        approvals.read(),
       ]);
       session.failing =
         (problems?.problem_count ?? 0) + (problems?.failed_event_count ?? 0) ||
@@ -81,11 +85,12 @@ export default function overview() {
     },
     view() {
       const all = Object.values(data.counts).reduce((sum, one) => sum + one, 0);
-      if (!all) return welcome(cluster);
+      if (!all && !approvals.view()) return welcome(cluster);
       return el(
         "div",
         { class: "sheet airy" },
         verdict(data, problems, all, more, Boolean(cluster.paused_since)),
+        approvals.view(),
         problems && failedEvents(problems, more),
         problems && stale(problems, more),
         activity(data, ruler),

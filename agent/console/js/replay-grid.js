@@ -15,6 +15,7 @@ const CELLS = {
   failed: ["missing", "✕", "failed"],
   upstream_failed: ["blocked", "↑", "upstream failed"],
   running: ["running", "▸", "running"],
+  approval: ["approval", "!", "waiting for approval"],
   waiting: ["running", "…", "waiting or queued"],
   pending: ["pending", "·", "not begun"],
   not_run: ["gap", "–", "not run, skipped or cancelled"],

@@ -49,7 +49,7 @@ function checkJson({ target }) {
  * Return a field that keeps a value as it is: one for numbers would round, and one of a single line drops line ends.
  * @param {string} name @param {Param} param @param {boolean} disabled
  */
-function paramField(name, param, disabled) {
+export function paramField(name, param, disabled) {
   const props = { name: `param ${name}`, required: isRequired(param), autocomplete: "off", disabled };
   const choices = param.type === "boolean" ? ["true", "false"] : param.choices;
   if (choices)

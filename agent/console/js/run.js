@@ -1,6 +1,7 @@
 // A run: its state and why, where the time was spent, its log, and what can be done.
 import { NAMED, buttons, plansOf } from "./actions.js";
 import { get, part } from "./api.js";
+import { decisions, runQuestions } from "./approvals.js";
 import { codeView, lastPlace } from "./code.js";
 import { dbtNodes } from "./dbt.js";
 import { crown, el, own } from "./dom.js";
@@ -20,14 +21,14 @@ import {
   time,
   withCommands,
 } from "./format.js";
-import { decides, has, hasLog, labels, urgentItems, withItems } from "./items.js";
+import { decides, has, hasLog, isApproval, labels, urgentItems, withItems } from "./items.js";
 import { asText } from "./json.js";
 import { ALL, lastLine, lastOutput, logView } from "./log.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
 import { reopens, repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { badge, fullName, jobName, jobPath, originOf, runPath, word } from "./states.js";
+import { asks, attemptState, badge, fullName, jobName, jobPath, originOf, runPath, word } from "./states.js";
 import { MANY, stepGraph, stepsOf, urgentSteps } from "./steps.js";
 import { PAGE, showMore, tabsView } from "./tabs.js";
 import { drawTimeline } from "./timeline.js";
@@ -61,6 +62,7 @@ export default function run(id) {
   const log = logView(pick);
   const graph = stepGraph(chooseStep);
   const nodes = dbtNodes();
+  const questions = runQuestions();
   const code = codeView(() => `/runs/${id}`);
   const tabs = tabsView(log.node, code);
   const size = new ResizeObserver(() => explained && redrawTimeline());
@@ -213,6 +215,8 @@ export default function run(id) {
     log.list(explained.run);
   }
   function expected() {
+    const { instances } = explained.run; // earlier durations include the time that a person took
+    if (instances.some((one) => isApproval(one) || one.attempts.map(attemptState).includes("asked"))) return null;
     if (explained.outlook?.expected_end)
       return explained.run.started_at ? Date.parse(explained.outlook.expected_end) : null;
     const start = explained.run.started_at;
@@ -258,6 +262,7 @@ export default function run(id) {
       const [found] = await Promise.all([
         get("/jobs", { project: explained.run.project, job: explained.run.job, limit: 1 }).catch(() => null),
         readPlans(),
+        questions.read(explained.run),
       ]);
       job = found?.jobs[0] ?? null;
     },
@@ -281,6 +286,8 @@ export default function run(id) {
           [facts(explained, detail, job)],
           el("div", { class: "row", role: "group", "aria-label": "Actions" }, buttons(run, plans)),
         ),
+        questions.view(),
+        decisions(run),
         trouble(explained, detail.replaced_by, job, reveal, outputOf),
         graph.view(run.instances),
         run.instances.length > 0 &&
@@ -345,7 +352,7 @@ function facts({ run, outlook }, detail, job) {
       el(
         "span",
         {},
-        end ? "Duration " : "Running for ",
+        end || run.instances.some(asks) ? "Duration " : "Running for ",
         el("b", {}, span(((end || now()) - start) / SECOND)),
         job?.median_seconds ? `, usually ${span(job.median_seconds)}` : "",
       ),
@@ -417,7 +424,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
                 el(
                   "li",
                   { class: "row" },
-                  badge(one.state),
+                  badge(one.asking ? "approval" : one.state),
                   el(
                     "a",
                     { href: runPath(/** @type {string} */ (one.run)) },
@@ -482,9 +489,11 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
       el("p", { class: "reason" }, withCommands(sentence(explanations[0]?.why ?? word(run.state)))),
       el("div", { class: "row" }, mend, replaced, all),
     );
+  const asking = new Set(run.instances.filter(asks).map((one) => one.name)); // they have their forms
+  const others = explanations.filter((one) => !asking.has(one.instance));
   const held =
-    explanations.find((one) => one.stalled) ??
-    explanations.find((one) => ["scheduled", "up_for_retry", "unknown"].includes(one.state)) ??
+    others.find((one) => one.stalled) ??
+    others.find((one) => ["scheduled", "up_for_retry", "unknown"].includes(one.state)) ??
     (run.state === "queued" ? explanations[0] : null);
   return held
     ? el(

@@ -1,7 +1,7 @@
 // Runs of many jobs over time: a line for each job, and a bar for each run from its start to its end.
 import { draw, roving, svg } from "./dom.js";
 import { SECOND, now, shortened } from "./format.js";
-import { fullName, hintOf, jobPath, looks, runPath } from "./states.js";
+import { fullName, hintOf, jobPath, looks, runPath, shownState } from "./states.js";
 import { timeAxis } from "./timeline.js";
 
 /** @typedef {import("./session.js").Schemas["RunView"]} Run */
@@ -44,8 +44,9 @@ export function drawRuns(place, runs) {
   const x = (/** @type {number} */ moment) => left + ((moment - from) / (until - from)) * (width - left - 24);
   /** @param {Bar & {track: number}} bar */
   function link({ run, start, end, track }) {
-    const hint = `${fullName(run)}, ${hintOf({ ...run, seconds: run.started_at ? (end - start) / SECOND : null })}`;
-    const shape = { class: `fill-${looks(run.state)}`, x: x(start), y: track * LINE + 4, rx: 2 };
+    const [state, seconds] = [shownState(run), run.started_at ? (end - start) / SECOND : null];
+    const hint = `${fullName(run)}, ${hintOf({ ...run, state, seconds })}`;
+    const shape = { class: `fill-${looks(state)}`, x: x(start), y: track * LINE + 4, rx: 2 };
     const wide = Math.max(THIN, x(end) - x(start) - 1);
     return svg(
       "a",

@@ -6,7 +6,7 @@ import { HOUR, SECOND, count, now, span, tickText, tickTime, time, withCode } fr
 import { guarded, lacks } from "./rights.js";
 import { drawRuns } from "./runs-timeline.js";
 import { parameters, remember, session } from "./session.js";
-import { ORIGINS, badge, fullyNamed, originOf, runPath, word } from "./states.js";
+import { ORIGINS, badge, fullyNamed, originOf, runPath, shownState, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RunView"]} Run */
@@ -96,7 +96,7 @@ export default function runs() {
       "tr",
       { key: run.id },
       el("td", { class: "pick" }, box(run)),
-      el("td", { class: "status" }, badge(waits ? "waiting" : run.state)),
+      el("td", { class: "status" }, badge(waits ? "waiting" : shownState(run))),
       el(
         "td",
         { class: "what" },

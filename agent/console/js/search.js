@@ -3,7 +3,7 @@ import { get, getNewer } from "./api.js";
 import { at, draw, el } from "./dom.js";
 import { tickText } from "./format.js";
 import { session } from "./session.js";
-import { icon, jobPath, runPath } from "./states.js";
+import { icon, jobPath, runPath, shownState } from "./states.js";
 import { STATES, shortName, tablePath } from "./table-names.js";
 
 const field = at("find");
@@ -41,7 +41,7 @@ async function look() {
   if (runs.status === "rejected") return show(found, `The search for runs failed: ${runs.reason.message}`);
   for (const run of runs.value?.runs ?? []) {
     const name = `${run.job}, ${tickText(run)}`;
-    found.push({ state: run.state, name, kind: "run", href: runPath(run.id) });
+    found.push({ state: shownState(run), name, kind: "run", href: runPath(run.id) });
   }
   show(
     found,

@@ -13,6 +13,8 @@ export const WORDS = {
   failed: "Failed",
   running: "Running",
   late: "Late",
+  approval: "Waiting for approval",
+  asked: "Asked for approval",
   waiting: "Waiting",
   queued: "Queued",
   skipped: "Skipped",
@@ -51,6 +53,7 @@ const LOOKS = {
   pending: "queued",
   scheduled: "queued",
   assigned: "running",
+  asked: "approval",
   up_for_retry: "waiting",
   unknown: "late",
   missed: "late",
@@ -78,6 +81,10 @@ const SHAPES = {
     ["path", { d: "M8 6v3.6M8 12v.1", class: "cut" }],
   ],
   waiting: [["path", { d: "M3.2 1.5h9.6v2.2L9.2 8l3.6 4.3v2.2H3.2v-2.2L6.8 8 3.2 3.7z" }]],
+  approval: [
+    ["circle", { cx: 8, cy: 4.6, r: 3.2 }],
+    ["path", { d: "M1.8 14.6a6.2 5.6 0 0 1 12.4 0z" }],
+  ],
   queued: [["circle", { cx: 8, cy: 8, r: 6.2, class: "rim", "stroke-dasharray": "2.4 2.47" }]],
   stale: [
     ["circle", { cx: 8, cy: 8, r: 6.2, class: "rim" }],
@@ -99,6 +106,16 @@ const SHAPES = {
 export const looks = (state) => LOOKS[state] ?? (state in SHAPES ? state : "none");
 /** @param {string} state */
 export const word = (state) => WORDS[state] ?? state;
+
+/** @typedef {import("./session.js").Schemas} Schemas */
+/** Whether an instance is waiting for approval. @param {Schemas["InstanceView"]} one */
+export const asks = (one) => one.state === "up_for_retry" && one.reason === "approval";
+/** The state of an instance as people see it. @param {Schemas["InstanceView"]} one */
+export const instanceState = (one) => (asks(one) ? "approval" : one.state);
+/** The same for an attempt. One that has asked a person has not failed. @param {Schemas["AttemptView"]} one */
+export const attemptState = (one) => (one.reason === "approval" ? "asked" : one.state);
+/** The same for a run. @param {Schemas["RunView"]} run */
+export const shownState = (run) => (run.instances.some(asks) ? "approval" : run.state);
 
 /** @param {string} state @param {Record<string, any>} [props] */
 export const icon = (state, props = {}) =>
@@ -143,7 +160,7 @@ export const isForeign = (node) => node.owner !== undefined;
 /** @param {{owner?: string}} node */
 export const otherTeam = ({ owner }) => (owner ? `other team: ${owner}` : "other team");
 
-const OPEN = new Set(["late", "waiting", "queued"]);
+export const OPEN = new Set(["late", "approval", "waiting", "queued"]);
 export const COUNT = 20;
 
 /**
@@ -152,7 +169,7 @@ export const COUNT = 20;
  * @param {RecentRun[]} runs
  */
 export function bars(runs) {
-  const longest = Math.max(...runs.map((run) => run.seconds ?? 0), 0.001);
+  const longest = Math.max(...runs.map((run) => (OPEN.has(run.state) ? 0 : (run.seconds ?? 0))), 0.001);
   /** @type {Record<string, string>} */
   const shapes = {};
   runs.forEach((run, index) => {

@@ -1,11 +1,11 @@
 // The steps of a run as a graph, and which of many steps come first.
 import { el } from "./dom.js";
 import { SECOND, count, span } from "./format.js";
-import { urgency, worked } from "./items.js";
+import { isApproval, urgency, worked } from "./items.js";
 import { columnsOf } from "./layout.js";
 import { session } from "./session.js";
 import { linksOf, reached, stageView } from "./stage.js";
-import { word } from "./states.js";
+import { asks, attemptState, instanceState, word } from "./states.js";
 
 /** @typedef {import("./items.js").Instance} Instance */
 /** @typedef {import("./stage.js").Box} Box */
@@ -24,16 +24,18 @@ export const urgentSteps = (instances) =>
     .sort((one, other) => urgency(one.step) - urgency(other.step) || other.took - one.took)
     .map(({ step }) => step);
 
-/** @param {Instance} step @returns {Box} */
-function boxOf(step) {
+/** @param {Instance} step @param {boolean} itemAsks whether an item of it is waiting for approval @returns {Box} */
+function boxOf(step, itemAsks) {
+  const state = itemAsks ? "approval" : instanceState(step);
+  const tries = step.attempts.filter((one) => attemptState(one) !== "asked").length;
   const notes = [
-    word(step.state),
+    word(state),
     step.items ? count(step.items, "item") : worked(step) > 0 && span(worked(step) / SECOND),
-    step.attempts.length > 1 && count(step.attempts.length, "attempt"),
+    tries > 1 && count(tries, "attempt"),
     !step.decides && "does not decide the run",
   ];
   const name = step.items ? `${step.name} ×${step.items}` : step.name;
-  return { id: step.name, lane: "", name, title: step.name, state: step.state, told: notes.filter(Boolean).join(", ") };
+  return { id: step.name, lane: "", name, title: step.name, state, told: notes.filter(Boolean).join(", ") };
 }
 
 /**
@@ -48,7 +50,7 @@ function folded(boxes, edges, chosen, opened) {
   const groups = new Map();
   for (const [id, members] of Map.groupBy(others, (box) => `group ${columns.get(box.id)} ${box.state}`)) {
     const { state } = members[0];
-    if (opened.has(id) || members.length < (["failed", "running"].includes(state) ? FAILED_ALIKE : ALIKE)) continue;
+    if (opened.has(id) || members.length < (["failed", "running", "approval"].includes(state) ? FAILED_ALIKE : ALIKE)) continue;
     const names = members.slice(0, ALIKE).map((box) => box.title);
     const title = `${names.join(", ")}${members.length > ALIKE ? ", …" : ""}`;
     const name = `${members.length} ${word(state).toLowerCase()}`;
@@ -102,14 +104,16 @@ export function stepGraph(choose) {
     },
     /** @param {Instance[]} instances @param {string | null} chosen @param {boolean} byUser whether the user chose it */
     drawn(instances, chosen, byUser) {
-      const steps = stepsOf(instances);
-      if (steps.length < 2) return;
+      if (stepsOf(instances).length < 2) return;
+      const steps = [...stepsOf(instances), ...instances.filter(isApproval)];
+      const asking = new Set(instances.filter(asks).map((one) => one.item_of));
+      const boxes = steps.map((step) => boxOf(step, asking.has(step.name)));
       const names = new Set(steps.map((step) => step.name));
       const edges = steps.flatMap((step) =>
         step.after.filter((on) => names.has(on)).map((on) => ({ job: step.name, on, inferred: false })),
       );
-      if (steps.length <= MANY) return stage.show(steps.map(boxOf), edges, chosen, null, true);
-      const found = folded(steps.map(boxOf), edges, chosen, opened);
+      if (stepsOf(steps).length <= MANY) return stage.show(boxes, edges, chosen, null, true);
+      const found = folded(boxes, edges, chosen, opened);
       const links = linksOf(edges);
       const related = byUser && chosen && names.has(chosen) ? [chosen] : [];
       const line = related.flatMap((id) => [id, ...reached(links.up, id).keys(), ...reached(links.down, id).keys()]);

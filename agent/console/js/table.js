@@ -165,6 +165,7 @@ export default function table() {
       found = await get("/table", { ...wanted, lineage: true }).catch((error) =>
         error.code === "invalid" ? get("/table", wanted) : Promise.reject(error),
       ); // an older agent refuses the key
+      for (const tick of found.ticks) if (tick.asking && tick.cell === "running") tick.cell = "approval";
     },
     view: () =>
       el(

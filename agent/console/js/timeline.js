@@ -1,8 +1,8 @@
 // The timeline of a run: what it waited for, then its instances with each attempt as a bar.
 import { draw, roving, svg } from "./dom.js";
 import { DAY, MINUTE, SECOND, clock, count, date, dateAndClock, now, seconds, shortened, span } from "./format.js";
-import { label, valueOf, worked } from "./items.js";
-import { icon, looks, word } from "./states.js";
+import { isApproval, label, valueOf, worked } from "./items.js";
+import { asks, attemptState, icon, instanceState, looks, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 
@@ -55,22 +55,22 @@ export function drawTimeline(place, { run, instances, gates, reasons, expected, 
     const indent = one?.item_of ? 12 : 0;
     const state = gate
       ? ({ open: "success", failed: "failed", skipped: "skipped" }[gate.state] ?? "waiting")
-      : (one?.state ?? "");
-    const latest = one?.attempts.at(-1);
+      : instanceState(one);
+    const latest = one && !isApproval(one) ? one.attempts.at(-1) : null;
     const current = one !== null && chosen.startsWith(`${one.name}/`);
     const most = small ? 10 - indent / 12 : long ? 32 : 20;
     const brief = shortened(name, most, one?.item_of ? Math.floor(most / 2) : undefined);
     const marks = gate
       ? gateMark(gate, x)
       : one?.attempts.length
-        ? attemptMarks(one, x, current ? chosen : "", choose)
+        ? [waitMarks(one, x), latest && attemptMarks(one, x, current ? chosen : "", choose)]
         : [];
     const open = () => {
       if (one && latest) choose(one.name, latest.number);
     };
     let beside = "";
     if (!small && one?.items) beside = count(one.items, "item");
-    else if (!small && one?.attempts.length) beside = span(worked(one) / SECOND);
+    else if (!small && one && latest) beside = span(worked(one) / SECOND);
     const why = one && !one.attempts.length ? (reasons[one.name] ?? word(one.state).toLowerCase()) : "";
     parts.push(
       svg(
@@ -178,6 +178,20 @@ function gateMark(gate, x) {
   });
 }
 
+/** A bar for each wait for approval. @param {Schemas["InstanceView"]} one @param {(moment: number) => number} x */
+function waitMarks(one, x) {
+  return one.attempts.map((attempt, place) => {
+    if (attemptState(attempt) !== "asked" || !attempt.finished_at) return null;
+    const next = one.attempts[place + 1];
+    const isOpen = !next && asks(one);
+    const start = Date.parse(attempt.finished_at);
+    const end = isOpen ? now() : Date.parse(next?.started_at ?? next?.finished_at ?? one.since);
+    const hint = `${isOpen ? word("approval") : "Waited for approval"} · ${span(Math.max(0, end - start) / SECOND)}`;
+    const width = Math.max(3, x(end) - x(start));
+    return svg("rect", { class: "fill-approval", x: x(start), y: 9.5, width, height: 9, rx: 2, "data-hint": hint });
+  });
+}
+
 /**
  * @param {Schemas["InstanceView"]} one
  * @param {(moment: number) => number} x
@@ -191,15 +205,15 @@ function attemptMarks(one, x, chosen, choose) {
     const end = attempt.finished_at ? Date.parse(attempt.finished_at) : now();
     const before = one.attempts[place - 1]?.finished_at;
     const wide = Math.max(3, x(end) - x(start));
-    const state = looks(attempt.state);
-    const failed = attempt.state === "failed";
+    const state = looks(attemptState(attempt));
+    const failed = state === "failed";
     return [
       before && svg("path", { class: "thread", d: `M${x(Date.parse(before))} 14H${x(start)}` }),
       svg(
         "g",
         {
           "data-hint":
-            `${label(one)}, attempt ${attempt.number} on ${attempt.agent}\n${word(attempt.state)}` +
+            `${label(one)}, attempt ${attempt.number} on ${attempt.agent}\n${word(attemptState(attempt))}` +
             `${attempt.lends_slot ? ", only waits and holds no slot" : ""} · ` +
             `${span((end - start) / SECOND)}${attempt.message ? `\n${attempt.message}` : ""}`,
           on: {
