@@ -105,9 +105,10 @@ class Endpoints:
         """One event, one key; one key, one event.
 
         A run that fails twice in a second has two events with the same text. The second comes after the first.
+        The cause is looked up at each try, so it may differ.
         """
         told = json.loads(body)
-        what = json.dumps([url, {**told, "id": ""}])
+        what = json.dumps([url, {**told, "id": "", "error": "", "upstream": ""}])
         before, self._keys[what] = self._keys.get(what, key), key
         is_over = before in self.taken or before in self.refused
         if told["id"] != key or self._told.setdefault(key, what) != what or (before != key and not is_over):
