@@ -308,7 +308,7 @@ def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool,
 @format_option
 @online
 def resume(client: api.Client, replay_id: str, reason: str, *, failed: bool, latest: bool, wait: bool) -> None:
-    """Resume one that has ended, with the remaining ticks and those that were cancelled.
+    """Resume it after its end: run its remaining and cancelled ticks.
 
     If its jobs have changed since it began, the command says so. In a terminal it asks which version to use.
     """
