@@ -477,7 +477,9 @@ def _raise_problem(response: urllib3.BaseHTTPResponse, host: str) -> None:
         problem = json.loads(response.data)
         if "reason" in problem:  # from /readyz
             raise Refused(response.status, "not_ready", problem["reason"])
-        raise Refused(response.status, problem["code"], problem["detail"], problem.get("problems", ()))
+        raise Refused(
+            response.status, problem["code"], problem["detail"], problem.get("problems", ()), problem.get("project", "")
+        )
     except (ValueError, KeyError, TypeError):
         text = f"HTTP {response.status} {response.reason} from {host}, sent by a proxy or another server, not an agent"
         advice = PROXY_ADVICE.get(response.status)

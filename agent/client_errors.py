@@ -22,9 +22,10 @@ class Unreachable(ClientError):
 class Refused(ClientError):
     """An agent refused the request (RFC 9457). problems: errors in the texts that were sent."""
 
-    def __init__(self, status: int, code: str, detail: str, problems: Sequence[Any] = ()) -> None:
+    def __init__(self, status: int, code: str, detail: str, problems: Sequence[Any] = (), project: str = "") -> None:
         super().__init__(detail)
         self.status = status
         self.code = code
         self.detail = detail
         self.problems = tuple(problems)
+        self.project = project  # the one that is unknown, or that lacks a job

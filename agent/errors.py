@@ -27,6 +27,7 @@ class Refusal(PrimeError):
         status: the HTTP status.
         retry_after_s: after how many seconds the client can try again.
         problems: errors in submitted files, with file, line and key.
+        project: the project that is unknown, or that lacks a job.
     """
 
     def __init__(
@@ -37,6 +38,7 @@ class Refusal(PrimeError):
         *,
         retry_after_s: float | None = None,
         problems: Sequence[Problem] = (),
+        project: str = "",
     ) -> None:
         super().__init__(message)
         self.code = code
@@ -44,6 +46,7 @@ class Refusal(PrimeError):
         self.status = status
         self.retry_after_s = retry_after_s
         self.problems = tuple(problems)
+        self.project = project
 
 
 class ConfigError(PrimeError):

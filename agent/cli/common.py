@@ -261,17 +261,16 @@ def _apply_advice(error: Refused) -> str:
     folder = folder_here() if error.code in ("unknown_project", "unknown_job") else None
     if folder is None or folder.project is None or click.get_current_context().meta.get(AWAITS_RENAME):
         return ""
-    project, missing = folder.project.name, error.detail.partition(";")[0]
+    project = folder.project.name
+    if error.project != project:
+        return ""
     if error.code == "unknown_job":
         from agent.project.checks.offline_checks import has_job
         from agent.project.folder import load_folder
 
         name = click.get_current_context().params.get("name") or ""
-        in_folder = f" in project {project} " in missing and has_job(load_folder(folder.root), str(name))
-    else:
-        in_folder = missing.endswith(f" project {project!r}")
-    if not in_folder:
-        return ""
+        if not has_job(load_folder(folder.root), str(name)):
+            return ""
     if _has_only_namespaces(project):  # the job of another team gives the same error
         return ". This folder has it: it is not applied, or you have no grant for its namespace (`prime access show`)"
     return ". This folder has it: apply it with `prime job apply`"

@@ -48,6 +48,7 @@ class ProblemDetails(View, frozen=True):
     - `problems`: errors and warnings in the submitted files.
     - `retry_after`: after how many seconds the client can try again.
     - `request_id`: the id of the request in the agents' logs; every response has it as the header `X-Request-Id`.
+    - `project`: with `unknown_project` and `unknown_job`, the project that was searched, if it was a single one.
     """
 
     type: str
@@ -58,6 +59,7 @@ class ProblemDetails(View, frozen=True):
     problems: list[ProblemView] = []
     retry_after: float | None = None
     request_id: str = ""
+    project: str = ""
 
 
 class SpecFile(Request, frozen=True):

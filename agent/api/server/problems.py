@@ -46,6 +46,7 @@ def response(refusal: Refusal, headers: dict[str, str] | None = None) -> web.Res
         problems=shown(refusal.problems),
         retry_after=refusal.retry_after_s,
         request_id=request_id.current(),
+        project=refusal.project,
     )
     headers = {**EXPECTED.get(refusal.code, {}), **(headers or {})}
     if refusal.status == http.HTTPStatus.UNAUTHORIZED:

@@ -120,4 +120,4 @@ def without_hints(rights: Rights, scope: Within) -> Iterator[None]:
     except NotFound as refusal:
         if refusal.code not in HINTED or scope is Within.FILTERED or rights.everywhere(Role.VIEWER):
             raise
-        raise NotFound(refusal.code, refusal.fact) from None
+        raise NotFound(refusal.code, refusal.fact, project=refusal.project) from None

@@ -101,7 +101,9 @@ class Reach:
         self.require_project(table, project)
         job = table.rows.jobs.get(project, {}).get(name)
         if job is None or not self.has(project, job.namespace):
-            raise not_found("unknown_job", f"job in project {project} called", name, self.jobs_of(table, project))
+            raise not_found(
+                "unknown_job", f"job in project {project} called", name, self.jobs_of(table, project), project
+            )
         return job
 
 

@@ -53,7 +53,7 @@ class Dags:
     async def get(self, project: str, name: str) -> Dag:
         """Return the DAG of a job. Raises Refusal("unknown_project", "unknown_job")."""
         if (dag := await self.find(project, name)) is None:
-            raise not_found("unknown_job", f"DAG in project {project} called", name, ())
+            raise not_found("unknown_job", f"DAG in project {project} called", name, (), project)
         return dag
 
     async def find(self, project: str, name: str) -> Dag | None:
