@@ -33,7 +33,9 @@ def leader_loops(
 
     def stock() -> Stock:
         values = context.values
-        return Stock() if values is None else Stock(values.stored, values.sizes, values.limits.bytes_max)
+        return (
+            Stock() if values is None else Stock(values.local.stored, values.local.sizes, values.local.limits.bytes_max)
+        )
 
     acting: dict[str, Loop] = {
         "http gates": HttpGates(replica, context.renderer, context.fetch_missing, context.proxy).run_forever,

@@ -63,7 +63,9 @@ async def store_report(report: bytes, outputs: bytes, values: Values, run: Run, 
             yield report[offset : offset + PIECE_BYTES]
 
     salt, origin = randomness.token_hex(8), (run.project, run.namespace, run.job, run.id, run.scheduled_at_ms)
-    held = await values.put(Held(dbt_report.value_id(run.id, salt), *origin, now_ms, len(report), spare=True), pieces())
+    held = await values.local.put(
+        Held(dbt_report.value_id(run.id, salt), *origin, now_ms, len(report), spare=True), pieces()
+    )
     with suppress(Refusal, TimeoutError):
         async with asyncio.timeout(SPREAD_S):
             await values.spread(held)

@@ -9,7 +9,8 @@ import shutil
 from collections.abc import AsyncIterable, Sequence
 from typing import IO
 
-from agent.cluster.value_replication import RESERVE_BYTES, Values
+from agent.cluster.local_values import RESERVE_BYTES
+from agent.cluster.value_replication import Values
 from agent.store.blobs import BlobStore
 from agent.store.errors import ValueGone
 from agent.util.value_file import BYTES_MAX, gone_value, header_of
@@ -67,6 +68,6 @@ async def _write(pieces: AsyncIterable[bytes], file: IO[bytes]) -> None:
 async def _need_room(size: int, folder: AttemptFolder, values: Values) -> None:
     """Raise OSError unless the disk has room for large files, and for the log beside them."""
     if size > BYTES_MAX:
-        await values.give_way(size)
+        await values.local.give_way(size)
         if (await asyncio.to_thread(shutil.disk_usage, folder.directory)).free < size + RESERVE_BYTES[0]:
             raise OSError(errno.ENOSPC, f"too little space for values of {size} bytes")

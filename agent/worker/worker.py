@@ -22,7 +22,8 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from agent.cluster.value_replication import ValueLimits, Values
+from agent.cluster.local_values import ValueLimits
+from agent.cluster.value_replication import Values
 from agent.leases.interface import LeaseGuard
 from agent.rendering.renderer import Renderer
 from agent.rendering.task_outputs import outputs_of_run

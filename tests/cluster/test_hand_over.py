@@ -5,8 +5,9 @@ import asyncio
 import pytest
 
 from agent.cluster.hand_over import HandOver
+from agent.cluster.local_values import ValueLimits
 from agent.cluster.membership import MembershipController
-from agent.cluster.value_replication import ValueLimits, Values
+from agent.cluster.value_replication import Values
 from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
@@ -37,7 +38,7 @@ class Host:
         async def pieces():
             yield b"value"
 
-        await self.values.put(Held("a" * 32, "p", "n", "j", "r", 0, START_MS, 5), pieces())
+        await self.values.local.put(Held("a" * 32, "p", "n", "j", "r", 0, START_MS, 5), pieces())
 
     async def waits(self, node, tries=60):
         for _ in range(tries):
@@ -62,7 +63,7 @@ async def test_the_replacement_has_the_vote_and_every_voter_the_values(tmp_path,
         assert await hosts[old].waits(old) == ""
         config = new.replica.driver.node.config
         assert (config.voters.incoming, config.joint) == (hosts.keys() - {old}, False)
-        assert {host.values.used_bytes for host in hosts.values()} == {5}
+        assert {host.values.local.used_bytes for host in hosts.values()} == {5}
 
 
 @in_virtual_time

@@ -9,7 +9,8 @@ from types import SimpleNamespace as Row
 import msgspec
 import pytest
 
-from agent.cluster.value_replication import MIB, UNKNOWN_CAUSE, ValueLimits, Values
+from agent.cluster.local_values import MIB, ValueLimits
+from agent.cluster.value_replication import UNKNOWN_CAUSE, Values
 from agent.errors import Refusal
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
 from agent.runtable.rows.model import Kept
@@ -36,7 +37,7 @@ async def put(values, name, data=LARGE, **keys):
         for at in range(0, len(data), PIECE_BYTES):
             yield data[at : at + PIECE_BYTES]
 
-    return await values.put(held_of(name, len(data), **keys), pieces())
+    return await values.local.put(held_of(name, len(data), **keys), pieces())
 
 
 async def read(values, held, position=None, items=None):
@@ -75,7 +76,7 @@ async def test_a_value_survives_the_loss_of_its_agent_and_a_late_agent_fetches_i
         one.members[3].go(third.run_forever())
         await async_until(lambda: not third.missing_count)
         assert ValueStore(one.members[3].directory / "values").load() == [held]
-        assert second.used_bytes == len(LARGE)
+        assert second.local.used_bytes == len(LARGE)
 
 
 @in_virtual_time
@@ -98,7 +99,7 @@ async def test_a_value_for_which_the_majority_has_no_room_is_gone(tmp_path):
         first, *_small = (values_of(member, bytes_max=10 * MIB if member.node == 1 else MIB) for member in one.up)
         with pytest.raises(ValueGone, match="values-max"):
             await first.spread(await put(first, "a"))
-        assert (first.used_bytes, [*tmp_path.glob("*/values/*")]) == (0, [])
+        assert (first.local.used_bytes, [*tmp_path.glob("*/values/*")]) == (0, [])
 
 
 @in_virtual_time
@@ -124,13 +125,13 @@ async def test_the_disk_stays_within_the_limit_and_old_values_expire(tmp_path):
         stored = [await put(values, name, bytes(100), age_ms=age_ms) for name, age_ms in ages.items()]
         with pytest.raises(ValueGone, match="no room"):
             await put(values, "too large", bytes(351))
-        assert values.used_bytes == 300  # nothing was deleted for it
-        await values.expire()
+        assert values.local.used_bytes == 300  # nothing was deleted for it
+        await values.local.expire()
         causes = [await cause(values, held) for held in stored]
         assert ["values-max" in causes[0], "values-keep" in causes[1], *causes[2:]] == [True, True, "", ""]
         (member.directory / "values" / "left by a crash").touch()
         restarted = values_of(member, bytes_max=150)
-        await restarted.give_way()
+        await restarted.local.give_way()
         assert {path.stem for path in (member.directory / "values").iterdir()} == {stored[-1].id}
 
 
@@ -141,10 +142,10 @@ async def test_values_give_way_when_the_disk_fills(tmp_path):
             values = values_of(one.members[1], disk / "values")
             old, new = await put(values, "old", age_ms=1), await put(values, "new")
             assert ("on the disk" in await cause(values, old), await cause(values, new)) == (True, "")
-            await values.give_way(99 * MIB)
+            await values.local.give_way(99 * MIB)
             assert await cause(values, new) == ""  # deleting it would not help
             fill(disk)
-            await values.give_way()
+            await values.local.give_way()
             assert "on the disk" in await cause(values, new)
             with pytest.raises(ValueGone, match="on the disk"):
                 await put(values, "later")
@@ -205,5 +206,5 @@ async def test_an_agent_without_room_hands_its_value_to_the_others_and_waits_for
         await asyncio.sleep(20)
         one.cut()
         await small.spread(held := await storing)
-        assert [held in values.stored for values in (small, *others)] == [False, True, True]
+        assert [held in values.local.stored for values in (small, *others)] == [False, True, True]
         assert await read(small, held) == LARGE

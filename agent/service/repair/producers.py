@@ -101,16 +101,20 @@ class Producers:
         def is_read(held: Held) -> bool:
             return (_tick_of(held), held.namespace) in self._read and _tick_of(held) not in self._gone
 
-        first_ms = min((held.tick_ms for held in filter(is_read, values.stored)), default=0)
+        first_ms = min((held.tick_ms for held in filter(is_read, values.local.stored)), default=0)
         of_runs, least, most = Counter[tuple[tuple[str, str], str]](), 0, 0
-        for held in values.stored:
+        for held in values.local.stored:
             of_runs[(held.project, held.job), held.run] += held.size
         for key, size in {key: size for (key, _run), size in reversed(of_runs.most_common())}.items():
             ticks = plan.jobs[key].ticks.values() if key in plan.jobs else ()
             if earlier := sum(tick.runs and tick.tick_ms < first_ms for tick in ticks):
                 least, most = least + min(earlier, parallel) * size, most + parallel * size
         # The displaced ticks run too, and fill all places.
-        for held in await values.displaced(most, is_read) if least and await values.displaced(least, is_read) else ():
+        for held in (
+            await values.local.displaced(most, is_read)
+            if least and await values.local.displaced(least, is_read)
+            else ()
+        ):
             run = await successful_run(self._context, *_tick_of(held))
             if run is not None and run.id == held.run:
                 self._gone[_tick_of(held)] = run, DISPLACED

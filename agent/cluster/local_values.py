@@ -1,0 +1,214 @@
+"""The large values on this agent's disk, within `values-max` and `values-keep` (docs/design/values.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Final
+
+import msgspec
+
+from agent.jobspec.timing import duration
+from agent.replication.replica import Replica
+from agent.store.errors import NoRoom
+from agent.store.value_eviction import Demand, DemandOf, Needs, demands, evicted
+from agent.store.values import ValueStore
+from agent.util.notify import Notify
+from agent.util.pacing import in_slices
+from agent.util.value_file import Held
+
+log = logging.getLogger(__name__)
+
+
+MIB: Final = 1024 * 1024
+CHECK_S: Final = 2.0  # between two checks of the limits
+RESERVE_BYTES: Final = (64 * MIB, 1024 * MIB)  # the bounds of the free space that values leave: a 20th of the disk
+SPARE_MAX: Final = 5000  # P12: spare files can be tiny, and `ListValues` names every file
+CAUSES_MAX: Final = 10_000  # deleted values whose cause is remembered
+CURE: Final = "raise that, lower the --parallel of a backfill, or give the job a store"
+
+
+@dataclass(frozen=True, slots=True)
+class ValueLimits:
+    """The settings `values-max` and `values-keep`."""
+
+    bytes_max: int = 10 * 1024 * MIB
+    keep_s: float = 45 * 86400
+
+
+async def _unknown_demand(_held: Held) -> Demand:
+    return Demand.OPEN
+
+
+class LocalValues:
+    """The values that this agent has.
+
+    Attributes:
+        held: the complete ones, by id.
+        causes: why it has deleted or refused others, by id.
+        sizes: by project and job, that of the largest value that this agent has had or was offered.
+        demand: returns how much a value is still wanted.
+    """
+
+    def __init__(self, store: ValueStore, stored: Sequence[Held], replica: Replica, limits: ValueLimits) -> None:
+        self._store, self._replica, self.limits = store, replica, limits
+        self.held = {held.id: held for held in stored}
+        self._coming: dict[str, Held] = {}  # values that are being written; their room is reserved
+        self.sizes = {(held.project, held.job): held.size for held in sorted(stored, key=lambda held: held.size)}
+        self.demand: DemandOf = _unknown_demand
+        self.causes: dict[str, str] = {}
+        self._changed, self._evicting = Notify(), asyncio.Lock()
+
+    @property
+    def stored(self) -> list[Held]:
+        """The complete values on this disk."""
+        return [*self.held.values()]
+
+    @property
+    def used_bytes(self) -> int:
+        """The size of the values on this disk."""
+        return sum(held.size for held in (*self.held.values(), *self._coming.values()))
+
+    async def put(self, held: Held, pieces: AsyncIterable[bytes]) -> Held:
+        """Store a value on this disk, and return it with its hashes. Raises ValueGone, and what `pieces` raises."""
+        self.sizes[held.project, held.job] = max(held.size, self.sizes.get((held.project, held.job), 0))
+        try:
+            async with self._evicting:
+                await self._make_room(held)
+                self._coming[held.id] = held
+            hashes = [await asyncio.to_thread(self._store.append, held.id, piece) async for piece in pieces]
+            held = msgspec.structs.replace(held, pieces=tuple(hashes))
+            await asyncio.to_thread(self._store.complete, held)
+            self.held[held.id] = held
+        except OSError as error:
+            raise NoRoom(f"an agent could not store it: {error.strerror or error}") from error
+        finally:
+            if held.id in self._coming and held.id not in self.held:
+                with suppress(OSError):  # the next start deletes it
+                    await asyncio.to_thread(self._store.remove, [held.id])
+            self._coming.pop(held.id, None)
+            self._changed.notify()
+        return held
+
+    async def piece(self, held: Held, number: int) -> bytes | None:
+        """Return a checked piece of a value; None if it is not here. A damaged value is deleted."""
+        if held.id not in self.held:
+            return None
+        with suppress(FileNotFoundError):
+            if piece := await asyncio.to_thread(self._store.piece, held, number):
+                return piece
+        await self.remove([held], "its file was damaged")
+        return None
+
+    # -- limits --------------------------------------------------------------------------------------------------------
+
+    @property
+    def oldest_ms(self) -> int:
+        """The time before which values have expired."""
+        return self._replica.clock_ms() - round(self.limits.keep_s * 1000)
+
+    @property
+    def expiry(self) -> str:
+        """The cause for an expired value."""
+        return f"it has expired after {duration.format(timedelta(seconds=self.limits.keep_s))} (values-keep)"
+
+    async def spare_bytes(self) -> int:
+        """Return the free space of the disk beyond what the log and the history get first. Raises OSError."""
+        free, size = await asyncio.to_thread(self._store.disk)
+        return free - min(max(size // 20, RESERVE_BYTES[0]), RESERVE_BYTES[1])
+
+    async def needs(self) -> Needs:
+        """Return what the unfinished runs need."""
+        needs = Needs()
+        async for run in in_slices([*self._replica.table.rows.runs.values()]):
+            needs.add(run)
+        return needs
+
+    async def _evicted(self, size: int, demand: DemandOf, new: Held | None = None) -> list[Held]:
+        if size <= 0:
+            return []
+        needs = await self.needs()
+        wanted = await demands((held for held in self.held.values() if not needs(held)), size, demand)
+        return evicted(self.held.values(), size, await self.needs(), new, wanted)  # runs have begun meanwhile
+
+    async def displaced(self, size: int, is_awaited: Callable[[Held], bool]) -> list[Held]:
+        """Return those of some awaited values that would give way to new ones of a size, in `values-max`."""
+
+        async def demand(held: Held) -> Demand:
+            return Demand.AWAITED if is_awaited(held) else await self.demand(held)
+
+        return [*filter(is_awaited, await self._evicted(self.used_bytes + size - self.limits.bytes_max, demand))]
+
+    async def _make_room(self, new: Held) -> None:
+        """Delete values so that a new one fits. Raises NoRoom if that cannot make enough room, and OSError."""
+        coming = sum(held.size for held in self._coming.values())
+        on_disk = coming + new.size - await self.spare_bytes()
+        beyond_max = self.used_bytes + new.size - self.limits.bytes_max
+        if (size := max(on_disk, beyond_max)) <= 0:
+            return
+        found = await self._evicted(size, self.demand, new)
+        limit = "on the disk of an agent" if on_disk > beyond_max else f"in values-max ({self.limits.bytes_max} bytes)"
+        if sum(held.size for held in found) < size:
+            raise NoRoom(f"there was no room for its {new.size} bytes {limit}; {CURE}")
+        awaited = [held for held in found if await self.demand(held) is Demand.AWAITED]
+        await self.remove(awaited, f"the values that wait for their readers did not all fit {limit}; {CURE}")
+        await self.remove(found, f"it was deleted to make room {limit}")
+
+    async def give_way(self, size: int = 0) -> None:
+        """Delete values until the disk has room for so many bytes, and `values-max` holds. Raises OSError.
+
+        Those that unfinished runs need stay, unless the log is about to lack space.
+        """
+        async with self._evicting:
+            on_disk, beyond_max = size - await self.spare_bytes(), self.used_bytes - self.limits.bytes_max
+            if max(on_disk, beyond_max) <= 0 or not self.held:
+                return
+            cause = "it was deleted to make room"
+            await self.remove(await self._evicted(beyond_max, self.demand), f"{cause} in values-max")
+            lacking = size - await self.spare_bytes()
+            found = await self._evicted(lacking, self.demand)
+            if sum(held.size for held in found) < lacking:  # deleting them would not let these bytes fit
+                found = await self._evicted(lacking - size, self.demand)
+            await self.remove(found, f"{cause} on the disk of an agent")
+            lacking = RESERVE_BYTES[0] - (await asyncio.to_thread(self._store.disk))[0]
+            await self.remove(evicted(self.held.values(), lacking, Needs()), f"{cause} on the disk of an agent")
+
+    async def expire(self) -> None:
+        """Delete the expired values that no unfinished run needs, and surplus spare files. Raises OSError."""
+        spare = sorted((held for held in self.held.values() if held.spare), key=lambda held: held.at_ms)
+        await self.remove(spare[:-SPARE_MAX], f"the agents keep only the newest {SPARE_MAX} such files")
+        oldest_ms = self.oldest_ms
+        if old := [held for held in self.held.values() if held.at_ms < oldest_ms]:
+            needs = await self.needs()
+            await self.remove([held for held in old if not needs(held)], self.expiry)
+
+    async def remove(self, values: Sequence[Held], cause: str) -> None:
+        """Delete values, and remember why. Raises OSError."""
+        if not (ids := [held.id for held in values if self.held.pop(held.id, None)]):
+            return
+        log.info("values are deleted", extra={"count": len(ids), "why": cause})
+        self.remember(ids, cause)
+        await asyncio.to_thread(self._store.remove, ids)
+
+    def remember(self, ids: Sequence[str], cause: str) -> None:
+        """Note why some values are not here."""
+        self.causes |= dict.fromkeys(ids, cause)
+        while len(self.causes) > CAUSES_MAX:
+            del self.causes[next(iter(self.causes))]
+
+    async def run_forever(self) -> None:
+        """Keep the limits. Ends when cancelled."""
+        while True:
+            while not self.held:
+                await asyncio.shield(self._changed.next())
+            await asyncio.sleep(CHECK_S)
+            try:
+                await self.give_way()
+                if self._replica.table.rows.pause is None:
+                    await self.expire()
+            except OSError as error:
+                log.warning("values cannot be deleted", extra={"error": str(error)})
