@@ -1143,6 +1143,7 @@ class ProblemDetails(TypedDict, closed=True):
     problems: list[ProblemView]
     retry_after: float | None
     request_id: str
+    project: str
 
 class ProblemGroupView(TypedDict, closed=True):
     id: str
