@@ -97,6 +97,7 @@ def test_a_copy_of_a_plugin_is_checked_with_its_own_defaults(tmp_path: Path) -> 
     assert (problem.key, " ./run.py " in problem.message) == (FILE, True)
 
 
+CUSTOM = "destination=dlt.destination(print)).run([], incremental=dlt.sources.incremental('id')"
 LOADS = """import prime
 
 def pipeline():
@@ -117,6 +118,8 @@ def report(orders, item): return orders
         ("", "", "{1}", [".dlt/config.toml", "pipelines_dir", "sorted"]),
         ("files=['.dlt/config.toml'], behavior={'max_active_runs': 1}", "", "[1]", []),
         ("files=['.dlt']", ", pipelines_dir='.tmp/dlt'", "[1]", []),
+        ("files=['.dlt']", f", pipelines_dir='.tmp/dlt', {CUSTOM}", "[1]", ["`state`"]),
+        ("files=['.dlt']", f", pipelines_dir='/srv/dlt', {CUSTOM}", "[1]", []),
     ],
 )
 def test_only_the_job_with_dlt_or_a_set_is_warned(

@@ -23,6 +23,10 @@ _SHARED: Final = (
     "parallel runs share the working folder of dlt, and load each other's data; "
     'give dlt.pipeline pipelines_dir=".tmp/dlt", or give a job without for_each `max_active_runs: 1`'
 )
+_FORGETS: Final = (
+    "a custom destination of dlt keeps no state, and a relative pipelines_dir is deleted, so each run loads all rows "
+    "again; keep the cursor in the job's `state`, or use an absolute pipelines_dir with `max_active_runs: 1`"
+)
 
 
 def dlt_warnings(
@@ -47,6 +51,17 @@ def dlt_warnings(
     is_alone = job.behavior.max_active_runs == 1 and task.for_each is None
     if not is_alone and task.executor in ("", "process") and any(map(_shares_folder, nodes)):
         yield _SHARED
+    if not job.state and _forgets_cursor(nodes):
+        yield _FORGETS
+
+
+def _forgets_cursor(nodes: Sequence[ast.AST]) -> bool:
+    """Return whether an incremental load has its state only in the attempt's folder. With `end_value` it has none."""
+    names = {ast.unparse(node) for node in nodes if isinstance(node, ast.Attribute)}
+    keywords = {node.arg: node.value for node in nodes if isinstance(node, ast.keyword)}
+    folder = keywords.get("pipelines_dir")
+    is_relative = isinstance(folder, ast.Constant) and not str(folder.value).startswith("/")
+    return is_relative and {"dlt.destination", "dlt.sources.incremental"} <= names and "end_value" not in keywords
 
 
 def _shares_folder(node: ast.AST) -> bool:
