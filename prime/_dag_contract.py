@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import re
 import zlib
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypedDict, cast
 
+from prime._contract import CHOICES_MAX, QUESTION_BYTES_MAX
+
 DAG_FILE: Final = "prime-airflow.json"  # the asset with a `DagDescription`
 VALUES_FILE: Final = "prime-airflow-values.json"  # the asset with Variables and Connections
 EARLIER_FILE: Final = ".earlier.json"  # in `in/`: what `prime job exec --outputs` gives
+DECISION_FILE: Final = ".decision.json"  # in `in/`: a `TaskDecision`
+QUESTION_KEY: Final = "_prime_question"  # no output: the `TaskQuestion` of an attempt that exits with ASKS
+ASKS: Final = 78
+FORM_BYTES_MAX: Final = 64 * 1024  # of a question without its text, and of the params of a decision, as JSON (P12)
 VARIABLE: Final = "AIRFLOW_VAR_"
 CONNECTION: Final = "AIRFLOW_CONN_"
 EXPAND: Final = "-expand"  # ends the name of the step that counts the items of a mapped task
@@ -81,6 +88,65 @@ class DagDescription(Layout):
     sensitive: str  # matches `NAME=VALUE` of the secrets that outputs must not contain
     consumers: Mapping[str, dict[str, Any]]
     tasks: Mapping[str, TaskDescription]
+
+
+class FormParam(TypedDict):
+    """A field of a question's form."""
+
+    value: Any  # the default
+    description: str | None
+    schema: dict[str, Any]  # JSON Schema
+
+
+class TaskQuestion(TypedDict):
+    """What a task asks a person. `Question` in `agent/runtable/rows/question_rows.py` describes the keys."""
+
+    text: str
+    options: list[str]
+    multiple: bool
+    defaults: list[str]
+    params: dict[str, FormParam]
+    by: list[str]
+    within_s: float | None  # None = as long as its run may last
+
+
+class TaskAnswer(TypedDict):
+    """What a person has decided."""
+
+    options: list[str]
+    params: dict[str, Any]
+    by: str
+    at: str
+
+
+class TaskDecision(TypedDict):
+    """The content of DECISION_FILE."""
+
+    attempt: int  # the one that has asked
+    answer: TaskAnswer | None  # None = the time is over
+
+
+def check_question(question: TaskQuestion) -> None:
+    """Raise ValueError if a question is beyond a limit, or cannot be answered."""
+    if (size := len(question["text"].encode())) > QUESTION_BYTES_MAX:
+        raise ValueError(f"its text has {size} bytes, and the limit is {QUESTION_BYTES_MAX}; link to the details")
+    for what, some in (("options", question["options"]), ("params", question["params"]), ("users", question["by"])):
+        if len(some) > CHOICES_MAX:
+            raise ValueError(f"it has {len(some)} {what}, and the limit is {CHOICES_MAX}")
+    if not question["options"] or not {*question["defaults"]} <= {*question["options"]}:
+        raise ValueError("it needs options, and its defaults must be among them")
+    try:
+        size = len(json.dumps({**question, "text": ""}, ensure_ascii=False, allow_nan=False).encode())
+    except (TypeError, ValueError) as error:
+        raise ValueError(f"its params must be JSON: {error}") from error
+    if size > FORM_BYTES_MAX:
+        raise ValueError(f"its options, params and users have {size} bytes, and the limit is {FORM_BYTES_MAX}")
+
+
+def default_choice(question: TaskQuestion) -> tuple[list[str], dict[str, Any]]:
+    """Return the options and the params that count where nobody is asked."""
+    values = {name: param["value"] for name, param in question["params"].items()}
+    return question["defaults"] or question["options"][:1], values
 
 
 def described(written: dict[str, Any]) -> DagDescription:

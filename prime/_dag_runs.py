@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 DATES: Final = "dates"  # the param with the `Dates` that Airflow's API has given a run
 ON_ASSETS: Final = ("asset_triggered", "dataset_triggered")  # the type of a run in Airflow 3 and in 2
+AWAITS_INPUT: Final = "awaiting_input"  # the state of a task that asks a person, since Airflow 3.3
 _RUN_STATES: Final = {"skipped": "success", "cancelled": "failed", "upstream_failed": "failed", "waiting": "queued"}
 _TASK_STATES: Final = {"pending": None, "cancelled": "failed", "unknown": "running"}
 
@@ -78,10 +79,12 @@ def run_state(state: str) -> str:
     return _RUN_STATES.get(state, state)
 
 
-def task_state(state: str, *, waited: bool = False, is_open: bool = False, lends_pool: bool = False) -> str | None:
+def task_state(
+    state: str, reason: str | None = None, *, waited: bool = False, is_open: bool = False, lends_pool: bool = False
+) -> str | None:
     """Return the state of an instance in Airflow's words. The keywords describe its last attempt."""
     if state == "up_for_retry" and waited:
-        return "up_for_reschedule"
+        return AWAITS_INPUT if reason == "approval" else "up_for_reschedule"
     if is_open and lends_pool:
         return "deferred"
     return "queued" if is_open and state == "scheduled" else _TASK_STATES.get(state, state)

@@ -17,6 +17,7 @@ programs:
   - programs/airflow/child.py
   - programs/airflow/deferral.py
   - programs/airflow/home.py
+  - programs/airflow/human_input.py
   - programs/airflow/importing.py
   - programs/airflow/kept.py
   - programs/airflow/mount_namespace.py

@@ -29,6 +29,7 @@ from agent.jobspec.render.http_dependency import HttpRequest, http_request
 from agent.jobspec.render.template_context import rfc3339
 from agent.jobspec.template_lookups import MASK, Masked
 from agent.rendering import task_outputs
+from agent.rendering.decisions import decision_files
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets
 from agent.rendering.task_outputs import InstanceOutputs
 from agent.runtable.rows.catalog_rows import Secret
@@ -278,7 +279,7 @@ class Renderer:
             outputs=task_outputs.RunOutputs(outputs, self.blobs),
             item=instance.plan.item or None,
         )
-        files = compiled.files
+        files = {**compiled.files, **decision_files(instance)}
         if instance.left is not None:
             files = {LEFT_FILE: self.blobs.get(instance.left), **files}
         reads_secrets = not isinstance(secrets, Masked) or secrets.was_read

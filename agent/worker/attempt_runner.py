@@ -56,6 +56,7 @@ from executors.base import AttemptSpec, Backlogged, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
 from executors.given import NAME as GIVEN
 from prime._contract import COMPLETE, DROPPED, OUTPUTS_FACT
+from prime._dag_contract import ASKS
 
 log = logging.getLogger(__name__)
 
@@ -118,7 +119,7 @@ class AttemptRunner:
             if entry is not None and failed is None:
                 note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
         note = await self._with_workspace(attempt, await self._with_fencing(attempt, note))
-        return await self._with_outputs(attempt, note)
+        return await self._with_question(attempt, await self._with_outputs(attempt, note))
 
     def _own_work(self, attempt: LocalAttempt) -> _OwnWork | None:
         """Return what the worker does in place of a process: it lists items, moves a state or asks a person."""
@@ -504,6 +505,17 @@ class AttemptRunner:
         return msgspec.structs.replace(
             note, outputs=collected.data, message=message[:MESSAGE_MAX], facts=note.facts | fact
         )
+
+    async def _with_question(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
+        """Return the end with what the task asks a person. It has failed if that cannot be asked."""
+        run = self.replica.table.rows.runs.get(attempt.run_id)
+        if run is None or note.exit_code != ASKS:
+            return note
+        try:
+            return await self._prepare_once(attempt, partial(self._questions.of_task, run=run, note=note))
+        except UNPREPARED as error:
+            message = "; ".join(filter(None, (f"its question cannot be asked: {error}", note.message)))[:MESSAGE_MAX]
+            return msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, outputs=None, message=message)
 
     async def _with_report(self, report: bytes, outputs: bytes, note: str, run: Run) -> CollectedOutputs:
         try:

@@ -14,9 +14,11 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
+from urllib.parse import quote
 
-from agent.client import path
+from agent.client import Client, path
 from prime._dag_contract import EXPAND, SETS, job_name, step_name
+from tests.e2e.airflow_home import AirflowHome
 from tests.e2e.dags import systems
 from tests.e2e.dags.dag_project import DagProject
 
@@ -31,7 +33,7 @@ NEEDS_HOST: Final = re.compile(r"\b(requests|httpx)\.get\(|VirtualenvOperator\(|
 """A web service, a package index or a cluster."""
 LEFT_OUT: Final = {
     "example_external_task_marker_child": "waits ten minutes for a task group that does not exist",
-    "example_hitl_request_input": "waits for a person",
+    "example_hitl_request_input": "needs Airflow 3.4",
     "example_sensors": "waits an hour",
 }
 STARTED_BY: Final = {
@@ -39,6 +41,7 @@ STARTED_BY: Final = {
     "example_trigger_target_dag": "example_trigger_controller_dag",
 }
 OWN_FILES: Final = ("basics.py", "graphs.py")
+UNANSWERED: Final = "wait_for_default_option"  # a task whose time-out is meant to pass
 RUN: Final = "(run)"
 
 States = dict[str, str]
@@ -92,11 +95,36 @@ def to_start(dags: Sequence[str]) -> list[str]:
     return sorted({STARTED_BY.get(dag, dag) for dag in dags})
 
 
+def answer_in_airflow(airflow: AirflowHome, dag: str, run_id: str) -> None:
+    """Answer an open question of a run with its first option, and the defaults of its params."""
+    if not airflow.query("select 1 from task_instance where dag_id = ? and operator like 'HITL%'", dag):
+        return
+    if airflow.query("select 1 from task_instance where state in ('scheduled', 'queued', 'running')"):
+        return  # on SQLite, a response can block the API server if a task writes at the same time
+    run = f"dags/{dag}/dagRuns/{quote(run_id)}"
+    for one in airflow.request("GET", f"{run}/hitlDetails?response_received=false").json()["hitl_details"]:
+        task, params = one["task_instance"], {name: param["value"] for name, param in one["params"].items()}
+        if task["task_id"] != UNANSWERED:
+            route = f"{run}/taskInstances/{task['task_id']}/{task['map_index']}/hitlDetails"
+            response = airflow.request("PATCH", route, {"chosen_options": one["options"][:1], "params_input": params})
+            assert response.status == 200, response.data
+            return
+
+
+def answer_on_prime(client: Client) -> None:
+    """Answer all open questions as `answer_in_airflow` does."""
+    for one in client.get(path("approvals"))["approvals"]:
+        if one["instance"] != UNANSWERED:
+            route = path("runs", one["run"], "instances", one["instance"], "decision")
+            client.post(route, {"options": one["options"][:1]})
+
+
 def in_airflow(project: DagProject, dags: Sequence[str], logs: Path) -> Iterator[tuple[str, States]]:
     """Run DAGs with Airflow's scheduler. logs: gets the output of the failed tasks."""
 
     def look(dag: str) -> States | None:
         for run_id, state in airflow.query("select run_id, state from dag_run where dag_id = ? limit 1", dag):
+            answer_in_airflow(airflow, dag, run_id)
             if state in ("success", "failed"):
                 tasks = "select task_id, map_index, state from task_instance where dag_id = ? and run_id = ?"
                 rows = airflow.query(tasks, dag, run_id)
@@ -118,6 +146,7 @@ def on_prime(project: DagProject, dags: Sequence[str], logs: Path) -> Iterator[t
         if (starter := STARTED_BY.get(dag, dag)) in unstarted:
             unstarted.remove(starter)
             project.start(job_name(starter), systems.BETWEEN_TICKS, **systems.CONF)
+        answer_on_prime(Client([agent.url], "admin"))  # one of the example's assigned users
         runs = agent.client().get(path("runs"), job=job_name(dag))["runs"]
         first = min(runs, key=lambda run: run["scheduled_at"], default=None)  # assets start further runs
         if first is None or not first["finished_at"]:

@@ -12,6 +12,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+import urllib3
+
 from tests.e2e.documents.reader import Shell, follow
 from tests.e2e.ports import free_ports
 from tests.waiting import until
@@ -120,6 +122,13 @@ class AirflowHome:
         """Run a statement in its database, and return the rows."""
         with closing(sqlite3.connect(self._home / "airflow.db", timeout=60)) as database, database:
             return database.execute(statement, values).fetchall()
+
+    def request(self, method: str, route: str, body: object = None) -> urllib3.BaseHTTPResponse:
+        """Call the REST API of an Airflow 3 whose users are all admins."""
+        url = f"http://127.0.0.1:{self._api}"
+        token = urllib3.request("GET", f"{url}/auth/token", timeout=START_S).json()["access_token"]
+        headers = {"Authorization": f"Bearer {token}"}
+        return urllib3.request(method, f"{url}/api/v2/{route}", json=body, headers=headers, timeout=START_S)
 
     def task(self, dag: str, task: str) -> Task | None:
         """A task of the DAG's newest run, None while there is none."""

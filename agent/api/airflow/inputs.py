@@ -19,6 +19,7 @@ TaskState = Literal[
     "queued",
     "running",
     "deferred",
+    "awaiting_input",
     "up_for_retry",
     "up_for_reschedule",
     "success",

@@ -19,7 +19,7 @@ from agent.service.dags.dag_runs import DagRun
 from agent.service.dags.dags import Dag
 from agent.service.dags.task_instances import TaskInstance, tries
 from agent.util.timestamps import moment
-from prime._dag_runs import ON_ASSETS, Dates, run_state
+from prime._dag_runs import AWAITS_INPUT, ON_ASSETS, Dates, run_state
 
 _NULL_IN_DAGS: Final = ("allowed_run_types", "bundle_name", "bundle_version", "last_expired", "last_parse_duration")
 _NULL_IN_RUNS: Final = ("bundle_version", "last_scheduling_decision", "partition_date", "partition_key")
@@ -110,7 +110,7 @@ def task_instance(one: Dag, run: DagRun, task: TaskInstance, worked: Instance, v
         "task_id": task.task_id,
         "task_display_name": task.task_id,
         "map_index": task.map_index,
-        "state": task.state,
+        "state": "deferred" if (task.state, version) == (AWAITS_INPUT, 1) else task.state,
         "try_number": len(firsts),
         "max_tries": plan.retry.count,
         "operator": one.operators.get(task.task_id),

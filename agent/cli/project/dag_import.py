@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from agent.cli.terminal import formatting
 from agent.client_errors import ClientError, Refused
+from agent.project.airflow.findings import HUMAN_INPUT
 from agent.project.airflow.imports import DagImport, Imported
 from agent.project.children import ChildFailed
 from agent.project.folder import FolderJob, JobOnDisk
@@ -31,7 +32,7 @@ def import_dags(client: api.Client, project: str, order: DagImport, *, is_plan: 
     """Import the DAG files of a namespace with what its tasks get, if the caller may. Raises ChildFailed, OSError."""
     imported = _import(client, project, order, is_plan=is_plan)
     tasks = (task for dag in (imported.facts.dags if imported.facts else ()) for task in dag.tasks.values())
-    if any(task.max_active or task.pool_slots != 1 for task in tasks):
+    if any(task.max_active or task.pool_slots != 1 or HUMAN_INPUT in task.classes for task in tasks):
         return replace(imported, is_mixed=client.get(("cluster",))["level"] < _LEVEL_OF_LIMITS)
     return imported
 

@@ -86,7 +86,7 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
     result.problems += path_warnings(order.packer, source)
     result.problems += setting_warnings(order.packer.start("", ".")[0], source, order.sent, facts.version)
     result.unchecked += sorted(unsure.difference(*(dag.sources for dag in facts.dags)))
-    accepted = [dag for dag in facts.dags if not any(findings.refusals(dag))]
+    accepted = [dag for dag in facts.dags if not any(findings.refusals(dag, is_mixed=imported.is_mixed))]
     producers = {asset: dag for dag in accepted for task in dag.tasks.values() for asset in task.outlets}
     consumers = consumers_of(accepted)
     for dag in (dag for dag in accepted if any(task.aliases for task in dag.tasks.values())):
@@ -98,7 +98,7 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
             result.unchecked.append(dag.dag_id)
             continue
         above = (*parents(file), (f"{file}#{dag.job}", defaults_of(dag, source, consumers)))
-        errors = list(findings.refusals(dag))
+        errors = list(findings.refusals(dag, is_mixed=imported.is_mixed))
         if not errors:
             job, errors = _job(_translation(dag, order, facts, above, consumers), namespace, file, above)
             if job is not None:

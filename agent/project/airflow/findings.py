@@ -16,9 +16,9 @@ from agent.util.text import listed
 from prime._dag_contract import QUERY_IN_IMPORT
 
 RETRIES_MAX: Final = 99
+HUMAN_INPUT: Final = "HITLOperator"
 _OPERATORS: Final = {
     "SubDagOperator": "use a TaskGroup",
-    "HITLOperator": "use a sensor",
     "LoopGateOperator": "repeat the work inside one task",
 }
 _UPGRADE: Final = "apply the DAG again when all agents are upgraded"
@@ -53,7 +53,6 @@ _IN_SOURCE: Final = {
     ),
     r"airflow\.api\.": "seems to use airflow.api, which needs Airflow's database; use TriggerDagRunOperator",
     r"Variable\.keys\(": "lists the Variables, which fails the task; keep the keys in one Variable",
-    r"\brequest_input\(": "asks for human input, which fails the task; use a sensor",
     r"\binlet_events\b": "reads the past events of assets, which prime does not keep; use the triggering events",
 }
 
@@ -78,13 +77,15 @@ def as_honoured(dag: Dag, *, has_queues: bool, is_mixed: bool) -> Dag:
     return replace(dag, tasks={task_id: honoured(task) for task_id, task in dag.tasks.items()})
 
 
-def refusals(dag: Dag) -> Iterator[str]:
-    """Yield the reasons why a DAG cannot become a job."""
+def refusals(dag: Dag, *, is_mixed: bool = False) -> Iterator[str]:
+    """Yield the reasons why a DAG cannot become a job. is_mixed: as in `as_honoured`."""
     if why := schedules.refusal(dag.schedule):
         yield why
     for task_id, task in dag.tasks.items():
         for operator in filter(task.classes.__contains__, _OPERATORS):
             yield f"{task_id}: {operator} is not supported; {_OPERATORS[operator]}"
+        if is_mixed and HUMAN_INPUT in task.classes:
+            yield f"{task_id}: human input needs prime 0.24 on every agent; {_UPGRADE}"
         if task.expansions > 1:
             yield f"{task_id}: mapping inside a mapped group is not supported; expand one of them"
         elif task.length and "'unknown'" in str(task.length):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
@@ -100,7 +101,7 @@ class Approvals:
         if attempt not in (None, number := instance.number):
             text = f"the open question of {name} is that of attempt {number}, not {attempt}; read it again"
             raise Refusal("not_asking", text, 409)
-        answer = checked_options(question, options), checked_params(question, params)
+        answer = checked_options(question, options), await asyncio.to_thread(checked_params, question, params, options)
         by, why = caller.by(context.agent), one_line(caller.why)
         applied = await context.propose(c.Decide(context.now_ms(), run.id, name, number, *answer, by, why))
         return Accepted(applied.index, await self._queries.accepted(run.id))

@@ -43,4 +43,6 @@ def tries(instance: Instance) -> list[Attempt]:
 def _state(instance: Instance) -> str | None:
     if (last := instance.last) is None:
         return task_state(instance.state.value)
-    return task_state(instance.state.value, waited=last.waited, is_open=last.open, lends_pool=last.lends_pool)
+    return task_state(
+        instance.state.value, instance.reason, waited=last.waited, is_open=last.open, lends_pool=last.lends_pool
+    )

@@ -93,6 +93,21 @@ class DagProject:
                 found.setdefault(one["state"], []).append(one["name"])
         return run["state"], {state: " ".join(sorted(names)) for state, names in found.items()}
 
+    def question(self, run_id: str, instance: str) -> dict[str, Any]:
+        """Wait until an instance asks a person, and return its question."""
+
+        def asked() -> dict[str, Any] | None:
+            assert not self.agent.run(run_id)["finished_at"], self.logs(run_id)
+            found = self.agent.client().get(path("approvals"), run=run_id)["approvals"]
+            return next((one for one in found if one["instance"] == instance), None)
+
+        return until(asked, timeout_s=PATIENCE_S)
+
+    def decide(self, run_id: str, instance: str, *options: str, **params: object) -> None:
+        """Wait for the question of an instance, and answer it."""
+        body = {"attempt": self.question(run_id, instance)["attempt"], "options": options, "params": params}
+        self.agent.client().post(path("runs", run_id, "instances", instance, "decision"), body)
+
     def runs(self, job: str, count: int) -> list[dict[str, Any]]:
         """Wait until a job has so many runs and they have ended. Return them by their scheduled time."""
 

@@ -27,6 +27,7 @@ _SETTINGS: Final = {
     "CORE__EXECUTOR": "LocalExecutor",
     "CORE__FERNET_KEY": "",  # with a key, Airflow 2 fails on new versions of `cryptography`
     "CORE__MP_START_METHOD": "fork",
+    "CORE__SIMPLE_AUTH_MANAGER_ALL_ADMINS": "True",
     "SCHEDULER__USE_JOB_SCHEDULE": "False",  # only the runs that `trigger` starts
     "SCHEDULER__SCHEDULE_AFTER_TASK_EXECUTION": "False",  # in Airflow 2 it competes with the scheduler for SQLite
     "USAGE_DATA_COLLECTION__ENABLED": "False",

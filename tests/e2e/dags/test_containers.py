@@ -117,6 +117,10 @@ def test_airflow_3_runs_in_restricted_pods(cluster: Path, start_agent: Start, tm
     with (tmp_path / "image.tar").open("rb") as image:
         load(cluster, image)
     check_runs(project)
+    asking = project.start("asking")
+    assert project.question(asking, "ask")["text"] == "***" + "?" * 9000
+    project.decide(asking, "ask", "Approve")
+    assert project.result(asking)[0] == "success"
 
     assert "/prime/keep" in keep_files(project).prime("job", "apply", code=None)
     kubectl = [cluster / "kubectl", "--kubeconfig", cluster / "kubeconfig", "apply", "--filename", "-"]

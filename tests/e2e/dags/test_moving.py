@@ -37,18 +37,16 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     )
     assert "add my-setting to variables, or set the variable AIRFLOW_VAR_MY_SETTING" in errors.pop("dags/unset.py:3")
     assert "set the variable AIRFLOW_CONN_MY_LAKE for this command" in errors.pop("dags/hook.py:2")
-    operator, cure = ("SubDagOperator", "a TaskGroup") if version[0] == "2" else ("HITLOperator", "a sensor")
+    assert ("SubDagOperator" if version[0] == "2" else "LoopGateOperator") in errors.pop("operator")
     assert errors == {
         "continuous": "the timetable ContinuousTimetable is not supported; use cron, a timedelta or assets",
         "alias": "an alias, a watcher or an unknown reference in the schedule is not supported; name the assets",
         "large": "has 1001 tasks; a job has at most 1,000 steps",
-        "operator": f"asks: {operator} is not supported; use {cure}",
     }
     warnings = "\n".join(one["message"] for one in report["warnings"] if one["key"] == "warned")
     for option in ("executor_config", "run_as_user", "queue"):
         assert f"load: {option} has no effect" in warnings
     assert ("is_paused_upon_creation" in warnings, "Variable" in warnings) == (False, False)
-    assert "asks for human input" in warnings
     assert ("mark or clear tasks" in warnings, "marker: ExternalTaskMarker has no effect" in warnings) == (True, True)
     config, paths, unset = sorted((one for one in report["warnings"] if not one["key"]), key=lambda one: one["file"])
     assert (config["file"], "Asia/Tokyo" in config["message"]) == ("airflow.cfg", True)

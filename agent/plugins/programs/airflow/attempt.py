@@ -11,10 +11,10 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from prime._contract import DAG_INDEX, DAG_ROLE, LEFT_FILE, WARNING_KEY
-from prime._dag_contract import DAG_FILE, VALUES_FILE, described
+from prime._dag_contract import ASKS, DAG_FILE, VALUES_FILE, TaskQuestion, described
 
 from ..reporting import Failure, job_folder, warn
-from . import record
+from . import human_input, record
 from .record import Record
 from .runs import Runs, now, time_of
 
@@ -33,6 +33,7 @@ class Attempt:
         is_stopped: prime has asked it to stop.
         warning: a text that its run shows.
         record: that of the attempt before, or a new one if that has ended its try.
+        event: the decision or the time-out with which its task resumes, if it has asked a person.
     """
 
     def __init__(self) -> None:
@@ -54,6 +55,10 @@ class Attempt:
         self.record = record.decode(json.loads(left.read_bytes()), self.hidden) if left.exists() else Record()
         if self.record.state == RETRY:
             self.record = self.record.next_try()
+        asked = self.record.deferral.get("asked")
+        self.event = human_input.event_for(asked) if asked else None
+        if asked and self.event is None:
+            self.record.deferral = {}
 
     @property
     def may_retry(self) -> bool:
@@ -88,6 +93,12 @@ class Attempt:
         pauses = self.dag["pauses"]
         left_s = (until - now()).total_seconds() + 1
         return next((code for pause_s, code in reversed(pauses) if pause_s <= left_s), pauses[0][1])
+
+    def ask(self, question: TaskQuestion) -> int:
+        """Write the record with a question, and return the exit code that waits for a person. Raises Failure."""
+        self.record.state, self.record.not_before = WAITING, ""
+        record.write(self.record, self.hidden, question)
+        return ASKS
 
     def next_look(self) -> datetime:
         """Return when to look again at something that is not ready. The pause is a tenth of the wait so far."""

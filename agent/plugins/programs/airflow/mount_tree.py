@@ -13,12 +13,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from prime._dag_contract import DAG_FILE, EARLIER_FILE, VALUES_FILE, Layout
+from prime._dag_contract import DAG_FILE, DECISION_FILE, EARLIER_FILE, VALUES_FILE, Layout
 
 from ..environment import OWN_FILES
 
 CURRENT: Final = "current"  # in the folder of shared trees: the link to the one in use
-_OF_PRIME: Final = frozenset({*OWN_FILES, DAG_FILE, EARLIER_FILE, VALUES_FILE})
+_OF_PRIME: Final = frozenset({*OWN_FILES, DAG_FILE, DECISION_FILE, EARLIER_FILE, VALUES_FILE})
 _REPLACED_S: Final = 86_400  # for which a shared tree outlasts its use: a task can still work inside it
 
 

@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
 from prime._contract import OUTPUTS_FILE
+from prime._dag_contract import QUESTION_KEY, TaskQuestion
 
 from ..reporting import Failure, job_folder
 
@@ -33,7 +34,7 @@ class Record:
         since: when its try began, or when it began to wait for the previous run.
         not_before: the time before which it needs no process.
         pokes, first_poke: of a sensor that reschedules itself.
-        deferral: its trigger, the method that follows it, and its `deadline`.
+        deferral: its trigger or what it has `asked` a person, the method that follows it, and its `deadline`.
         store: Airflow's task state store.
         update: after a success, what it has done to assets of which a DAG needs a set (`assets.py`).
     """
@@ -75,7 +76,7 @@ def decode(outputs: Mapping[str, Any], secrets: Mapping[str, str]) -> Record:
     return Record(xcom, **progress)
 
 
-def encode(record: Record, secrets: Mapping[str, str]) -> bytes:
+def encode(record: Record, secrets: Mapping[str, str], question: TaskQuestion | None = None) -> bytes:
     """Return the outputs of a record. Raises Failure for a value that prime would drop.
 
     A value that prime would change or refuse, such as NaN or a map with unsorted keys, is stored as a text with JSON.
@@ -90,6 +91,8 @@ def encode(record: Record, secrets: Mapping[str, str]) -> bytes:
     own = asdict(Record(**{**vars(record), "xcom": {}}))
     if progress := {key: value for key, value in {**own, "texts": texts}.items() if value}:
         outputs[PROGRESS] = _with_marks(json.dumps(progress), secrets)
+    if question is not None:
+        outputs[QUESTION_KEY] = question
     data = json.dumps(outputs, ensure_ascii=False, separators=(",", ":")).encode()
     if len(data) > BYTES_MAX:
         cure = "store the data elsewhere and pass its path, or configure an XCom backend"
@@ -104,9 +107,16 @@ def refuse_secrets(what: str, value: object, secrets: Mapping[str, str]) -> None
         raise Failure(f"{what} contains the secret {name}, and prime stores no secret there; {cure}")
 
 
-def write(record: Record, secrets: Mapping[str, str]) -> None:
+def masked(text: str, secrets: Mapping[str, str]) -> str:
+    """Return a text with `***` for each secret, so that prime keeps it."""
+    for secret in sorted(map(str.strip, secrets.values()), key=len, reverse=True):
+        text = text.replace(secret, "***") if len(secret) >= SHORT_SECRET else text
+    return text
+
+
+def write(record: Record, secrets: Mapping[str, str], question: TaskQuestion | None = None) -> None:
     """Leave a record as the outputs of this attempt. Raises Failure."""
-    (job_folder("out") / OUTPUTS_FILE).write_bytes(encode(record, secrets))
+    (job_folder("out") / OUTPUTS_FILE).write_bytes(encode(record, secrets, question))
 
 
 def _is_plain(value: object, depth: int) -> bool:

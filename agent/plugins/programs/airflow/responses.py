@@ -9,10 +9,10 @@ from datetime import timedelta
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from prime._dag_contract import step_name
+from prime._dag_contract import TaskQuestion, step_name
 
 from ..reporting import Failure, say, warn
-from . import assets, record
+from . import assets, human_input, record
 from .attempt import RETRY, WAITING, Attempt
 from .home import installed_version
 from .names import SKIP_KEY
@@ -25,7 +25,7 @@ _WITHOUT_EFFECT: Final = ("SetRenderedFields", "SetRenderedMapIndex", "MaskSecre
 _CURES: Final = {
     "AssetEvent": "it keeps no past events, so read triggering_asset_events",
     "VariableKeys": "keep the keys in one Variable",
-    **dict.fromkeys(("HITL", "AwaitInput"), "wait with a sensor"),
+    "HITL": "read the decision from the event of execute_complete",
 }
 
 Message = dict[str, Any]
@@ -41,6 +41,14 @@ def _duration(row: Message) -> float | None:
     return (time_of(end) - time_of(start)).total_seconds() if start and end else None
 
 
+def _seconds(duration: str | float | None) -> float | None:
+    if not isinstance(duration, str):
+        return duration
+    import msgspec
+
+    return msgspec.convert(duration, timedelta).total_seconds()  # ISO 8601, from Airflow 3
+
+
 class Responder:
     """Responds to one process, and notes the effects in the attempt's record.
 
@@ -48,6 +56,7 @@ class Responder:
         state: what the process has reported; "" = nothing yet.
         began: whether it has loaded its task.
         resumed: whether the trigger of a deferred task has ended.
+        question: what it waits for a person to answer.
         events: those of its outlets, after a success.
         interval: the start and the end of its data interval, which Airflow 2 gives to the DAGs that it starts.
         cause: the last line for the log, if the task has failed.
@@ -58,6 +67,8 @@ class Responder:
         self._attempt, self._record, self._runs = attempt, attempt.record, attempt.runs
         self._variables = Variables(attempt)
         self._asset_states: dict[str, dict[str, Any]] = {}  # of `prime job exec`, which has no agent
+        self._request: Message | None = None  # for human input
+        self.question: TaskQuestion | None = None
         self.state = self.cause = self.refusal = ""
         self.began = self.resumed = False
         self.events: list[dict[str, Any]] = []
@@ -105,15 +116,30 @@ class Responder:
         self._record.deferral = {}
 
     def defer(self, message: Message) -> None:
-        seconds = message.get("trigger_timeout")
-        if isinstance(seconds, str):  # ISO 8601, from Airflow 3
-            import msgspec
-
-            seconds = msgspec.convert(seconds, timedelta).total_seconds()
+        seconds = _seconds(message.get("trigger_timeout"))
+        if message["classpath"] == human_input.TRIGGER:
+            own_s = human_input.trigger_timeout_s(message["trigger_kwargs"])
+            self.await_input({**message, "timeout": seconds if own_s is None else own_s})
+            return
         self._record.deferral = {key: message[key] for key in ("classpath", "trigger_kwargs", "next_method")}
         self._record.deferral["next_kwargs"] = message["next_kwargs"]
         self._record.deferral["deadline"] = None if seconds is None else now().timestamp() + seconds
         self.state, self._record.not_before = WAITING, now().isoformat()
+
+    def request_input(self, message: Message) -> Message:
+        with self._required():  # before the task's notifiers announce it
+            human_input.question_of(message, self._attempt.hidden)
+        self._request = message
+        return {**message, "type": "HITLDetailRequestResult"}
+
+    def await_input(self, message: Message) -> None:
+        if self._request is None:
+            self.refusal = "the task waits for human input without a question; call upsert_hitl_detail before each wait"
+            return
+        self.state, self.question = WAITING, human_input.question_of(self._request, self._attempt.hidden)
+        self.question["within_s"] = _seconds(message["timeout"])
+        self._record.deferral = {key: message[key] for key in ("next_method", "next_kwargs")}
+        self._record.deferral |= {"asked": human_input.to_remember(self.question, self._request), "deadline": None}
 
     def resume(self, _message: Message) -> None:
         self.resumed = True
@@ -437,6 +463,8 @@ _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     **dict.fromkeys(("SucceedTask", "TaskState", "RetryTask"), Responder.ended),
     "RescheduleTask": Responder.reschedule,
     "DeferTask": Responder.defer,
+    "CreateHITLDetailPayload": Responder.request_input,
+    "AwaitInputTask": Responder.await_input,
     "SkipDownstreamTasks": Responder.skip,
     "GetTaskRescheduleStartDate": Responder.first_poke,
     "SetXCom": Responder.set_xcom,

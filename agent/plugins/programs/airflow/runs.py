@@ -222,7 +222,8 @@ def _consumed(event: Mapping[str, Any]) -> dict[str, Any]:
 def _state_of(instance: Mapping[str, Any]) -> str | None:
     last = instance["attempts"][-1] if instance["attempts"] else {}
     is_open, lends_pool = bool(last) and last.get("finished_at", "") is None, bool(last.get("lends_pool"))
-    return view.task_state(instance["state"], waited=bool(last.get("waited")), is_open=is_open, lends_pool=lends_pool)
+    waited = bool(last.get("waited"))
+    return view.task_state(instance["state"], instance["reason"], waited=waited, is_open=is_open, lends_pool=lends_pool)
 
 
 class Runs:

@@ -22,7 +22,7 @@ from typing import Any, Final, Protocol
 from prime._contract import CACHE, STOPPED, WRONG_CONFIG
 
 from ..reporting import Failure, job_folder, warn
-from . import assets, changes, home, mounts
+from . import assets, changes, home, human_input, mounts
 from .attempt import RETRY, WAITING, Attempt
 from .responses import Responder, error
 from .runs import EVENTS, now, time_of
@@ -84,7 +84,7 @@ class StandIn:
             attempt.save(RETRY)  # in case this process is killed
         if omitted := attempt.runs.own.param(EVENTS).get("omitted"):
             warn(f"warning: this run lacks the {omitted} oldest of the events that have started it, for their size")
-        responder, code = self._supervise(deferral=record.deferral)
+        responder, code = self._run_task()
         if attempt.is_stopped and responder.state not in ("success", "skipped", WAITING):
             attempt.save("")  # if prime repeats the attempt, it has used up no try
             return STOPPED
@@ -106,6 +106,15 @@ class StandIn:
             if attempt.task["reports"]:
                 self._supervise(failure=lost)
         return self._end(responder)
+
+    def _run_task(self) -> tuple[Responder, int]:
+        """Start or resume the task, as `_supervise`. Without an agent, its questions get their answers at once."""
+        attempt, event = self._attempt, self._attempt.event
+        while True:
+            responder, code = self._supervise(deferral=attempt.record.deferral, event=event)
+            if responder.question is None or responder.refusal or attempt.runs.has_agent:
+                return responder, code
+            event = human_input.event_without_agent(responder.question)
 
     def _fatal(self, lack: str) -> str:
         """Return the message about a missing path if it fails the task. A job without mounts only gets a warning."""
@@ -142,6 +151,8 @@ class StandIn:
 
     def _end(self, responder: Responder) -> int:
         attempt, state = self._attempt, responder.state
+        if state == WAITING and responder.question is not None:
+            return attempt.ask(responder.question)
         if state == WAITING:
             return attempt.wait(time_of(attempt.record.not_before))
         if state == RETRY and (backoff := attempt.task["backoff"]):

@@ -9,6 +9,8 @@ import traceback
 from collections.abc import Mapping
 from typing import Any, Final
 
+from prime._dag_runs import time_of
+
 from . import deferral, home, variables
 from .task_process import (
     BOOKKEEPING,
@@ -82,7 +84,7 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
             instance.state = runner.TaskInstanceState("up_for_retry" if retries else "failed")
             return instance.state, None, RuntimeError(order["failure"])
         if order["deferral"]:
-            _resume(instance, order["deferral"])
+            _resume(instance, order["deferral"], order["event"])
         debugs = debug(instance.task)
         state, message, error = real_run(instance, context, log)
         _ask("Failed", cause=cause_of(error) if error else "")
@@ -147,12 +149,19 @@ def _infer_interval(dag: Any, context: Any) -> None:
     run.data_interval_end = context["data_interval_end"] = found.end
 
 
-def _resume(instance: Any, deferred: Mapping[str, Any]) -> None:
+def _resume(instance: Any, deferred: Mapping[str, Any], event: dict[str, Any] | None) -> None:
+    """Let the runner continue a task after its trigger, or with the event of a decision."""
     from airflow.sdk import BaseOperator
     from airflow.sdk.exceptions import AirflowFailException, AirflowSkipException
     from airflow.sdk.serde import deserialize, serialize
 
     deferral.allow_end(BaseOperator, AirflowSkipException, AirflowFailException)
-    method, arguments = deferral.resume_with(deferred, instance, deserialize, _ask)
+    if event is None:
+        method, arguments = deferral.resume_with(deferred, instance, deserialize, _ask)
+    else:
+        _ask("Resumed")
+        if "responded_at" in event:
+            event["responded_at"] = time_of(event["responded_at"])
+        method, arguments = deferred["next_method"], {**deserialize(deferred["next_kwargs"] or {}), "event": event}
     instance._ti_context_from_server.next_method = method
     instance._ti_context_from_server.next_kwargs = serialize(arguments)

@@ -2,8 +2,9 @@
 
 import os
 
+import airflow
 from remote import Remote
-from shared import DAG, BaseHook, task
+from shared import DAG, BaseHook, standard, task
 
 LENGTH = 100_000  # the message of a pod that has ended has 4 KiB
 
@@ -24,3 +25,9 @@ with DAG("contained", schedule=None):
         return [len(text), text[-5:], BaseHook.get_connection("my-lake").host, os.getuid()]
 
     read(Large(task_id="large", awaited=".").output)
+
+if airflow.__version__.startswith("3."):
+    with DAG("asking", schedule=None):
+        standard("operators.hitl.ApprovalOperator")(
+            task_id="ask", subject="{{ conn['my-lake'].password }}" + "?" * 9000
+        )

@@ -4,7 +4,7 @@ from datetime import datetime
 
 import airflow
 from dateutil.relativedelta import relativedelta
-from shared import DAG, Asset, Variable, empty, standard, task
+from shared import DAG, Asset, BaseOperator, Variable, empty, standard, task
 
 if airflow.__version__.startswith("2."):
     from airflow.datasets import DatasetAlias as Alias
@@ -31,15 +31,7 @@ with DAG("operator", schedule=None, start_date=datetime(2026, 1, 1)):
 
         SubDagOperator(task_id="asks", subdag=DAG("operator.asks", schedule=None))
     else:
-        from airflow.providers.standard.operators.hitl import ApprovalOperator
-
-        ApprovalOperator(task_id="asks", subject="may we?")
-
-
-def ask():
-    from airflow.providers.standard.operators.hitl import request_input
-
-    request_input(subject="may we?")
+        type("LoopGateOperator", (BaseOperator,), {})(task_id="asks")  # Airflow 3.4 has the real one
 
 
 def skip(dag_run):
