@@ -92,7 +92,17 @@ def _with_task_in_calls(job: MappingNode, problems: Problems) -> MappingNode:
     for name, entry in steps.entries.items() if isinstance(steps, MappingNode) else ():
         if _text_at(entry.value, f"config.{VALUES}"):
             steps = _with(steps, name, _merge(entry.value, task, "task", problems))
+    if (approval := task.entries.get("approval")) and not _has_approval(steps):
+        message = (
+            f"does not guard the steps of {job.position.file}, which start unasked; give `approval` to one of them"
+        )
+        problems.add(approval.position, "task.approval", message, Severity.WARNING)
     return _with(job, "steps", steps)
+
+
+def _has_approval(steps: Node) -> bool:
+    entries = steps.entries.values() if isinstance(steps, MappingNode) else ()
+    return any(isinstance(step.value, MappingNode) and "approval" in step.value.entries for step in entries)
 
 
 def _window_at_top(job: MappingNode) -> MappingNode:
