@@ -11,6 +11,7 @@ from agent.runtable.rows.model import NEVER, FinishedRow
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.table import Table
+from agent.runtable.ticks.tick_data import changed_at as changed_at
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, counting_run
 
@@ -38,13 +39,6 @@ def can_be_stale(table: Table, key: str, state: TickState) -> bool:
     elsewhere = row is not None and row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER
     is_final = elsewhere and state is TickState.SUCCESS
     return row is not None and not (is_final or row.terms.has_state)
-
-
-def changed_at(table: Table, job: JobKey, ticks: Iterable[int]) -> int:
-    """Return the log index at which the data of one of these ticks last changed; 0 = no run in the table did that."""
-    run_ids = (run_id for tick_ms in ticks for run_id in table.awaiting.runs_of(*job, tick_ms))
-    rows = (table.rows.runs.get(run_id) or table.rows.finished.get(run_id) for run_id in run_ids)
-    return max((row.changed_index for row in rows if row is not None), default=0)
 
 
 def has_changed_up_to(table: Table, job: JobKey, until_ms: int, index: int) -> bool:

@@ -9,9 +9,12 @@ from msgspec.structs import replace
 
 from agent.runtable.rows.model import GENERATED, Instance, InstanceKind, InstancePlan, InstanceState, Run, TriggerRule
 from agent.runtable.rows.question_rows import RUN_BYTES_MAX, Question
+from agent.runtable.table import Table
+from agent.runtable.ticks.tick_data import changed_at
 from prime._contract import APPROVAL_OF
 
 TOO_LARGE: Final = f"the questions and answers of a run can have at most {RUN_BYTES_MAX} bytes; use shorter texts"
+_EARLY: Final = frozenset({TriggerRule.ALWAYS, TriggerRule.ONE_DONE, TriggerRule.ONE_FAILED, TriggerRule.ONE_SUCCESS})
 
 
 def before(plans: Iterable[InstancePlan], steps: Collection[str]) -> tuple[InstancePlan, ...]:
@@ -27,6 +30,7 @@ def before(plans: Iterable[InstancePlan], steps: Collection[str]) -> tuple[Insta
             GENERATED,
             plan.after,
             plan.executor,
+            on_agent_lost=plan.on_agent_lost,  # a restore that fails the step closes its question too
             constraints=plan.constraints,
             trigger_rule=plan.trigger_rule,
             priority_weight=plan.priority_weight,
@@ -52,15 +56,47 @@ def is_missing(instance: Instance) -> bool:
     return instance.plan.kind is InstanceKind.APPROVAL and instance.outputs is None
 
 
-def end_without(instance: Instance, by_name: Mapping[str, Instance]) -> tuple[InstanceState, None, str] | None:
-    """Return the end of an approval whose step has its result already, or of a step whose approval was only marked."""
+def new_input(table: Table, run: Run, approval: Instance) -> str:
+    """Return an awaited job whose data has changed, or was marked as failed, since an approval asked; "" = none.
+
+    A dependency that lets the run begin before its ticks have ended does not count.
+    """
+    gates = (gate.plan for gate in run.gates if gate.plan.rule not in _EARLY)
+    changed = (one for one in gates if changed_at(table, (one.project, one.job), one.ticks_ms) > approval.read_index)
+    return next((gate.job for gate in changed), "")
+
+
+def unfinished_before(run: Run, instance: Instance) -> list[str]:
+    """Return the work for which an approval waits although the steps between them have ended, as after a clear."""
+    if instance.plan.kind is not InstanceKind.APPROVAL:
+        return []
+    direct, earlier = set(instance.plan.after), set[str]()
+    for one in reversed(run.instances):
+        is_before = one.plan.name in direct or one.plan.name in earlier
+        if is_before and one.final:
+            earlier.update(one.plan.after)
+    return [one.plan.name for one in run.instances if one.plan.name in earlier and not one.final]
+
+
+def end_without(
+    table: Table, run: Run, instance: Instance, by_name: Mapping[str, Instance]
+) -> tuple[InstanceState, None, str] | None:
+    """Return the end of an approval whose step has its result already, or of a step without a valid approval."""
     plan = instance.plan
     step = by_name.get(step_of(plan)) if plan.kind is InstanceKind.APPROVAL else None
     if step is not None and step.final:
         return InstanceState.SKIPPED, None, "its step does not run again"
     approval = by_name.get(APPROVAL_OF + plan.name)
-    if approval is not None and is_missing(approval):
+    if approval is None or approval.plan.kind is not InstanceKind.APPROVAL:
+        return None
+    if is_missing(approval):
         return InstanceState.UPSTREAM_FAILED, None, "nobody has approved it; a retry asks again"
+    if job := new_input(table, run, approval):
+        return (
+            InstanceState.UPSTREAM_FAILED,
+            None,
+            f"the data of {job} has changed since the question; a repair asks again",
+        )
     return None
 
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import FinishedRow, Run
 from agent.runtable.rows.tick_rows import WROTE, TickRecord, TickState
@@ -20,6 +21,13 @@ def last_run(table: Table, project: str, job: str, tick_ms: int) -> tuple[str, R
 def ended_at(row: Run | FinishedRow | None) -> int:
     """Return the log index at which a run has ended; 0 = it has not, or long ago."""
     return row.ended_index or row.index if isinstance(row, FinishedRow) else 0
+
+
+def changed_at(table: Table, job: JobKey, ticks: Iterable[int]) -> int:
+    """Return the log index at which the data of one of these ticks last changed; 0 = no run in the table did that."""
+    run_ids = (run_id for tick_ms in ticks for run_id in table.awaiting.runs_of(*job, tick_ms))
+    rows = (table.rows.runs.get(run_id) or table.rows.finished.get(run_id) for run_id in run_ids)
+    return max((row.changed_index for row in rows if row is not None), default=0)
 
 
 def is_stale(table: Table, project: str, job: str, tick_ms: int) -> bool:

@@ -23,7 +23,7 @@ from agent.runtable.rows.model import (
     Slot,
     TriggerRule,
 )
-from agent.runtable.runs import items, sensors
+from agent.runtable.runs import approvals, items, sensors
 from agent.runtable.runs.lifecycle import as_seen, tries
 from agent.runtable.table import Table
 from agent.runtable.ticks.claims import will_be_replaced
@@ -355,6 +355,7 @@ def _why_pending(table: Table, run: Run, instance: Instance) -> str:
     if instance.plan.kind is InstanceKind.FAIL and sensors.verdict(run) is InstanceState.SUCCESS:
         return "waits for a failure of an earlier hook or the task"
     awaited = [earlier.plan.name for earlier in run.instances if not earlier.final and _comes_before(earlier, instance)]
+    awaited = awaited or approvals.unfinished_before(run, instance)
     if not awaited and instance.plan.active_max:
         return f"waits {_why_no_place(instance)}"
     rule = instance.plan.trigger_rule

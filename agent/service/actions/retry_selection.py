@@ -45,13 +45,14 @@ def choose(run: Run, selected: Collection[str]) -> Chosen:
 
 def for_retry(context: Context, run: Run, *, only_failed: bool = True) -> Chosen:
     """Return what a retry of a run repeats."""
-    selected = to_retry(run, only_failed=only_failed)
+    selected = _with_outdated(context.replica.table, run, to_retry(run, only_failed=only_failed))
     return _without_workspace(run, selected) if lacks_workspace(context, run) else choose(run, selected)
 
 
 def for_clear(context: Context, run: Run, names: Collection[str], *, downstream: bool, only_failed: bool) -> Chosen:
     """Return what a clear of a run repeats, see `to_clear`. Raises Refusal("unknown_instance", "workspace_lost")."""
     selected = to_clear(run, names, downstream=downstream, only_failed=only_failed)
+    selected = _with_outdated(context.replica.table, run, selected)
     if not lacks_workspace(context, run):
         return choose(run, selected)
     chosen = _without_workspace(run, selected)
@@ -81,6 +82,7 @@ def _has_expired_unused(table: Table, run: Run, now_ms: int) -> bool:
 
 def _without_workspace(run: Run, selected: Collection[str]) -> Chosen:
     """Return what runs again if the workspace is gone: every instance, unless the selected ones do not need it."""
+    selected = _with_approvals(run, selected)
     if any(i.plan.needs_files for i in run.instances if i.plan.name in selected):
         return choose(run, [i.plan.name for i in _current(run) if i.final])
     setups = {i.plan.name for i in run.instances if i.plan.needs_files}
@@ -203,16 +205,34 @@ def with_companions(run: Run, selected: Collection[str]) -> tuple[str, ...]:
 def _with_approvals(run: Run, selected: Collection[str]) -> Collection[str]:
     """Return these instances with the approvals that must ask again, and with the steps of those.
 
-    An approval asks again if an instance before it runs again, or if its step does and nobody has approved that.
+    An approval asks again if an instance before it runs again, or if its step does and has no decision left. A
+    successful step is not repeated for the retry of a failure before it.
     """
     if not (found := approvals.of_run(run)):
         return selected
-    later, steps = set(with_downstream(run, selected)), _with_tasks(run, selected)
-    chosen = set(selected)
+    by_name, chosen = {one.plan.name: one for one in run.instances}, set(selected)
+    done = {name for name in chosen if by_name[name].state is InstanceState.SUCCESS}
+    later, after_done = set(with_downstream(run, chosen)), chosen.union(with_downstream(run, done))
+    steps, repeated = _with_tasks(run, chosen), {by_name[name].plan.in_job for name in done}
     for step, approval in found.items():
-        if approval.plan.name in later or (step in steps and approvals.is_missing(approval)):
+        is_reached = approval.plan.name in (after_done if by_name[step].state is InstanceState.SUCCESS else later)
+        is_spent = step in repeated or not _serves_retry(approval, by_name[step])
+        if is_reached or (step in steps and is_spent):
             chosen |= {approval.plan.name, *([step] if step in steps else with_items(run, [step]))}
     return chosen
+
+
+def _serves_retry(approval: Instance, step: Instance) -> bool:
+    """Return whether a step was approved in this run, and has not completed the approved work."""
+    is_given = approval.kept is None and not approvals.is_missing(approval)
+    return is_given and step.state in {InstanceState.FAILED, InstanceState.CANCELLED}
+
+
+def _with_outdated(table: Table, run: Run, selected: Collection[str]) -> list[str]:
+    """Return these instances with the approvals of their steps that were given for other data of an upstream job."""
+    steps = _with_tasks(run, selected)
+    found = (approval for step, approval in approvals.of_run(run).items() if step in steps)
+    return [*selected, *(approval.plan.name for approval in found if approvals.new_input(table, run, approval))]
 
 
 def held_up_by(table: Table, run: Run) -> list[str]:

@@ -12,7 +12,7 @@ import pytest
 from agent.runtable import levels
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop
-from tests.api.repairing import PLANS, REPAIRS, WINDOW, Warehouse, hook, job, warehouse
+from tests.api.repairing import BAD, PLANS, REPAIRS, WINDOW, Warehouse, hook, job, warehouse
 from tests.api.teams import MARKER, SHOP, spec, teams
 from tests.effort import effort
 
@@ -193,3 +193,40 @@ async def test_no_approval_is_applied_while_an_agent_would_ignore_it(tmp_path: P
         for asking in (report(), job("report", task={"approval": {}})):
             sent = {"specs": [{"path": "job.yaml", "yaml": json.dumps(asking)}]}
             assert await house.agent.refused("POST", JOBS, sent) == (409, "feature_level")
+
+
+@in_loop
+async def test_a_retry_publishes_nothing_twice_and_a_clear_only_after_a_new_decision(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"report.build", "report.tell"}
+        await house.apply(report(more={"build": step(allow_failure=True), "tell": step(BY, after=["publish"])}))
+        ended, house.down = await decide(house), set()
+        assert await act(house, ended["id"], "retry") == []
+        assert sorted(house.written) == ["report.build 1 v1", "report.publish 1 ok", "report.tell 1 ok"]
+        assert await act(house, ended["id"], "clear", instances=["publish"])
+        await decide(house, reason="again")
+        assert house.written[3:] == ["report.publish 1 again"]
+
+
+@in_loop
+async def test_p13_no_decision_publishes_data_that_has_changed_since_its_question(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.apply(job("load"), job("report", "load", task={"approval": {}, "allow_failure": True}))
+        await question(house.agent)
+        await act(house, (await house.run("load"))["id"], "mark", **BAD)
+        assert ((await decide(house))["state"], house.written) == ("failed", ["load 1 v1"])
+        house.down = {"report"}
+        await house.agent.ok("POST", REPAIRS, {"project": "p", "stale": True})
+        ended, house.down = await decide(house), set()
+        await house.act("load", "clear")
+        assert await act(house, ended["id"], "retry")
+        await decide(house)
+        assert (house.written, await house.wrong()) == ([*["load 1 v1"] * 3, "report 1 v1"], (0, 0))
+
+
+@in_loop
+async def test_an_approval_is_not_cleared_without_the_workspace_of_its_step(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.apply(report(behavior={"workspace": True, "catch_up": True}))
+        path = f"/api/v1/runs/{(await decide(house))['id']}/clear"
+        assert await house.agent.refused("POST", path, {"instances": ["approve-publish"]}) == (409, "workspace_lost")

@@ -7,12 +7,13 @@ from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
-from agent.runtable.rows.model import InstanceState, Reason, TriggerRule
+from agent.runtable.rows.model import InstanceState, OnAgentLost, Origin, Reason, TriggerRule
 from agent.runtable.rows.question_rows import RUN_BYTES_MAX, Question
 from agent.runtable.runs.approvals import before
 from agent.runtable.table import Table
 from agent.runtable.views.steps import last_steps
 from tests.runtable.builders import Driver, mentions, task
+from tests.runtable.runs.test_gates import TICK_MS, tick, ticks_gate
 
 ASKS, QUESTION = "approve-publish", Question("Publish?", 60_000, ("ann",))
 
@@ -98,3 +99,38 @@ def test_p12_tasks_that_ask_leave_their_places_and_share_a_limit() -> None:
         ask(driver, name, large)
     assert (driver.states()["c"], driver.mark("a", InstanceState.SUCCESS).code) == ("failed", "needs_approval")
     assert (decide(driver, name="a"), [*driver.table.asking["r1"]]) == ("ok", ["b"])
+
+
+def test_nobody_is_asked_while_any_earlier_step_runs_again() -> None:
+    driver = Driver().found()
+    driver.submit(*before([task("pull"), task("build", ("pull",)), task("publish", ("build",))], {"publish"}))
+    driver.go("pull")
+    driver.go("build")
+    ask(driver)
+    assert (clear(driver, "pull", ASKS), driver.states()[ASKS]) == ("ok", "pending")
+    assert mentions(driver.why(ASKS), "pull")
+    driver.go("pull")
+    assert driver.states()[ASKS] == "scheduled"
+
+
+@pytest.mark.parametrize(("at_ms", "state"), [(TICK_MS, "upstream_failed"), (TICK_MS + 1, "scheduled")])
+def test_p13_a_decision_holds_only_for_the_data_of_its_question(at_ms: int, state: str) -> None:
+    driver = Driver().found()
+    tick(driver, "u1")
+    driver.submit(*before([task("other"), task("publish")], {"publish"}), gates=(ticks_gate(),))
+    ask(driver)
+    driver.submit(run_id="u2", job="up", origin=Origin.REPLAY, scheduled_at_ms=at_ms)
+    driver.go("bq2bq", run_id="u2")
+    decide(driver)
+    driver.plan()
+    driver.end(ASKS, outputs="by ann")
+    assert driver.states()["publish"] == state
+
+
+@pytest.mark.parametrize("choice", [*OnAgentLost])
+def test_a_restore_keeps_a_question_only_if_its_step_can_still_start(choice: OnAgentLost) -> None:
+    driver = Driver().found()
+    driver.submit(*before([task("publish", on_agent_lost=choice)], {"publish"}))
+    ask(driver)
+    driver.say(c.NextGeneration(driver.now_ms))
+    assert (decide(driver) == "ok") is (choice is OnAgentLost.RERUN)
