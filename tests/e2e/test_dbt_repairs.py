@@ -89,7 +89,8 @@ class Shop:
         found = (path.parents[3] for path in CACHE.glob("*/environments/*/lib/*/*/dbt_core-1.10.*"))
         folder = next(one for one in found if (one / "ready").exists() and any(one.glob("lib/*/*/dbt_duckdb-*")))
         variables = {**os.environ, "DBT_SEND_ANONYMOUS_USAGE_STATS": "false"}
-        command = (folder / "bin" / program, *words)
+        script = [] if program == "python" else [folder / "bin" / program]  # its `#!` is wrong if the cache has moved
+        command = (folder / "bin/python", *script, *words)
         return subprocess.check_output(command, cwd=self.root / "shop", env=variables, text=True).splitlines()
 
 
