@@ -9,6 +9,7 @@ import sysconfig
 from pathlib import Path
 from typing import Final
 
+from tests.e2e.agents import EQUAL_TASKS
 from tests.plugins.real_packages import CACHE
 
 # The shell commands by which each tool refuses what only its GNU version accepts.
@@ -32,7 +33,7 @@ def variables_of_mac(folder: Path) -> dict[str, str]:
             folder / "cache",
         )
     own = {"PATH": f"{path}:{os.environ['PATH']}", "TMPDIR": f"{temporary}/", "PRIME_PYTHON_CACHE": str(cache)}
-    return {**os.environ, **own, "NO_COLOR": "1", "COLUMNS": "200"}
+    return {**os.environ, **EQUAL_TASKS, **own, "NO_COLOR": "1", "COLUMNS": "200"}
 
 
 def _python(prefix: Path) -> Path:

@@ -17,7 +17,7 @@ from typing import Final
 import pytest
 
 from agent.client import Client
-from tests.e2e.agents import PROGRAM, SLOW_ELECTIONS
+from tests.e2e.agents import EQUAL_TASKS, PROGRAM, SLOW_ELECTIONS
 from tests.e2e.documents.machine import Machine, impossible, without_machines
 from tests.e2e.documents.reader import Shell
 from tests.e2e.ports import free_range
@@ -67,7 +67,7 @@ def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agents]:
     port = ports[0]
     urls = [f"http://127.0.0.1:{each}" for each in ports]
     paths = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    cached = {**os.environ, "PRIME_PYTHON_CACHE": str(CACHE)}
+    cached = {**os.environ, **EQUAL_TASKS, "PRIME_PYTHON_CACHE": str(CACHE)}
     environment = {**cached, "PATH": paths, "PRIME_HOST": ",".join(urls), "NO_COLOR": "1", "COLUMNS": "200"}
     said = folder.parent / "dev.txt"
     with said.open("wb") as out:
