@@ -13,6 +13,7 @@ import pytest
 from agent.client import path
 from tests.e2e.cluster import Cluster
 from tests.e2e.dags.dag_project import OPTIONS, PATIENCE_S, VERSIONS, DagProject
+from tests.effort import effort
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.system]
@@ -32,7 +33,7 @@ def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
             member.leave()
 
 
-@pytest.fixture(scope="module", params=VERSIONS)
+@pytest.fixture(scope="module", params=effort(short=[max(VERSIONS)], long=VERSIONS))
 def project(request: pytest.FixtureRequest, agents: Cluster, tmp_path_factory: pytest.TempPathFactory) -> DagProject:
     made = DagProject(tmp_path_factory.mktemp("dags"), agents.members[0], request.param, ["limits.py", "stopped.py"])
     made.apply()

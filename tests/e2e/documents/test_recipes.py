@@ -99,6 +99,7 @@ def on_request(page: str) -> str:
     return document(page).replace('cron="*/5 * * * *", start="2026-01-01", ', "")
 
 
+@pytest.mark.walk
 def test_files_are_loaded_whatever_their_names_and_times(reader: Shell, database: str, tmp_path) -> None:
     inbox = tmp_path / "inbox"
     follow(on_request("docs/recipes/files.md").replace("/tmp/inbox", str(inbox)), reader)
@@ -121,6 +122,7 @@ def test_a_cursor_continues_after_the_last_success(reader: Shell, database: str)
     assert rows(database, "SELECT * FROM tickets") == [(1, "closed"), (2, "open")]
 
 
+@pytest.mark.walk
 def test_dlt_loads_each_day_of_a_backfill_once(reader: Shell, database: str) -> None:
     whole = database.replace("@/", ":not-checked@localhost/")  # dlt needs both; the socket in the query still wins
     export(reader, DATABASE_URL=whole, RUNTIME__DLTHUB_TELEMETRY="false")
