@@ -77,9 +77,9 @@ def test_a_task_of_a_dag_gets_the_same_package_prime_as_a_function() -> None:
 
 
 def test_a_query_without_an_answer_fails_only_the_task_of_a_job_with_mounts() -> None:
-    attempt, message = MagicMock(dag={"mounts": {}}, warning=""), {"type": "Refuse", "why": "no DAG"}
+    attempt, message = MagicMock(dag={"mounts": {}}), {"type": "Refuse", "why": "no DAG"}
     (responder := Responder(attempt)).respond(message)
-    assert (attempt.warning, responder.refusal) == ("no DAG", "")
+    assert (attempt.warn.call_args.args, responder.refusal) == (("no DAG",), "")
     attempt.dag["mounts"] = {"/opt/airflow/dags": "dags"}
     with pytest.raises(Failure):
         responder.respond(message)
