@@ -11,6 +11,7 @@ import pytest
 from agent.client import path
 from tests.e2e.dags import systems
 from tests.e2e.dags.dag_project import AT, VERSIONS, DagProject, long
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.system]
 
@@ -29,11 +30,12 @@ def test_a_form_a_rejection_a_branch_items_and_time_outs(project: DagProject) ->
     assert (asked["form"]["text"], asked["each.1"]["text"]) == ("form?\n\nKey: ***", "Two?")
     assert "params.rows" in project.prime("run", "approve", run, "--instance", "form", "--param", "rows=0", code=None)
     project.prime("run", "approve", run, "--instance", "form", "--param", "rows=7")
+    until(lambda: project.marked("watched"))
     project.decide(run, "veto", "Reject")
     project.decide(run, "way", "Left", "Right")
     project.decide(run, "each.1", "keep")
     project.decide(run, "each.0", "drop")
-    succeeded = "each.0 each.1 form lazy left right total veto way"
+    succeeded = "each.0 each.1 form lazy left right total veto watch way"
     states = {"success": succeeded, "skipped": "middle publish", "failed": "late"}
     assert project.result(run) == ("failed", states), project.logs(run)
     assert project.marked("form") == [[1, ["OK"], {"rows": 7, "note": "none"}, True]]

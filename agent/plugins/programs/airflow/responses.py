@@ -419,8 +419,9 @@ class Responder:
 
     def _instances(self, message: Message) -> Iterator[tuple[Run, str, int, str | None]]:
         for run in self._selected(message):
+            current = self._runs.read_own() if run is self._runs.own else run  # the task may poll
             for task_id in message.get("task_ids") or run.steps_in(message.get("task_group_id")):
-                states = run.states(task_id)
+                states = current.states(task_id)
                 if self._is_own(run, task_id):
                     states[self._attempt.index] = "deferred" if self._record.deferral else "running"
                 chosen = (at for at in states if message.get("map_index") in (None, at))

@@ -256,7 +256,11 @@ class Runs:
 
     @cached_property
     def own(self) -> Run:
-        """The run of this attempt."""
+        """The run of this attempt, as it was at the first use."""
+        return self.read_own()
+
+    def read_own(self) -> Run:
+        """Return the run of this attempt as it is now."""
         path = f"runs/{os.environ['PRIME_RUN_ID']}"
         detail, given = (self.request(path), {}) if self.has_agent else _without_agent()
         own = detail["run"]

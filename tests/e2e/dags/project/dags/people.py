@@ -1,5 +1,6 @@
 """DAGs of Airflow 3 that ask a person."""
 
+import time
 from datetime import timedelta
 
 from airflow.providers.standard.operators import hitl
@@ -24,6 +25,15 @@ with DAG("people", schedule=None, max_active_tasks=2):
     form = {"rows": Param(10, type="integer", minimum=1), "note": "none"}
     asks(hitl.HITLEntryOperator, "form", params=form, body="Key: {{ var.value.api_key }}")
     hitl.ApprovalOperator(task_id="veto", subject="Publish?") >> empty("publish")
+
+    @task(execution_timeout=300 * SOON)
+    def watch(ti):
+        for state in ("awaiting_input", "success"):
+            while not ti.get_ti_count("people", task_ids=["veto"], run_ids=[ti.run_id], states=[state]):
+                time.sleep(0.5)
+            mark("watched", state)
+
+    watch()
     ways = {"Left": "left", "Middle": "middle", "Right": "right"}
     branch = hitl.HITLBranchOperator(
         task_id="way", subject="Way?", options=[*ways], options_mapping=ways, multiple=True
