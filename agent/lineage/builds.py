@@ -9,11 +9,12 @@ from agent.jobspec.python_calls import jobs_read_by_tick
 from agent.jobspec.reads import Read, Reader, doubt_of_build, reads, sources
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.timeline import Timeline
-from agent.lineage.changes import changed_at, has_changed_up_to
+from agent.lineage.changes import has_changed_up_to
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import BUILDS_MAX, FOR_EVER, TickRecord, TickState
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.runtable.table import Table
+from agent.runtable.ticks.tick_data import changed_at
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 

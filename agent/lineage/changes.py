@@ -11,7 +11,7 @@ from agent.runtable.rows.model import NEVER, FinishedRow
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.table import Table
-from agent.runtable.ticks.tick_data import changed_at as changed_at
+from agent.runtable.ticks.tick_data import changed_at
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, counting_run
 

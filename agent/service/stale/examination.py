@@ -25,7 +25,6 @@ from agent.lineage.builds import changed_inputs, newest_tick
 from agent.lineage.changes import (
     PARTLY_WRITTEN,
     can_be_stale,
-    changed_at,
     has_data,
     is_undated,
     may_have_forgotten,
@@ -37,6 +36,7 @@ from agent.runtable.runs import past
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, stale_ticks
+from agent.runtable.ticks.tick_data import changed_at
 from agent.runtable.ticks.tick_runs import counting_run
 from agent.service.stale.tick_links import Cause, JobSpan, ReadJob, TickLinks, job_of, parts
 

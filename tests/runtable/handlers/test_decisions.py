@@ -7,15 +7,16 @@ from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import InstanceState, OnAgentLost, Origin, Reason, TriggerRule
 from agent.runtable.rows.question_rows import RUN_BYTES_MAX, Question
 from agent.runtable.runs.approvals import before
 from agent.runtable.table import Table
 from agent.runtable.views.steps import last_steps
 from tests.runtable.builders import Driver, mentions, task
-from tests.runtable.runs.test_gates import TICK_MS, tick, ticks_gate
 
 ASKS, QUESTION = "approve-publish", Question("Publish?", 60_000, ("ann",))
+TICK_MS = 86_400_000
 
 
 def ask(driver: Driver, name: str = ASKS, question: Question = QUESTION) -> None:
@@ -116,8 +117,10 @@ def test_nobody_is_asked_while_any_earlier_step_runs_again() -> None:
 @pytest.mark.parametrize(("at_ms", "state"), [(TICK_MS, "upstream_failed"), (TICK_MS + 1, "scheduled")])
 def test_p13_a_decision_holds_only_for_the_data_of_its_question(at_ms: int, state: str) -> None:
     driver = Driver().found()
-    tick(driver, "u1")
-    driver.submit(*before([task("other"), task("publish")], {"publish"}), gates=(ticks_gate(),))
+    driver.submit(run_id="u1", job="up", origin=Origin.SCHEDULE, scheduled_at_ms=TICK_MS)
+    driver.go("bq2bq", run_id="u1")
+    gate = GatePlan(GateKind.TICKS, "p", "up", ticks_ms=(TICK_MS,))
+    driver.submit(*before([task("other"), task("publish")], {"publish"}), gates=(gate,))
     ask(driver)
     driver.submit(run_id="u2", job="up", origin=Origin.REPLAY, scheduled_at_ms=at_ms)
     driver.go("bq2bq", run_id="u2")
