@@ -3,10 +3,10 @@ import { Problem, get, post, postOnce } from "./api.js";
 import { ask, check, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
 import { count, listed, sentence, tickText, time, withCode, withCommands } from "./format.js";
-import { label, labels, urgentItems } from "./items.js";
+import { isApproval, label, labels, urgentItems } from "./items.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
-import { fullName, instanceState, runPath, word } from "./states.js";
+import { asks, fullName, instanceState, runPath, word } from "./states.js";
 import { stepsOf } from "./steps.js";
 import { diffOf } from "./tabs.js";
 
@@ -161,6 +161,8 @@ const results = (chosen) =>
   );
 
 // ---- one run ----
+/** @param {Schemas["InstanceView"]} one */
+const lacksApproval = (one) => isApproval(one) && !["success", "skipped"].includes(one.state);
 /** @param {Action} action @param {Run} run @param {string | null} result the only one that a mark can give */
 function open(action, run, result) {
   /** @type {Spec | null} */
@@ -200,6 +202,7 @@ function open(action, run, result) {
       if (plan.refused) throw new Error(effectOf(plan, run));
       const all = run.instances.filter((one) => !one.item_of).map((one) => one.name);
       const bad = action === "mark" && run.state === "success";
+      const unapproved = sent(form).state === "success" && run.instances.some(lacksApproval);
       const anew =
         action === "clear"
           ? `Starts a new run of ${listed(plan.runs.map(labels(run.instances)), NAMED)}, ` +
@@ -208,6 +211,7 @@ function open(action, run, result) {
       return [
         el("p", {}, wantsApplied(form) ? anew : effectOf(plan, run)),
         bad && el("p", {}, "The ticks that have read its data become stale."),
+        unapproved && el("p", {}, el("b", {}, "A mark is no approval: the step does not run. A retry asks again.")),
         spec && toldSpec(spec, wantsApplied(form)),
       ];
     },
@@ -230,7 +234,7 @@ function instanceChoice({ instances }) {
     ...instances.filter((one) => !one.item_of),
     ...urgentItems(instances).filter((one) => !one.dropped),
   ].map((one) => {
-    const disabled = UNFINISHED.has(one.state);
+    const disabled = UNFINISHED.has(one.state) && !asks(one);
     const checked = steps.length === 1 && one === steps[0] && !disabled; // of several steps, the user chooses
     const input = () => {
       for (const other of boxes) {

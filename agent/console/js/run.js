@@ -133,6 +133,8 @@ export default function run(id) {
       const first = matchingSteps().slice(0, most - ITEMS + MANY);
       const kept = new Set([...first.map((one) => one.name), !wanted && currentStep()]);
       instances = instances.filter((one) => one.type !== "task" || kept.has(one.item_of ?? one.name));
+      const awaited = new Set(instances.flatMap((one) => one.after));
+      instances = instances.filter((one) => !isApproval(one) || awaited.has(one.name) || kept.has(one.name));
     }
     if (!hasMany()) return instances;
     const shown = wanted ? null : current()?.instance;

@@ -17,6 +17,7 @@ from agent.runtable.runs.namespace_room import room, why_no_room
 from agent.runtable.table import Table
 from agent.runtable.ticks import schedule_ticks
 from agent.runtable.ticks.schedules import key_of
+from agent.runtable.views.run_progress import ASKING, asking_ticks
 from agent.util.timestamps import moment
 
 INVALID: Final = "invalid"  # the reason if no run can be made of the job
@@ -65,10 +66,14 @@ class ScheduleStatus:
 
 
 def with_wait(table: Table, status: ScheduleStatus | None) -> ScheduleStatus | None:
-    """Return a status with the reason, if its due tick waits for room in its namespace (P11)."""
-    if status is None or status.due_ms is None or room(table, status.project, status.job.namespace, for_ticks=True):
+    """Return a status with the reason, if its due tick waits for room in its namespace or for an approval (P11)."""
+    if status is None or status.due_ms is None:
         return status
-    return replace(status, message=why_no_room(status.project, status.job.namespace))
+    if not room(table, status.project, status.job.namespace, for_ticks=True):
+        return replace(status, message=why_no_room(status.project, status.job.namespace))
+    if not status.message and asking_ticks(table, status.project, status.name):
+        return replace(status, message=f"an earlier run is {ASKING}")
+    return status
 
 
 def state_of(rows: TableImage, project: str, name: str, job: Job) -> State:

@@ -60,3 +60,12 @@ async def test_the_wait_has_one_name_and_a_rejection_has_its_advice(tmp_path: Pa
         (problem,) = (await read(agent, "problems?consistent=true"))["problems"]
         assert ASKING in problem["why"]
         assert f"prime run show {replay['asking'][0]}" in problem["advice"][-1]
+
+
+@in_loop
+async def test_a_schedule_that_catches_up_names_the_approval_that_holds_it_up(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        behavior = {"catch_up": True, "max_active_runs": 1}
+        await house.apply(job("report", days=9, task={"approval": {}}, behavior=behavior))
+        await house.agent.until(lambda: house.agent.replica.table.asking)
+        assert ASKING in (await read(house.agent, "projects/p/jobs/report/ticks"))["schedule"]["message"]

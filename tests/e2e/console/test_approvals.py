@@ -12,6 +12,8 @@ from playwright.sync_api import Browser, Page, expect
 
 from agent.security import token_file
 from agent.service.auth.tokens import new_token
+from prime._contract import DAG_ROLE
+from prime._dag_contract import ASKS, QUESTION_KEY
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import clean_page, cramped, hold, reread
 from tests.waiting import until
@@ -104,3 +106,39 @@ def test_an_answer_does_not_count_for_a_later_question(agent: AgentProcess, brow
         expect(form.get_by_label("Reason")).to_have_value("checked")
     assert asked(agent, run_id) == newer
     agent.client().post(f"/api/v1/runs/{run_id}/cancel", {})
+
+
+def test_a_form_sends_several_options_and_typed_params(agent: AgentProcess, browser: Browser) -> None:
+    fields = {
+        "rows": (None, {"type": "integer", "minimum": 1}),
+        "until": (None, {"type": ["string", "null"], "format": "date"}),
+        "note": ("<b>old</b>", {"type": ["string", "null"]}),
+        "level": (1, {"enum": [1, 2]}),
+        "dry": (True, {}),
+        "extra": ({}, {"type": "object"}),
+    }
+    params = {name: {"value": one, "description": "<i>x</i>", "schema": kind} for name, (one, kind) in fields.items()}
+    question = {"text": TEXT, "options": ["<b>EU</b>", "US", "Asia"], "multiple": True, "defaults": ["US"]}
+    outputs = json.dumps({QUESTION_KEY: question | {"params": params, "by": [], "within_s": None}})
+    script = f"""cd "$JOB_DIR"; cat in/.decision.json && exit; printf %s '{outputs}' > out/outputs.json; exit {ASKS}"""
+    steps = {"ask": {"task": "shell", "config": {"SCRIPT": script, DAG_ROLE: "task ask"}}}  # it asks as a DAG's task
+    spec = {"path": "job.yaml", "yaml": json.dumps({"version": 2, "name": "form", "owner": "me", "steps": steps})}
+    agent.client().post("/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]})
+    run_id = asked(agent, agent.submit("form"))["run"]
+    with signed_in(agent, browser, "fred", "operator", f"runs/{run_id}") as page:
+        form = page.get_by_role("form", name="Question")
+        for name, text in {"rows": "0", "note": "", "extra": '{"a": [1]}'}.items():
+            form.get_by_label(name).fill(text)
+        form.get_by_label("level").select_option("2")
+        form.get_by_label("dry").select_option("false")
+        form.get_by_label("<b>EU</b>").check()
+        form.get_by_role("button", name="Send").click()
+        expect(form.get_by_role("alert")).to_contain_text("params.rows")
+        reread(page)
+        form.get_by_label("rows").fill(str(2**53 + 1))
+        form.get_by_role("button", name="Send").click()
+        expect(page.locator(".title .state")).to_have_text("Succeeded")
+        expect(page.locator(".fill-failed")).to_have_count(0)
+    got = json.loads(agent.output(run_id, "ask"))["answer"]
+    wanted = {"rows": 2**53 + 1, "until": None, "note": None, "level": 2, "dry": False, "extra": {"a": [1]}}
+    assert (got["options"], got["params"]) == (["<b>EU</b>", "US"], wanted)

@@ -12,6 +12,7 @@ from agent.runtable.rows.model import InstanceState, OnAgentLost, Origin, Reason
 from agent.runtable.rows.question_rows import RUN_BYTES_MAX, Question
 from agent.runtable.runs.approvals import before
 from agent.runtable.table import Table
+from agent.runtable.views.run_progress import Progress, asking_ticks, progress_of
 from agent.runtable.views.steps import last_steps
 from tests.runtable.builders import Driver, mentions, task
 
@@ -59,6 +60,13 @@ def test_p10_the_wait_is_a_row_that_the_first_decision_wakes(driver: Driver) -> 
     assert driver.instance(ASKS).question.answer.by == "ann"
     driver.end(ASKS, outputs="by ann")
     assert (driver.states()["publish"], last_steps(driver.run())) == ("scheduled", {"other", "publish"})
+
+
+def test_the_progress_names_the_wait_and_a_manual_run_stands_for_no_tick(driver: Driver) -> None:
+    run = driver.run()
+    assert (progress_of(run, 0), asking_ticks(driver.table, run.project, run.job)) == (Progress.APPROVAL, [])
+    decide(driver)
+    assert progress_of(driver.run(), 0) is Progress.RUNNING
 
 
 def test_p1_the_deadline_closes_the_question(driver: Driver) -> None:
