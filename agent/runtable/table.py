@@ -222,7 +222,7 @@ class Table:
         size = len(data) + len(key) if row is not None else 0
         # Earlier releases lack the last fields of these rows, and must agree on whether the table is full.
         if isinstance(row, Run):
-            size -= 2 + len(row.gates) + sum([3 + 2 * len(instance.attempts) for instance in row.instances])
+            size -= 2 + 2 * len(row.gates) + sum([3 + 2 * len(instance.attempts) for instance in row.instances])
         elif isinstance(row, Replay) and row.plan.repair is not None:
             size -= 5
         elif isinstance(row, TickRecord):
