@@ -100,7 +100,7 @@ class Off(FrozenRow, frozen=True):
 
 
 class FormerDating(FrozenRow, frozen=True):
-    """How a DAG dated its runs before the apply at `until_ms`. Only the service reads `rule` (`dags/datings.py`)."""
+    """How a DAG dated its runs before the apply at `until_ms`. Only the service reads `rule` (`dag_datings.py`)."""
 
     until_ms: int
     rule: bytes

@@ -16,8 +16,8 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import TaskSpec
 from agent.jobspec.python_calls import Kind, module_files, step_kind
 from agent.service.context import Context
-from agent.service.dags.descriptions import description_of
 from agent.service.file_archives import FileArchives
+from agent.service.jobs.dag_descriptions import description_of
 from agent.store.errors import BlobError
 from prime._dag_contract import DAG_FILE, VALUES_FILE, source_of
 

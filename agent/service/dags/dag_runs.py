@@ -23,9 +23,9 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Accepted, Context, RunRequest, new_id
 from agent.service.dags import identities
 from agent.service.dags.dags import Dag, Dags
-from agent.service.dags.datings import former_dating
-from agent.service.dags.descriptions import description_of
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.dag_datings import former_dating
+from agent.service.jobs.dag_descriptions import description_of
 from agent.service.queries import PARAMS_S, Queries
 from agent.service.submit.runs import Runs
 from agent.store.errors import BlobError

@@ -8,8 +8,8 @@ from typing import Final
 from agent.runtable.rows.catalog_rows import Job
 from agent.service.auth.reach import Reach
 from agent.service.context import Context, not_found
-from agent.service.dags.descriptions import description_of
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.dag_descriptions import description_of
 from agent.util.pacing import in_slices
 from prime._dag_contract import job_name
 

@@ -21,7 +21,7 @@ from agent.jobspec.timing.schedules import is_anchored
 from agent.runtable.rows.model import Origin, Run, TableImage
 from agent.runtable.rows.schedule_rows import Dag
 from agent.service.context import Context
-from agent.service.dags.descriptions import description_of
+from agent.service.jobs.dag_descriptions import description_of
 from agent.store.errors import BlobError
 from agent.store.history.history import RunFilter
 from prime._contract import DAG_ROLE
