@@ -492,7 +492,8 @@ function drawGrid(place, { runs, instances }, lines, hasSteps) {
                 "aria-label": `${one.name}, ${tickText(run)}: not part of this run`,
               }),
             );
-          const tries = run.attempts[line] > 1 && one.hook_type !== "approval" ? `, ${run.attempts[line]} attempts` : "";
+          const isRetried = run.attempts[line] > 1 && one.hook_type !== "approval";
+          const tries = isRetried ? `, ${run.attempts[line]} attempts` : "";
           const told = one.hook_type === "fail" && state === "skipped" ? "none" : state;
           return el(
             "td",

@@ -50,7 +50,8 @@ function folded(boxes, edges, chosen, opened) {
   const groups = new Map();
   for (const [id, members] of Map.groupBy(others, (box) => `group ${columns.get(box.id)} ${box.state}`)) {
     const { state } = members[0];
-    if (opened.has(id) || members.length < (["failed", "running", "approval"].includes(state) ? FAILED_ALIKE : ALIKE)) continue;
+    const least = ["failed", "running", "approval"].includes(state) ? FAILED_ALIKE : ALIKE;
+    if (opened.has(id) || members.length < least) continue;
     const names = members.slice(0, ALIKE).map((box) => box.title);
     const title = `${names.join(", ")}${members.length > ALIKE ? ", …" : ""}`;
     const name = `${members.length} ${word(state).toLowerCase()}`;
