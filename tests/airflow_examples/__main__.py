@@ -27,6 +27,7 @@ AGREEING_MIN: Final = 0.9
 AT_ONCE: Final = 8  # runs on prime, so that an interruption loses little
 WORKERS: Final = 10  # of Airflow, which gets all runs at once; each sleeping sensor holds one
 QUIET_S: Final = 400.0  # without the end of a run, after which the runs that are left count as endless
+EXIT_S: Final = 8.0  # for the end of the process that has asked. Airflow can fail a task that resumes at once
 RESULTS: Final = Path(__file__).parents[2] / "build/airflow-examples"
 FOLDERS: Final = {"core": "example_dags", "standard": "providers/standard/example_dags"}
 NEEDS_HOST: Final = re.compile(r"\b(requests|httpx)\.get\(|VirtualenvOperator\(|@task\.\w*virtualenv|from kubernetes")
@@ -106,6 +107,7 @@ def answer_in_airflow(airflow: AirflowHome, dag: str, run_id: str) -> None:
         task, params = one["task_instance"], {name: param["value"] for name, param in one["params"].items()}
         if task["task_id"] != UNANSWERED:
             route = f"{run}/taskInstances/{task['task_id']}/{task['map_index']}/hitlDetails"
+            time.sleep(EXIT_S)
             response = airflow.request("PATCH", route, {"chosen_options": one["options"][:1], "params_input": params})
             assert response.status == 200, response.data
             return

@@ -18,6 +18,7 @@ DATES = {  # the logical date, the data interval, and the end of the interval be
     ],
     "matches": ["03-03T23 03-03T23 03-03T23", "05-01T22 05-01T22 05-01T22 03-03T23"],
     "months": ["01-31T23 01-31T23 02-28T23", "02-28T23 02-28T23 03-28T23 02-28T23"],
+    "fifths": ["02-05T01 02-05T01 03-05T01"],  # the run before it has no tasks in Airflow
 }
 
 

@@ -41,11 +41,15 @@ class _Listing:
                 runs.clear()
             runs.append(run)
         return {
-            "runs": [[_seconds(at) for at in (run.run_after, *run.data_interval)] for run in runs],
+            "runs": [[_seconds(at) for at in (run.run_after, *run.data_interval)] for run in filter(self._works, runs)],
             "final": final,
             "is_too_long": not final and len(runs) == TIMES_MAX and (runs[-1].run_after - self._now).days < 365,
             "stray": None if catchup else self._stray(runs),
         }
+
+    def _works(self, run: Any) -> bool:
+        """Return whether a run has tasks. Airflow creates none if its logical date is before the start_date."""
+        return self._start is None or run.data_interval.start >= self._start
 
     def _next(self, last: Any, *, catchup: bool) -> Any:
         from airflow.timetables.base import TimeRestriction

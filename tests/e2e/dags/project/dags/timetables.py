@@ -2,7 +2,7 @@ import airflow
 import pendulum
 from calendars import Workdays
 from dateutil.relativedelta import relativedelta
-from shared import DAG, mark, task
+from shared import DAG, CronTriggerTimetable, mark, task
 
 if airflow.__version__.startswith("2."):
     from airflow.timetables.events import EventsTimetable
@@ -19,6 +19,7 @@ for name, schedule, start, end in (
     ("workdays", Workdays(), at(3, 27), at(3, 31)),
     ("matches", EventsTimetable([at(5, 2), at(3, 4), at(1, 1)]), at(2, 1), None),
     ("months", DeltaDataIntervalTimetable(relativedelta(months=1)), at(2, 1), at(3, 15)),
+    ("fifths", CronTriggerTimetable("0 1 5 * *", timezone="UTC", interval=relativedelta(months=1)), at(2, 1), at(3, 9)),
 ):
     with DAG(name, schedule=schedule, start_date=start, end_date=end, catchup=True, max_active_runs=1):
 
