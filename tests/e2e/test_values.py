@@ -129,9 +129,9 @@ def test_a_frame_passes_through_a_store_also_in_job_exec_and_a_test(shop):
     assert ran.code == 0, ran
 
 
-def test_a_skipped_last_step_gives_none(shop):
+def test_a_skipped_last_step_skips_the_run_and_its_reader(shop):
     shop("job", "run", "after_skip", "--upstream", "--wait")
-    assert [shop.client.value(shop.latest(job)) for job in ("skipping", "after_skip")] == [None, [None]]
+    assert [shop.client.value(shop.latest(job)) for job in ("skipping", "after_skip")] == [None, None]
 
 
 @pytest.mark.parametrize(

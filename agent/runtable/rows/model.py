@@ -272,7 +272,7 @@ class InstancePlan(FrozenRow, frozen=True):
 
     @property
     def is_result(self) -> bool:
-        """Whether it is the own function of a job with steps. If that is never called, the run is skipped."""
+        """Whether it is the own function of a job with steps. If that is skipped, so is the run."""
         return RESULT_MARK in self.skip_exit_codes
 
     @property

@@ -55,10 +55,3 @@ def test_a_run_is_skipped_if_the_own_function_of_its_job_is(driver: Driver, mark
     driver.go("orders")
     driver.end("refunds", Reason.EXIT_CODE, exit_code=99)
     assert driver.table.rows.finished["r1"].state == state
-
-
-def test_a_run_succeeds_if_its_own_function_finds_nothing_to_do_after_its_steps(driver: Driver) -> None:
-    driver.submit(task("load"), replace(task("notify", ("load",)), skip_exit_codes=(99, RESULT_MARK)))
-    driver.go("load")
-    driver.end("notify", Reason.EXIT_CODE, exit_code=99)
-    assert driver.table.rows.finished["r1"].state == "success"
