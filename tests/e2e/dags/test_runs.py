@@ -462,7 +462,7 @@ def test_an_alias_updates_only_the_assets_that_a_task_adds_to_it(project: DagPro
 def test_without_mounts_a_task_that_succeeded_on_0_23_only_gets_warnings(project: DagProject) -> None:
     run = project.start("tolerated")
     assert project.result(run)[0] == "success", project.logs(run)
-    assert project.marked("tolerated") == [["1", "2", None]]
+    assert project.marked("tolerated") == [["1", "1", "2", "2", None]]
     warnings = "".join(line for line in project.log(run, "as_released") if line.startswith("warning"))
     assert all(text in warnings for text in ("eu_orders", "eu.orders", "inbox", "aliases")), warnings
     assert ("locked" in warnings) == project.version.startswith("2.")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import zlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -23,8 +24,8 @@ Write = Callable[[str, str | None], object]
 class Variables:
     """The Variables as one process of a task sees them. Each read asks the agent, because other tasks can write.
 
-    Keys such as `a-b` and `a.b` have one secret. With mounts only the first gets it. Without, they share it as in
-    0.23.0, and the run has a warning.
+    Keys such as `a-b` and `a.b` have one secret. With mounts only the first gets it. Without, the run has a warning
+    and no task fails: a later key reads that secret as in 0.23.0, until it is written and so gets a spare one.
     """
 
     def __init__(self, attempt: Attempt) -> None:
@@ -52,11 +53,15 @@ class Variables:
             if getattr(failure.__cause__, "status", 0) != 404:  # from an agent of an earlier release
                 raise
             return at_start
-        if (other := found.get("key")) not in (None, key):
-            if not self._shares:
-                return None
+        is_taken = (other := found.get("key")) not in (None, key)
+        if is_taken and not self._shares:
+            return None
+        if is_taken:
             cure = "use keys that differ in a digit or a letter from A to Z"
-            self._attempt.warn(f"the Variables {other} and {key} share the value of the secret {name}; {cure}")
+            self._attempt.warn(f"the Variables {other} and {key} both have the name {name}; {cure}")
+        may_have_spare = self._shares and runs.has_agent and (is_taken or found["value"] is None)
+        if may_have_spare and (spare := runs.request(_path(_spare(name, key))))["value"] is not None:
+            found = spare
         value: str | None = found["value"]
         self._hide(name, value)
         return value
@@ -79,18 +84,22 @@ class Variables:
         self._hide(name, value)
 
     def _send(self, name: str, key: str, value: str | None) -> None:
-        """Write with the key if possible. A request without it changes the secret, whatever its key."""
-        if value is not None or not self._shares:
-            try:
-                self._attempt.runs.request(_path(name), {"value": value, "key": key}, key=name)
-            except Failure as failure:
-                harmless = ("invalid", "exists") if self._shares else ("invalid",)  # an agent of 0.23.0 takes no key
-                if getattr(failure.__cause__, "code", "") not in harmless:
-                    raise
-            else:
+        """Write the secret of a key. The agent leaves that of another key alone."""
+        request, sent, spare = self._attempt.runs.request, {"value": value, "key": key}, _spare(name, key)
+        try:
+            request(_path(name), sent, key=name)
+        except Failure as failure:
+            code = getattr(failure.__cause__, "code", "")
+            if code == "invalid":  # an agent of 0.23.0 takes no key
+                request(_path(name), {"value": value}, key=name)
+                return
+            if code != "exists" or not self._shares:
+                raise
+        else:
+            if value is not None or not self._shares:
                 return
         self._stored(name, key)  # warns of another key
-        self._attempt.runs.request(_path(name), {"value": value}, key=name)
+        request(_path(spare), sent, key=spare)
 
     def _hide(self, name: str, value: str | None) -> None:
         """Keep a new sensitive value out of the XCom values, as well as the one that it replaces."""
@@ -100,6 +109,10 @@ class Variables:
         if re.search(self._attempt.dag["sensitive"], f"{name}={value}"):
             hidden.setdefault(f"{name} (its earlier value)", hidden.get(name, ""))
             hidden[name] = value
+
+
+def _spare(name: str, key: str) -> str:
+    return f"{name}_{zlib.crc32(key.encode(errors='replace')):08X}"
 
 
 def _path(name: str) -> str:
