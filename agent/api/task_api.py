@@ -270,7 +270,7 @@ def _job(request: web.Request) -> Job:
     name, project = request.match_info["job"], _OWN.get().project
     job = context_of(request).service.catalog.applied(project, name)
     if job is None:
-        raise not_found("unknown_job", f"job in project {project} called", name, ())
+        raise not_found("unknown_job", f"job in project {project} called", name, (), project)
     return job
 
 

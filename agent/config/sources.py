@@ -27,11 +27,13 @@ _LINE: Final = attrgetter("line")
 OTHERS: Final = frozenset(
     f"PRIME_{name}"
     for name in (
+        "AIRFLOW_CONSTRAINTS",
         "ATTEMPT",
         "BUILT",
         "CA",
         "CACHE",
         "CACHE_BYTES",
+        "CLOUD_IDENTITY",
         "COMMAND",
         "CONFIG",
         "CONTEXT",

@@ -95,7 +95,7 @@ def _check_job(service: Service, rights: Rights, role: Role, project: str, name:
     job = service.catalog.applied(project, name)
     namespace = "" if job is None else job.namespace
     if not rights.sees(project, namespace):
-        raise not_found("unknown_job", f"job in project {project} called", name, ())
+        raise not_found("unknown_job", f"job in project {project} called", name, (), project)
     rights.require(role, project, namespace)
 
 

@@ -93,6 +93,7 @@ def test_it_goes_with_all_that_it_has_when_it_is_deleted_or_its_time_is_over(dri
         driver.go("bq2bq", run_id=f"{name}1")
         driver.submit(run_id=f"{name}2", project=name)
         driver.plan()
+        assert driver.say(c.PutJobs(driver.now_ms, name, {"j": Job("n", "spec", "me", "task", "", "", 0)})).ok
         assert driver.say(c.PutPlugins(driver.now_ms, name, {"x": Plugin("yaml", driver.now_ms)})).ok
         assert driver.say(c.PutSecret(driver.now_ms, name, "", "KEY", Secret(b"x", 0))).ok
     assert driver.say(c.DeleteTestProject(driver.now_ms, "u")).ok
@@ -102,6 +103,7 @@ def test_it_goes_with_all_that_it_has_when_it_is_deleted_or_its_time_is_over(dri
     rows = driver.table.rows
     assert (list(rows.projects), list(rows.runs), list(rows.finished)) == (["p"], [], [])
     assert not rows.secrets
+    assert rows.jobs.keys() <= {"p"}
     assert not any(rows.plugins.values())
     assert driver.table.bytes_used < before
     assert driver.run("v2").state is RunState.CANCELLED
