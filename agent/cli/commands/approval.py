@@ -135,7 +135,10 @@ def _decide(client: api.Client, runs: Sequence[str], instance: str | None, body:
     decided = []
     for one, options in sorted(answers, key=lambda each: each[0]["may_decide"]):  # a refusal comes before any change
         sent: api.DecisionBody = {**body, "options": options, "attempt": one["attempt"]}
-        decided.append(client.post(("runs", one["run"], "instances", one["instance"], "decision"), sent)["run"])
+        response = client.post(("runs", one["run"], "instances", one["instance"], "decision"), sent)
+        decided.append(response["run"])
+        for note in response["notes"]:
+            formatting.note(f"note: run {one['run']}: {note}")
         if not formatting.wants_document():
             click.echo(formatting.cell(f"{one['run']} {one['instance']}: {listed(options)} ({one['text'][:SHOWN]})"))
     formatting.output({"runs": decided}, lambda _document: None)

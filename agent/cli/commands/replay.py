@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
@@ -431,4 +432,6 @@ def _show(replay: api.ReplayView) -> None:
     formatting.advice(f"{replay['why']}{until}")
     if replay["repair"] and (replay["repair"] != replay["id"] or len(replay["jobs"]) >= PART_JOBS):
         click.echo(f"this is one part of the {kind_of(replay)} {replay['repair']}; cancel and resume act on all parts")
-    formatting.show_audit(replay["audit"])
+    formatting.show_audit(
+        {**one, "what": re.sub(r"^repair\b", kind_of(replay), one["what"])} for one in replay["audit"]
+    )

@@ -121,7 +121,7 @@ def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_on
             f"{run['project']}/{run['job']}",
             formatting.state_of(run),
             run["reason"],
-            run["origin"],
+            (sys.stdout.isatty() and run.get("replay_kind")) or run["origin"],  # scripts read a backfill as `replay`
             run["scheduled_at"],
             run["created_at"],
             formatting.duration(run["started_at"], run["finished_at"]) or None,

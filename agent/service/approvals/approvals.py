@@ -14,8 +14,9 @@ from agent.jobspec.data_windows import DataDays
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import BY_TASK
 from agent.runtable.rows.catalog_rows import Role
-from agent.runtable.rows.model import Instance, Run
+from agent.runtable.rows.model import Instance, InstanceKind, Run
 from agent.runtable.rows.question_rows import Question
+from agent.runtable.runs.approvals import new_input
 from agent.service.approvals.answers import checked_options, checked_params
 from agent.service.auth.caller import Caller
 from agent.service.context import Accepted, Context, not_found, one_line
@@ -103,8 +104,15 @@ class Approvals:
             raise Refusal("not_asking", text, 409)
         answer = checked_options(question, options), await asyncio.to_thread(checked_params, question, params, options)
         by, why = caller.by(context.agent), one_line(caller.why)
+        notes = self._of_new_input(run, instance)
         applied = await context.propose(c.Decide(context.now_ms(), run.id, name, number, *answer, by, why))
-        return Accepted(applied.index, await self._queries.accepted(run.id))
+        return Accepted(applied.index, await self._queries.accepted(run.id), notes=notes)
+
+    def _of_new_input(self, run: Run, instance: Instance) -> tuple[str, ...]:
+        """Return a note if the step of an approval will not start, whatever the decision."""
+        job = instance.plan.kind is InstanceKind.APPROVAL and new_input(self._context.replica.table, run, instance)
+        text = f"the step does not start, because the data of {job} has changed since the question"
+        return (f"{text}; `prime problems` has the repair, which asks again",) if job else ()
 
 
 def _may_decide(caller: Caller, run: Run, question: Question) -> bool:

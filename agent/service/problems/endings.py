@@ -211,8 +211,14 @@ class Endings:
             text = await self.read_output(run, instance, number, stream)
             lines = (_ESCAPE.sub("", line).strip() for line in reversed(text.splitlines()))
             if found := next((line for line in lines if line and not line.startswith(_REMARKS)), ""):
-                return found[:LENGTH_MAX]
+                return _shortened(found)
         return ""
+
+
+def _shortened(line: str) -> str:
+    """Return a line of at most LENGTH_MAX characters. Its end stays, because wrapped errors have their cause there."""
+    end = f" ... {line[-LENGTH_MAX // 3 :]}"
+    return line if len(line) <= LENGTH_MAX else line[: LENGTH_MAX - len(end)] + end
 
 
 def _from_record(run: Run) -> Ending:

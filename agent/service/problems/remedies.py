@@ -126,7 +126,8 @@ def remedy_of(
         yield from _add_lost_inputs(remedy, graph, roots, {graph.nodes[number].ticks.key for number in starts})
     elif remedy.replay is not None:
         command = row.command if (row := finder.table.rows.replays.get(remedy.replay)) else "prime replay"
-        remedy.advice.append(f"a repair is under way: `{command} show {remedy.replay}`")
+        kind = "backfill" if row is not None and row.kind == "backfill" else "repair"
+        remedy.advice.append(f"a {kind} is under way: `{command} show {remedy.replay}`")
     remedy.advice += _about_approvals(graph, group, roots, repairable=remedy.repairable)
     return remedy
 

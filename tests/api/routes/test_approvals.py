@@ -12,7 +12,7 @@ import pytest
 from agent.runtable import levels
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop
-from tests.api.repairing import BAD, PLANS, REPAIRS, WINDOW, Warehouse, hook, job, warehouse
+from tests.api.repairing import BAD, LATEST, PLANS, REPAIRS, WINDOW, Warehouse, hook, job, warehouse
 from tests.api.teams import MARKER, SHOP, spec, teams
 from tests.effort import effort
 
@@ -230,3 +230,21 @@ async def test_an_approval_is_not_cleared_without_the_workspace_of_its_step(tmp_
         await house.apply(report(behavior={"workspace": True, "catch_up": True}))
         path = f"/api/v1/runs/{(await decide(house))['id']}/clear"
         assert await house.agent.refused("POST", path, {"instances": ["approve-publish"]}) == (409, "workspace_lost")
+
+
+@in_loop
+async def test_p13_the_approver_is_told_of_a_load_that_was_repaired_behind_a_build(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        agent, build = house.agent, job("models", behavior=LATEST, schedule={"after": "load"})
+        await house.apply(job("load"), build, report(dependencies=[{"job": "models"}]))
+        await decide(house, "Reject")
+        await agent.ok("POST", REPAIRS, {"project": "p"})
+        asked = await question(agent)
+        await act(house, (await house.run("load"))["id"], "mark", **BAD)
+        await house.repair(project="p", stale=True)
+        assert "has changed" in str((await agent.ok("POST", decision(asked), {"options": ["Approve"]}))["notes"])
+        await house.rest()
+        assert not any("publish" in line for line in house.written)
+        await agent.ok("POST", REPAIRS, {"project": "p", "stale": True})
+        await decide(house)
+        assert (house.written[-2:], await house.wrong()) == (["report.build 1 v1", "report.publish 1 ok"], (0, 0))

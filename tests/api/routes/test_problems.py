@@ -399,3 +399,17 @@ async def test_a_list_that_cannot_wait_for_all_causes_waits_only_for_a_few(
 
         service.endings.read_output = slow_from_the_third
         assert (await service.survey(patience_s=30, reads=reads)).unread == unread
+
+
+@in_loop
+async def test_a_long_error_keeps_the_cause_at_its_end(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "load", MOCK_EXIT_CODE=fails_on(5), MOCK_ERRORS=f"StepFailed{' in a pipe' * 50}: no cents")
+        start_schedules(agent)
+        await agent.until(lambda: len(agent.replica.table.rows.finished) == len(TICKS))
+        (problem,) = (await problems(agent))["problems"]
+        assert (problem["output"][:10], len(problem["output"]), problem["output"][-8:]) == (
+            "StepFailed",
+            300,
+            "no cents",
+        )
