@@ -48,7 +48,8 @@ def needed_ticks(job: JobSpec, preset: WindowSpec | None = None) -> NeededTicks:
         return NeededTicks(behavior.needs_ticks, written=True, by_window=False, incremental=incremental)
     by_keys = behavior.catch_up or behavior.depends_on_past
     by_window = not by_keys and intervals.has_length(job, window)
-    if not (by_keys or by_window) and job.schedule.interval and is_dag(job):
+    needs_all = by_keys or by_window
+    if not needs_all and job.schedule.interval and is_dag(job):
         value = NeedsTicks.LATEST if _is_frequent(job.schedule) else NeedsTicks.ALL
         return NeededTicks(value, written=False, by_window=True, incremental=False, dated=True)
     value = NeedsTicks.ALL if by_keys or by_window else NeedsTicks.LATEST

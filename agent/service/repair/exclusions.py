@@ -96,7 +96,8 @@ class Exclusions:
         reason = self._taken(case) or (None if lacking else self._needs_no_repair(case))
         reason = reason or self._excepted(tick) or self._danger(case, again=again) or lacking or self._stale_again(tick)
         if reason is None:
-            if again and tick.unread is Unread.RUNS and not (self._rules.stale or self._rules.backfill):
+            may_repeat = self._rules.stale or self._rules.backfill
+            if again and tick.unread is Unread.RUNS and not may_repeat:
                 tick.unread = Unread.NEEDS_STALE
             return
         tick.leave(*reason)
@@ -293,7 +294,8 @@ class Exclusions:
             found.append(
                 (LeftOut.NAMED, doubt, "--again" if self._rules.backfill else _option(*tick.key, tick.tick_ms))
             )
-        if again and not (self._rules.stale or job.renewed or job.is_build):
+        may_repeat = self._rules.stale or job.renewed or job.is_build
+        if again and not may_repeat:
             found.append((LeftOut.STALE, _REPEATS, "--stale"))
         if older:
             why = "a later tick has run or begun, so old data might replace new data"
