@@ -67,6 +67,7 @@ async def test_a_role_may_do_so_much_and_no_more(tmp_path: Path) -> None:
         }
         reads |= {route.name for route in ROUTES if route.role is None}
         cluster = {route.name for route in ROUTES if route.path.startswith("/api/v1/cluster")}
+        reads.add("decide")  # for a question that names the viewer; tests/api/routes/test_approvals.py has the others
         assert may["viewer"] == reads - {"showAccessFile", "listTokens", "listSessions", "clusterSnapshot", "audit"}
         assert may["admin"] == {route.name for route in ROUTES}
         tokens_only = {"listTokens", "createToken", "deleteToken", "listSessions", "deleteSessions"}
