@@ -20,7 +20,7 @@ NOW = datetime(2026, 3, 8, 7, 30, tzinfo=UTC)
 RUN = {
     "id": "9a1fqkqg28xmafmt", "project": "shop", "job": "a-job-with-quite-a-long-name", "state": "upstream_failed",
     "reason": None, "origin": "schedule", "scheduled_at": "2026-03-08T02:00:00Z", "requested_by": "somebody",
-    "created_at": "2026-03-08T02:00:01.5Z", "started_at": None, "finished_at": None,
+    "created_at": "2026-03-08T02:00:01.5Z", "started_at": None, "finished_at": None, "instances": [],
 }  # fmt: skip
 RUNS = {"runs": [RUN], "next_cursor": None, "notes": []}
 

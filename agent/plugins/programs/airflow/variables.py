@@ -99,7 +99,7 @@ class Variables:
             if value is not None or not self._shares:
                 return
         self._stored(name, key)  # warns of another key
-        request(_path(spare), sent, key=spare)
+        request(_path(spare), {"value": value}, key=spare)
 
     def _hide(self, name: str, value: str | None) -> None:
         """Keep a new sensitive value out of the XCom values, as well as the one that it replaces."""
