@@ -66,10 +66,13 @@ while [ $((tries += 1)) -le 60 ]; do
 done
 exit 1
 """
-# A node sends SIGTERM to a sidecar once the task's container has ended.
+# A node sends SIGTERM to a sidecar once the task's container has ended. A busy runtime can drop what is still in its
+# pipes at the exit, so spaces follow the last line and push it through.
+_PIPES_BYTES: Final = 256 * 1024
 _RETURN: Final = f"""\
 file={DATA_DIRECTORY}/{OUTPUTS_FILE}
-trap '[ ! -f $file ] || head -c {RETURNED_BYTES_MAX} $file | base64; echo {RETURNED}; exit 0' TERM
+first() {{ [ ! -f $file ] || head -c $1 $file; }}
+trap 'first {RETURNED_BYTES_MAX} | base64; echo {RETURNED}; first {_PIPES_BYTES} | tr -c " " " "; exit 0' TERM
 while :; do sleep 3600 & wait; done
 """
 _RETURNER_RESOURCES: Final = {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"cpu": "250m", "memory": "32Mi"}}

@@ -521,6 +521,7 @@ def test_with_a_policy_a_job_cannot_replace_the_user_or_the_nodes_of_its_templat
 
 def test_outputs_from_a_sidecar_count_only_if_its_log_is_whole() -> None:
     assert [returned_outputs(log) for log in (b"eyJh\nIjoxfQ==\n-end-\n", b"-end-\n")] == [b'{"a":1}', None]
+    assert returned_outputs(b"e30=\n-end-\n  ") == b"{}", "the spaces after the last line may be cut anywhere"
     for log in (b"", b"eyJh\n", b"head: outputs.json: Permission denied\n-end-\n"):
         with pytest.raises(ValueError, match="sidecar"):
             returned_outputs(log)
