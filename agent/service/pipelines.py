@@ -274,10 +274,22 @@ class Pipelines:
     async def _read(self, pipeline: str) -> Pipeline:
         replica = self._context.replica
         old = await asyncio.to_thread(replica.history.runs_of, pipeline)
+        if old and pipeline not in replica.table.pipelines and await self._is_ahead(min(old)):
+            await self._queries.catch_up(f"complete pipeline {pipeline!r}")
         ids = {*replica.table.pipelines.get(pipeline, ()), *old}
         runs = [run for run in await asyncio.gather(*map(self._run_or_none, sorted(ids))) if run is not None]
         ids |= {run_id for run in runs for run_id in _awaited(run)}
         return Pipeline(pipeline, tuple(_in_order(runs)), tuple(sorted(ids.difference(run.id for run in runs))))
+
+    async def _is_ahead(self, run_id: str) -> bool:
+        """Return whether the history has a run whose end the table has not applied yet, as just after a restart.
+
+        The ended runs of its pipeline would then pass for all of them (P13).
+        """
+        replica = self._context.replica
+        applied = replica.table.rows.index
+        row = await asyncio.to_thread(replica.history.get, run_id)
+        return row is not None and row.index > applied
 
     async def _run_or_none(self, run_id: str) -> Run | None:
         try:
