@@ -28,4 +28,4 @@ class Refused(ClientError):
         self.code = code
         self.detail = detail
         self.problems = tuple(problems)
-        self.project = project  # the one that is unknown, or that lacks a job
+        self.project = project  # set with unknown_project and unknown_job

@@ -144,7 +144,7 @@ def check_question(question: TaskQuestion) -> None:
 
 
 def default_choice(question: TaskQuestion) -> tuple[list[str], dict[str, Any]]:
-    """Return the options and the params that count where nobody is asked."""
+    """Return the options and the params that tests and `prime job exec` choose."""
     values = {name: param["value"] for name, param in question["params"].items()}
     return question["defaults"] or question["options"][:1], values
 

@@ -83,7 +83,7 @@ class Schema(msgspec.Struct, rename="camel", dict=True):
 
 
 def schema_of(written: object) -> Schema:
-    """Return a schema. One that is invalid or of an older draft is left to Airflow."""
+    """Return a schema. If it is invalid or uses an older draft, only Airflow checks it."""
     try:
         return msgspec.convert(written, Schema)
     except msgspec.ValidationError:
