@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from tests.api.backfilling import daily
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
 from tests.api.repairing import (
     BAD,
     LATEST,
     PLANS,
+    REPAIRS,
     REPLAYS,
     Warehouse,
     day,
@@ -208,3 +210,44 @@ async def test_no_older_tick_runs_after_the_task_of_a_waiting_one_was_marked(tmp
         await house.agent.ok("POST", f"/api/v1/runs/{(await house.run('dim', 2))['id']}/mark", mark)
         runs, left = await house.plan()
         assert (runs, left["dim 1"]) == ([], "older")
+
+
+async def others(house: Warehouse, **sent: object) -> list[str]:
+    """Return the repairs for which `--wait` would wait."""
+    return (await house.agent.ok("POST", PLANS, {"project": "p", **sent}))["plan"]["others"]
+
+
+async def only_the_load(house: Warehouse, **sent: object) -> str:
+    """Start a repair, and hold it between the success of the load and the start of its reader. Return its id."""
+    agent, rows, house.down, house.slow = house.agent, house.agent.replica.table.rows, set(), {"load"}
+    started = (await agent.ok("POST", REPAIRS, {"project": "p", **sent}))["repair"]["id"]
+    await agent.until(lambda: any(run.replay for run in rows.runs.values()))
+    (run_id,) = (run.id for run in rows.runs.values() if run.replay)
+    attempt = await agent.running(run_id)
+    next(task for task in agent.tasks if task.get_name() == "repairs").cancel()
+    agent.engine.release(attempt)
+    await agent.ended(run_id)
+    return started
+
+
+@in_loop
+async def test_a_repeated_repair_waits_for_the_first_when_only_readers_are_left(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down, days = {"load"}, {"from": "2024-01-01", "to": "2024-01-01"}
+        await house.begin(job("load"), job("report", "load"), job("other"), ticks=3)
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.finished) == 2)
+        first = await only_the_load(house)
+        assert await house.wrong() == (0, 0)
+        for same in ({}, {"jobs": ["load"]}, days, {"ticks": [named("load", 1)]}):
+            assert await others(house, **same) == [first], same
+        for unrelated in ({"jobs": ["other"]}, {"since": day(2)}, {"jobs": ["load"], "backfill": days}):
+            assert await others(house, **unrelated) == [], unrelated
+
+
+@in_loop
+async def test_a_repeated_backfill_waits_for_the_first_when_only_followers_are_left(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.apply(daily("load"), daily("report", schedule={"after": "load"}))
+        sent = {"jobs": ["load"], "backfill": {"from": "2024-01-03", "to": "2024-01-03"}}
+        first = await only_the_load(house, **sent)
+        assert await others(house, **sent) == [first]
