@@ -77,6 +77,8 @@ class Shop:
         write(self.root, {path: text.replace(*change).replace("ROOT", str(self.root)) for path, text in FILES.items()})
         if not (self.root / "shop/optimus.yaml").exists():
             self.typed("init")
+            (job,) = self.root.glob("shop/**/job.yaml")  # no tick may come during the test
+            job.write_text(job.read_text().replace("\nschedule:\n", '\nschedule:\n  end_date: "2026-04-01"\n'))
         self.typed("job", "apply")
 
     def ran(self) -> set[str]:

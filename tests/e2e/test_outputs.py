@@ -74,7 +74,7 @@ def test_outputs_outlive_the_agent_of_their_task_p1(tmp_path: Path) -> None:
         assert len(task["attempts"]) == 1
         assert hook["attempts"][-1]["agent"] != maker.id
         for member in three.others(maker):  # and any agent shows them (P6)
-            shown = member.client().get(path("runs", run["id"], "outputs"))["outputs"]
+            shown = member.client().get(path("runs", run["id"], "outputs"), consistent=True)["outputs"]
             assert shown[0]["outputs"] == {"rows": 1500000, "words": ["a", "b"]}
             envs = member.client().get(path("runs", run["id"], "assets"), instance="shell-hook")["assets"][0]["envs"]
             assert envs["ROWS"] == "1500000"

@@ -33,7 +33,7 @@ def test_a_pipeline_over_two_projects_outlives_its_leader_and_is_picked_up_where
         first = {"orders", "order-items", "refunds"}
         until(lambda: first == shop.succeeded(pipeline), "all has succeeded but what waits for http")
         assert done_jobs(done) == Counter(first)
-        assert set(rates.asked) == {"/rates?day=2026-03-01"}
+        assert until(lambda: set(rates.asked), "the leader asks") == {"/rates?day=2026-03-01"}
         told = shop.json("run", "explain", ids["revenue"], "-o", "json")
         assert [(gate["state"], gate["awaited"][0]["state"]) for gate in told["gates"]] == [
             ("open", "success"),
