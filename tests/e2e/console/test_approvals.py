@@ -99,6 +99,7 @@ def test_an_answer_does_not_count_for_a_later_question(agent: AgentProcess, brow
         request = hold(page, "**/decision", form.get_by_role("button", name="Approve").click)
         agent.client().post(f"/api/v1/runs/{run_id}/clear", {"instances": ["build"]})
         newer = asked(agent, run_id)
+        reread(page)  # after slow reads a page pauses for up to a minute, and it aborts the held request after 30 s
         expect(form.get_by_role("button", name="Show the new question")).to_be_visible()
         expect(form.get_by_role("button", name="Approve")).to_be_disabled()
         request.continue_()

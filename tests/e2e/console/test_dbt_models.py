@@ -12,7 +12,6 @@ from playwright.sync_api import Page, expect
 
 from tests.api.dbt_jobs import Dbt, dbt_house
 from tests.e2e.console.browser import cramped
-from tests.waiting import until
 
 SQL = "select '<b>' as misspelt"
 
@@ -60,7 +59,8 @@ def test_a_failed_model_leads_to_its_sql_and_its_repair(dbt: Dbt, page: Page) ->
     page.get_by_role("button", name="Repair").click()
     expect(page.get_by_role("dialog")).to_contain_text("2 of 4 models")
     page.get_by_role("dialog").get_by_role("button", name="Repair").click()
-    until(lambda: page.title() and dbt.built == ["costs", "margin"], "the repair")
+    expect(page.locator("h1 + .state")).to_have_text("Succeeded")  # the dialog has closed, so the search takes text
+    assert dbt.built == ["costs", "margin"]
 
     page.get_by_label("Search jobs, tables and runs").fill("sum_orders")
     page.get_by_role("option", name="m.orders.sum_orders").click()
