@@ -6,12 +6,20 @@ import atexit
 import os
 import signal
 import sys
+from contextlib import suppress
+from types import FrameType
 
 from prime._contract import STOPPED
+
+_OF_THE_LOOP = ("asyncio.base_events", "asyncio.events")
 
 
 class Stopped(KeyboardInterrupt):
     """The attempt was stopped. For this base class asyncio cancels its tasks, and drivers cancel their queries."""
+
+
+def _raise_stopped() -> None:
+    raise Stopped
 
 
 class Stoppable:
@@ -43,10 +51,16 @@ class Stoppable:
             signal.raise_signal(signal.SIGTERM)
             os._exit(STOPPED)  # the first process of a container does not get that signal
 
-    def _stop(self, _number: int, _frame: object) -> None:
-        if not self._is_stopped:  # a second signal must not interrupt the clean-up
-            self._is_stopped = True
-            raise Stopped
+    def _stop(self, _number: int, frame: FrameType | None) -> None:
+        if self._is_stopped:  # a second signal must not interrupt the clean-up
+            return
+        self._is_stopped = True
+        if frame is not None and frame.f_globals.get("__name__") in _OF_THE_LOOP:
+            # An exception here can drop the next step of a task, and asyncio would wait for that task for ever.
+            with suppress(RuntimeError, AttributeError):  # no loop runs, or asyncio is still being imported
+                sys.modules["asyncio"].get_running_loop().call_soon_threadsafe(_raise_stopped)
+                return
+        raise Stopped
 
     def _block(self) -> None:
         """Hold the signal back during a fork. A pool ends its workers with it, and a new child would forget it."""

@@ -59,6 +59,19 @@ async def awaited():
         await asyncio.sleep(0)
         print("released")
 
+async def between_steps():
+    def stop(frame, event, _):
+        if (event, frame.f_code.co_name) == ("call", "_run"):  # the loop has taken the next step from its queue
+            sys.setprofile(None)
+            signal.getsignal(signal.SIGTERM)(signal.SIGTERM, frame)
+    signal.alarm(60)
+    try:
+        sys.setprofile(stop)
+        await asyncio.sleep(0)
+        await asyncio.sleep(600)
+    finally:
+        print("released")
+
 def swallows():
     try:
         wait()
@@ -109,3 +122,7 @@ def test_a_stopped_function_cleans_up_and_never_succeeds(host: Host, name: str, 
         attempt.send_signal(signal.SIGTERM)
         assert finish(attempt) == (code, "released\n")
     assert not (host.attempts[-1] / "out/value").exists()
+
+
+def test_a_stop_between_two_steps_of_a_coroutine_lets_it_clean_up(host: Host) -> None:
+    assert finish(start(host, "between_steps")) == (-15, "released\n")
