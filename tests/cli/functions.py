@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -50,5 +50,9 @@ def free_places(agent: AgentProcess) -> None:
 
 def servers(agent: AgentProcess) -> list[int]:
     """Return the pids of an agent's fork servers."""
-    pids = procfs.descendants(agent.pid)
-    return [pid for pid in pids if "attempts-servers" in os.path.realpath(f"/proc/{pid}/cwd")]
+    found = []
+    for pid in procfs.descendants(agent.pid):
+        with suppress(OSError):  # it is ending
+            if "attempts-servers" in str(Path(f"/proc/{pid}/cwd").readlink()):
+                found.append(pid)
+    return found

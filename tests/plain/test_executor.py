@@ -70,8 +70,10 @@ class TestContract(contract.ExecutorContract, contract.ShellContract, contract.C
 
 @in_loop
 async def test_p3_a_task_ends_with_its_agent_and_is_lost_even_with_exit_code_0(under_test: Plain) -> None:
-    async with opened(under_test) as first, opened(under_test) as second:
-        await begin(first, spec := under_test.spec(GREEN_AT_STOP))
+    async with under_test.executor() as first, opened(under_test) as second:
+        spec = under_test.spec(GREEN_AT_STOP)
+        first.lease(spec.name, FOREVER, 60)  # the task must reach its own exit within the grace
+        await begin(first, spec)
         waiting = asyncio.create_task(second.wait(spec.name, spec.directory))
         assert not (await asyncio.wait([waiting], timeout=0.1))[0], "the next agent waits for the keeper"
         await first.close()

@@ -68,18 +68,24 @@ class Host:
         return json.loads(done.stdout.splitlines()[-1])
 
 
+def paths_of_the_host() -> set[Path]:
+    """Return what is beside the mounts, except for the folder that the Docker engine of other tests creates."""
+    paths = {path for folder in ("/", "/opt", "/usr/local") for path in Path(folder).iterdir()}
+    return paths - {Path("/opt/containerd")}
+
+
 @needs_mounts
 @pytest.mark.parametrize("way", [(), USER], ids=["own user", "without capabilities"])
 def test_a_task_and_its_children_see_the_mounts_and_the_host_does_not(tmp_path: Path, way: tuple[str, ...]) -> None:
     host = Host(tmp_path, way, "/usr/local/airflow", **{"/shop-out": "out", "/opt/shop/b.sql": "sql/b.sql"})
-    before = [sorted(Path(folder).iterdir()) for folder in ("/", "/opt", "/usr/local")]
+    before = paths_of_the_host()
     script = "pwd; ls -A; ls dags/sql; cat data/../dags/a.py /opt/shop/b.sql; echo 1 > data/x; echo 2 > /shop-out/y"
     seen, status = host.task(f"sh({script!r}).split(), open('/proc/self/status').read()")
     assert seen == ["/usr/local/airflow", "dags", "data", "out", "sql", "b.sql", "ab"]
     assert "NoNewPrivs:\t1" in status
     assert not way or re.search(r"CapPrm:\t0+\n", status)
     assert [(tmp_path / "kept" / name).read_text() for name in ("data/x", "out/y")] == ["1\n", "2\n"]
-    assert [sorted(Path(folder).iterdir()) for folder in ("/", "/opt", "/usr/local")] == before
+    assert paths_of_the_host() == before
 
 
 @needs_mounts
