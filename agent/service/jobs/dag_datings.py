@@ -5,7 +5,6 @@ Such a run has no bundle. An apply that would move its id therefore leaves the o
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
@@ -22,6 +21,7 @@ from agent.runtable.rows.model import Origin, Run, TableImage
 from agent.runtable.rows.schedule_rows import Dag
 from agent.service.context import Context
 from agent.service.jobs.dag_descriptions import description_of
+from agent.service.queries import Queries
 from agent.store.errors import BlobError
 from agent.store.history.history import RunFilter
 from prime._contract import DAG_ROLE
@@ -87,8 +87,7 @@ async def _has_new_reports(context: Context, project: str, name: str) -> bool:
     datings = context.replica.table.rows.dags.get(f"{project}/{name}", Dag()).datings
     since_ms = datings[-1].until_ms + 1 if datings else None
     like = RunFilter(project=project, job=name, origin=Origin.EXTERNAL.value, since_ms=since_ms)
-    history = context.replica.history
-    return bool(history.missing or await asyncio.to_thread(history.summaries, like, 1))
+    return bool(context.replica.history.missing or await Queries(context).summaries(like, 1))
 
 
 def _encoded(timing: Bundle, major: int) -> bytes:

@@ -320,6 +320,19 @@ async def test_a_reported_run_keeps_its_id_even_if_it_is_older_than_its_job(tmp_
 
 
 @in_loop
+async def test_a_reported_run_keeps_its_id_while_the_history_is_behind(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with prime(tmp_path) as agent:
+        await put(agent, dag_file("orders", 2, schedule=PAST))
+        monkeypatch.setattr(agent.replica.history_writer, "write", lambda _work: asyncio.Event().wait())
+        report = {"scheduled_at": "2024-01-03T02:00:00Z", "state": "success"}
+        await agent.ok("POST", f"{SHOP}/jobs/orders/imported", report)
+        await put(agent, dag_file("orders", 3, schedule=PAST))
+        assert await ids(agent) == ["scheduled__2024-01-02T02:00:00+00:00"]
+
+
+@in_loop
 async def test_a_task_waits_with_its_own_queue_and_slots(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await put(agent, dag_file("orders", tasks={"a": {"queue": "gpu", "pool": "db", "pool_slots": 2}}))
