@@ -23,6 +23,7 @@ async def test_an_old_unfinished_run_is_seen_behind_the_newest_ended_ones(
             run_id = (await agent.ok("POST", "/api/v1/projects/p/jobs/dag/runs", {}))["run"]["id"]
             await agent.ok("POST", f"/api/v1/runs/{run_id}/cancel", {})
             await agent.ended(run_id)
+        await agent.replica.history_settled()  # `ended_since` leaves out only runs of the history
 
         class OfTask(runs.Runs):
             _project = "p"
