@@ -169,6 +169,7 @@ async def _run(
         await _listen_for_callbacks(daemon, stack)
         daemon.worker.kept.on_changed = registration.changed
         go("users", daemon.users.run_forever(registration.changed))
+        go("catch-up", _catch_up(daemon))
         go("presence", _register(daemon, registration))
         go("room", daemon.room.watch_forever(registration.changed))
         go("gossip", daemon.gossip.run_forever())
@@ -215,6 +216,12 @@ async def _stop_serving(daemon: Components) -> None:
     await daemon.bootstrap.listener.close()
 
 
+async def _catch_up(daemon: Components) -> None:
+    """Let the agent become ready. Before, a proxy would send it reads that miss the writes since its snapshot."""
+    await daemon.replica.caught_up()
+    daemon.caught_up.set()
+
+
 async def _register(daemon: Components, registration: AgentRegistration) -> None:
     await commit_first_terms(daemon.replica, round(1000 * daemon.config.lease_ttl_s))
     await refuse_short_terms(daemon.replica)
@@ -235,6 +242,7 @@ def _acting_loops(daemon: Components) -> dict[str, Loop]:
 
 
 async def _report_started(daemon: Components, started: Callable[[Components], None]) -> None:
+    await daemon.caught_up.wait()
     while daemon.not_ready() is not None:
         changed = daemon.replica.changed()
         await asyncio.wait((changed,), timeout=READY_LOOK_S)

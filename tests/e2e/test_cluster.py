@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -200,6 +200,20 @@ def test_a_follower_with_running_work_is_killed_and_finds_it_again_p3(
     check(evidence, runs)
     after = three.agent(follower.id)
     assert (after["epoch"], after["id"]) == (before["epoch"], before["id"])
+
+
+def test_a_restarted_agent_is_ready_only_when_it_has_what_it_missed_p6(three: Cluster) -> None:
+    leader = three.leader()
+    follower, client = three.others(leader)[0], leader.client()
+    follower.stop()
+    for number in range(40):
+        client.put(path("projects", f"missed{number}"), {"config": {"TEXT": "x" * 30_000}})
+    follower.start(wait=False)
+    while True:  # without a pause, in which it could catch up
+        with suppress(ClientError):
+            if follower.is_ready():
+                break
+    assert "missed39" in {one["name"] for one in follower.probe().get("/api/v1/projects")["projects"]}
 
 
 def test_all_are_restarted_one_after_another_and_no_client_notices_p7(three: Cluster, evidence: Path) -> None:
