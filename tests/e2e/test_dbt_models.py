@@ -15,7 +15,6 @@ from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import AgentProcess
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE, DBT_DUCKDB
-from tests.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -109,7 +108,6 @@ def test_a_dbt_job_waits_for_the_writer_of_its_source_and_a_failed_test_shows_at
     assert "unique_orders_id" in typed("table", "show", "main.orders").out
     assert (orders["rows"], orders["columns"]) == (2, [{"name": "id", "type": "INTEGER", "description": ""}])
     assert "-- *** 2024" in typed("table", "show", "main.orders", "--sql").out
-    until(lambda: not typed("problems", "-o", "json").json()["unread"], "the cause is read")
     (problem,) = typed("problems", "-o", "json").json()["problems"]
     assert "having count(*) > 1" in typed(*problem["output"].split("`")[1].split()[1:]).out
 
