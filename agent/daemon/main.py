@@ -217,7 +217,7 @@ async def _stop_serving(daemon: Components) -> None:
 
 
 async def _catch_up(daemon: Components) -> None:
-    """Let the agent become ready. Before, a proxy would send it reads that miss the writes since its snapshot."""
+    """Wait for all writes from before the start. Until then the agent is not ready, so proxies send it no reads."""
     await daemon.replica.caught_up()
     daemon.caught_up.set()
 
