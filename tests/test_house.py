@@ -93,3 +93,11 @@ def statements(node: ast.AST) -> Iterator[ast.AST]:
     for child in ast.iter_child_nodes(node):
         if not isinstance(child, ast.expr):
             yield from statements(child)
+
+
+def test_a_guard_names_the_level_of_its_feature() -> None:
+    """A guard that compares with `NEWEST` would turn a released feature off during the next upgrade."""
+    guard = re.compile(r"([<>]=? |[=!]= |refuse_newer\(\s*)(levels\.)?NEWEST\b|\bNEWEST [<>=!]")
+    agent = ROOT / "agent"
+    guarded = [path.relative_to(agent) for path in agent.rglob("*.py") if guard.search(path.read_text())]
+    assert [path.name for path in guarded if path.parts[0] not in {"runtable", "replication"}] == ["newer_keys.py"]

@@ -21,6 +21,7 @@ from agent.cluster.local_values import MIB, RESERVE_BYTES, LocalValues, ValueLim
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
+from agent.runtable import levels
 from agent.store.errors import BlobMissing, NoRoom, ValueGone
 from agent.store.value_eviction import Needs
 from agent.store.values import ValueStore
@@ -30,7 +31,6 @@ from transport.frames import Lane
 
 log = logging.getLogger(__name__)
 
-LEVEL: Final = 19  # the feature level from which all agents keep values
 READING_MAX: Final = 4  # pieces at a time (P12)
 SLOWEST_BYTES_S: Final = MIB  # of a copy between two agents
 AGAIN_S: Final = 2.0  # while too few agents respond
@@ -318,14 +318,14 @@ class Values:
             is_ephemeral = any(row.node == me.id and row.ephemeral for row in rows.agents.values())
             # After the first pass a tenth of the room stays free, so that evicted values do not come back.
             bytes_max = self.local.limits.bytes_max if self.missing_count else self.local.limits.bytes_max * 9 // 10
-            has_none = rows.level < LEVEL or is_ephemeral
+            has_none = rows.level < levels.VALUES or is_ephemeral
             if has_none or is_majority(me.config, {me.id, *await self._fetch(bytes_max)}):  # each is on a majority
                 self.missing_count = 0
             await asyncio.sleep(AGAIN_S if self.missing_count else CATCH_UP_S)
 
     async def fetch_all(self) -> None:
         """Fetch the values of all other agents, as far as there is room. Raises BlobMissing if one does not respond."""
-        if self._replica.table.rows.level < LEVEL:
+        if self._replica.table.rows.level < levels.VALUES:
             return
         responded = await self._fetch(self.local.limits.bytes_max)
         if silent := {*self._durable()} - responded:

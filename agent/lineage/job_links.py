@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import Final
 
+from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey, reached
 from agent.runtable.rows.tick_rows import TickRecord
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
-
-BUILDS_LEVEL: Final = 20  # the feature level from which all rules of docs/design/reads.md hold
 
 
 def meant(table: Table, key: JobKey, named: JobKey, at_ms: int | None = None) -> JobKey:
@@ -49,7 +47,7 @@ def downstreams(table: Table, key: JobKey) -> list[JobKey]:
 
 def knows_builds(table: Table) -> bool:
     """Return whether all agents have the rules for builds."""
-    return table.rows.level >= BUILDS_LEVEL
+    return table.rows.level >= levels.BUILDS
 
 
 def may_be_build(table: Table, key: JobKey) -> bool:

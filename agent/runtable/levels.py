@@ -7,5 +7,11 @@ from __future__ import annotations
 
 from typing import Final
 
-PREVIOUS: Final = 19  # 0.23.0, from which a cluster can be upgraded agent by agent
-NEWEST: Final = 20  # this release
+PREVIOUS: Final = 20  # 0.24.0, from which a cluster can be upgraded agent by agent
+NEWEST: Final = 21  # this release
+
+# The level from which all agents have a feature. A guard uses these names, because `NEWEST` rises with each release.
+VALUES: Final = 19  # agents keep large values
+BUILDS: Final = 20  # all rules of docs/design/reads.md hold
+HUMAN_INPUT: Final = 20  # the task of a DAG can ask a person
+DAG_LIMITS: Final = 20  # `pool_slots` and `max_active_tis_per_dag` take effect

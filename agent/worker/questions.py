@@ -65,7 +65,7 @@ class Questions:
             return note
         if note.reason != Reason.EXIT_CODE:  # it was stopped, so the next attempt repeats its work
             return replace(note, outputs=None)
-        if table.rows.level < levels.NEWEST:
+        if table.rows.level < levels.HUMAN_INPUT:
             raise ValueError("human input needs prime 0.24 on every agent; retry the task after the upgrade")
         if attempt.masked is None:
             raise ValueError("the secrets to mask in it cannot be read; retry the task")

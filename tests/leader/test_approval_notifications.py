@@ -11,7 +11,6 @@ from aiohttp import web
 from agent.runtable import levels
 from agent.runtable.notify.notification_delivery import TEXT_MAX
 from agent.runtable.notify.notifications import CUT
-from tests.api.asking import JOBS
 from tests.api.harness import in_loop, prime
 from tests.leader.mail_server import mail_server
 from tests.leader.receivers import apply, delivering, hook_to, job, receiver, secret, waiting
@@ -81,10 +80,11 @@ async def test_a_message_says_that_its_question_is_cut_or_no_longer_open(tmp_pat
 
 
 @in_loop
-async def test_a_mixed_cluster_refuses_the_event_also_of_a_stored_job(tmp_path: Path) -> None:
+async def test_a_mixed_cluster_notifies_of_an_approval(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent, receiver() as server:
-        await apply(agent, job("stored", hook_to(server.url, "approval")))  # an older agent only warns
         agent.replica.table.rows.level = levels.PREVIOUS
-        sent = {"specs": [job("new", hook_to(server.url, "approval"))]}
-        assert await agent.refused("POST", JOBS, sent) == (409, "feature_level")
-        assert await agent.refused("POST", "/api/v1/projects/p/jobs/stored/runs", {}) == (409, "feature_level")
+        await apply(agent, asking(TEXT, hook_to(f"{server.url}/hook", "approval")))
+        async with delivering(agent):
+            await agent.submit("report")
+            await agent.until(lambda: agent.replica.table.asking and not waiting(agent))
+    assert json.loads(server.got["/hook"][0][1])["event"] == "approval"

@@ -21,7 +21,8 @@ def test_every_log_of_a_release_gives_the_codes_the_records_and_the_table_of_the
         assert now.codes == then.codes
         assert [*map(unpack_run, now.records)] == [*map(unpack_run, then.records)]
         rows, expected = Table.load([now.table]).rows, Table.load([then.table]).rows
-        if rows.level >= levels.NEWEST:  # a cluster gets there only without agents of that release
+        if rows.level >= levels.BUILDS and RELEASES.index(release) < RELEASES.index("0.24.0"):
+            # A cluster gets there only without agents of that release.
             expected.task_runs_since_ms = rows.task_runs_since_ms
         assert rows == expected
 

@@ -18,13 +18,13 @@ from agent.project.folder import FolderJob, JobOnDisk
 from agent.project.jobs_files import as_yaml
 from agent.project.layout import PROJECT_FILE
 from agent.project.requests import APPLY_S, job_body, send_jobs
+from agent.runtable import levels
 from prime._dag_contract import FACTS, FACTS_OFFSET
 
 if TYPE_CHECKING:
     from agent.cli import api
 
 FACTS_BYTES_MAX: Final = 128 * 1024 * 1024  # P12
-_LEVEL_OF_LIMITS: Final = 20
 _WAIT_S: Final = 10
 
 
@@ -33,7 +33,7 @@ def import_dags(client: api.Client, project: str, order: DagImport, *, is_plan: 
     imported = _import(client, project, order, is_plan=is_plan)
     tasks = (task for dag in (imported.facts.dags if imported.facts else ()) for task in dag.tasks.values())
     if any(task.max_active or task.pool_slots != 1 or HUMAN_INPUT in task.classes for task in tasks):
-        return replace(imported, is_mixed=client.get(("cluster",))["level"] < _LEVEL_OF_LIMITS)
+        return replace(imported, is_mixed=client.get(("cluster",))["level"] < levels.DAG_LIMITS)
     return imported
 
 

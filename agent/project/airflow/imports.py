@@ -44,7 +44,7 @@ class Imported:
         withheld: the Variables, Connections and environment variables that tasks get, and that it has lacked.
         denial: why it did not run on an agent although it had to.
         knows_secrets: the cluster was asked which secrets it has.
-        is_mixed: it still has an agent of the previous release.
+        is_mixed: it still has an agent of 0.23.0.
     """
 
     facts: Facts | None

@@ -1,12 +1,10 @@
-"""What the record of a build keeps of its successes, and what the upgrade adds to records (docs/design/reads.md)."""
+"""What the record of a build keeps of its successes (docs/design/reads.md)."""
 
 from __future__ import annotations
 
-from itertools import dropwhile
-
 from msgspec.structs import replace
 
-from agent.runtable.rows.tick_rows import BUILDS_MAX, FOR_EVER, Ranges, TickState
+from agent.runtable.rows.tick_rows import BUILDS_MAX, TickState
 from agent.runtable.table import Table
 
 
@@ -34,14 +32,3 @@ def begin(table: Table, key: str) -> None:
     record = table.rows.records[key]
     is_built = table.rows.schedules[key].terms.can_build and TickState.SUCCESS in record.states.states
     table.put_record(key, replace(record, builds=((table.rows.index, 0),) if is_built else ()))
-
-
-def upgrade(table: Table) -> None:
-    """Bring the records from feature level 19 to 20, so that the new rules find no old problem."""
-    for key, record in list(table.rows.records.items()):
-        older = dropwhile(lambda span: span.state is not TickState.SUCCESS, record.states.back_from(FOR_EVER))
-        last = next((span for span in older if span.state not in {TickState.SUCCESS, TickState.NONE}), None)
-        if last is not None:
-            table.put_record(key, replace(record, closed=Ranges((last.through_ms,), (TickState.DISMISSED,))))
-        if table.rows.schedules[key].terms.can_build:
-            begin(table, key)

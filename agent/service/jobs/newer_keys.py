@@ -15,13 +15,9 @@ from functools import cache
 import msgspec
 
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.render.notifications import targets_of
 from agent.jobspec.template.functions import FUNCTIONS
-from agent.jobspec.timing import time_lists
 from agent.runtable import levels
-from agent.runtable.rows.notification_rows import EventKind
 from agent.service.context import Context
-from prime._contract import MOUNTS
 
 
 async def refuse_newer_keys(context: Context, blobs: Iterable[JobBlob]) -> None:
@@ -62,13 +58,7 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
 
 def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
-    if time_lists.is_list(blob.job.schedule.interval):
-        yield "the key schedule.times"
-    if any(target.on == EventKind.APPROVAL for target in targets_of(blob.job)):
-        yield "a notification `on: approval`"
     texts = (msgspec.json.encode(blob.job), *assets)
-    if any(MOUNTS in task.config for task in (blob.job.task, *(blob.job.steps or ()))):
-        yield "airflow.mounts"
     for function in FUNCTIONS:
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"

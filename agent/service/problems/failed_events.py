@@ -14,7 +14,6 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from agent.errors import Refusal
-from agent.runtable import levels
 from agent.runtable.rows.audit import BY_TASK, EVENT_AWAITED, EVENT_DISMISSED, EVENT_REPEATED, because
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Origin, Run, RunState
@@ -96,8 +95,6 @@ class FailedEvents:
     async def _of_tasks(self) -> list[FailedEvent]:
         """Return those that tasks have started, and the runs that `retry --latest` has put in their place."""
         rows = self._context.replica.table.rows
-        if rows.level < levels.NEWEST:  # an older agent does not note that a task has waited
-            return []
         manual = replace(_FAILED, origin=Origin.MANUAL.value, ended_since_ms=rows.task_runs_since_ms)
         found = []
         async for first in self._runs(replace(manual, requested_by=BY_TASK)):

@@ -23,7 +23,6 @@ from agent.service.tables.model_results import Outcome, Outcomes, Results
 from agent.store.history.listing import RunFilter
 from prime._dbt_contract import ABSENT, DONE, ERROR, FAILED, KEPT, RESULTS, SELECT
 
-LEVEL: Final = 20  # the feature level from which a pending instance can have outputs of an earlier run
 RUNS_MAX: Final = 50  # P12: since the failed one
 
 

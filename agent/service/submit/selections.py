@@ -12,7 +12,6 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.render.resources import listed_tasks
 from agent.jobspec.tables import dbt_models
-from agent.runtable import levels
 from agent.service.context import Context, not_found
 from agent.util.table_names import whole_name
 from prime._dbt_contract import LISTING, SELECT
@@ -21,11 +20,10 @@ from prime._dbt_contract import LISTING, SELECT
 async def selection_config(context: Context, project: str, blob: JobBlob, select: Sequence[str]) -> dict[str, str]:
     """Return the config with which a run builds some `[+]NAME[+]`. It has only ids of the job's listing.
 
-    Raises Refusal("no_models", "unknown_model", "feature_level"), BlobError.
+    Raises Refusal("no_models", "unknown_model"), BlobError.
     """
     if not select:
         return {}
-    context.replica.refuse_newer(levels.NEWEST, "--select")
     if not (assets := dbt_models.assets_of(blob.job, blob.assets)):
         text = f'the job {blob.job.name} has no models to select; that needs the task dbt with MODELS: "true"'
         raise Refusal("no_models", text, 422)

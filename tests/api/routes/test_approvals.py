@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import random
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from agent.runtable import levels
-from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop
 from tests.api.repairing import BAD, LATEST, PLANS, REPAIRS, WINDOW, Warehouse, hook, job, warehouse
 from tests.api.teams import MARKER, SHOP, spec, teams
@@ -184,15 +181,6 @@ async def test_p8_only_the_named_decide_and_wrong_answers_change_nothing(tmp_pat
             assert (await agent.ended(asked["run"]))["state"] == "success"
         changes = (await agent.ok("GET", "/api/v1/cluster/audit"))["changes"]
         assert [one["who"] for one in changes if "Approve" in one["what"]] == ["t0", "t1"]
-
-
-@in_loop
-async def test_no_approval_is_applied_while_an_agent_would_ignore_it(tmp_path: Path) -> None:
-    async with warehouse(tmp_path) as house:
-        house.agent.replica.table.rows.level = levels.PREVIOUS
-        for asking in (report(), job("report", task={"approval": {}})):
-            sent = {"specs": [{"path": "job.yaml", "yaml": json.dumps(asking)}]}
-            assert await house.agent.refused("POST", JOBS, sent) == (409, "feature_level")
 
 
 @in_loop

@@ -9,6 +9,9 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
+
+from agent.runtable import levels
 from executors.base import AttemptSpec, Started
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.repairing import PLANS, Warehouse, day, hook, job, settle, warehouse
@@ -139,9 +142,13 @@ async def test_tasks_of_dags_change_keys_of_an_asset_at_the_same_time(tmp_path: 
         assert not agent.replica.table.rows.states
 
 
+@pytest.mark.parametrize("level", [levels.PREVIOUS, levels.NEWEST], ids=["mixed", "upgraded"])
 @in_loop
-async def test_a_failed_run_that_a_task_has_started_is_a_problem_unless_it_has_waited(tmp_path: Path) -> None:
+async def test_a_failed_run_that_a_task_has_started_is_a_problem_unless_it_has_waited(
+    tmp_path: Path, level: int
+) -> None:
     async with prime(tmp_path) as agent:
+        agent.replica.table.rows.level = level
 
         async def problems() -> list[str]:
             return [one["run"] for one in (await agent.ok("GET", "/api/v1/problems?consistent=true"))["failed_events"]]
