@@ -170,13 +170,16 @@ class Client:
 
         Raises Refused, or Unreachable if no agent has responded for half a minute.
         """
-        last, has_events = "", False
+        last = ""
+        has_events = False
         waits = iter(RESUME_S)
         while True:
             headers = {"Accept": "text/event-stream", **({"Last-Event-ID": last} if last else {})}
             try:
                 for event in self._events(_with(path, parameters), headers):
-                    last, has_events, waits = event.id or last, True, iter(RESUME_S)
+                    last = event.id or last
+                    has_events = True
+                    waits = iter(RESUME_S)
                     yield event
                     if event.name == "end":
                         return
@@ -264,7 +267,8 @@ class Client:
         until_s = time.monotonic() + (PATIENCE_S if self.limit_s is None else 0.0)
         breaks = 0
         while True:
-            attempt, began_s = _Attempt(), time.monotonic()
+            attempt = _Attempt()
+            began_s = time.monotonic()
             response = self._each(
                 attempt, method, path, data, headers, repeatable=repeatable, read_s=read_s, stream=stream
             )
@@ -330,7 +334,8 @@ class Client:
                 continue
             if _can_retry(response, repeatable=repeatable):
                 attempt.failures.append(f"{shown}: {_obstacle(response)}")
-                attempt.refused, attempt.refuser = response, host
+                attempt.refused = response
+                attempt.refuser = host
             elif STALE in response.headers and old is None and host != self.hosts[-1]:
                 old = (host, response)
             else:

@@ -32,7 +32,8 @@ class Connections:
         """Prepare them, without opening any. ca, proxies: as for `Client`."""
         if ca is None:
             urllib3.disable_warnings(exceptions.InsecureRequestWarning)
-        self._ca, self._proxies = ca, proxies
+        self._ca = ca
+        self._proxies = proxies
         self._pools: dict[Proxy | None, urllib3.PoolManager] = {}
 
     def proxy_for(self, url: str) -> Proxy | None:
@@ -72,10 +73,13 @@ class Connections:
             raise _of_proxy(error.args[-1]) from error
 
     def _new_pool(self, proxy: Proxy | None) -> urllib3.PoolManager:
-        ca, check = self._ca or None, "CERT_NONE" if self._ca is None else "CERT_REQUIRED"
+        ca = self._ca or None
+        check = "CERT_NONE" if self._ca is None else "CERT_REQUIRED"
         if proxy is None:
             return urllib3.PoolManager(retries=False, ca_certs=ca, cert_reqs=check)
-        address, headers, context = _address(proxy), {}, None
+        address = _address(proxy)
+        headers = {}
+        context = None
         if login := urlsplit(proxy.url).netloc.rpartition("@")[0]:
             pair = unquote_to_bytes(login if ":" in login else f"{login}:")
             headers["Proxy-Authorization"] = f"Basic {b64encode(pair).decode()}"

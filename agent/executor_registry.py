@@ -106,7 +106,8 @@ def executor_settings(config: AgentConfig) -> dict[str, dict[str, str]]:
 
 async def fetch(executor: Executor, spec: AttemptSpec, stop: asyncio.Event) -> None:
     """Fetch what a start needs. Gives up as soon as `stop` is set. Raises as `Executor.fetch`."""
-    fetching, stopping = asyncio.create_task(executor.fetch(spec)), asyncio.create_task(stop.wait())
+    fetching = asyncio.create_task(executor.fetch(spec))
+    stopping = asyncio.create_task(stop.wait())
     try:
         await asyncio.wait({fetching, stopping}, return_when=asyncio.FIRST_COMPLETED)
         if fetching.done():
@@ -148,7 +149,9 @@ class Engines:
             else:
                 answering.add(name)
         refusing = frozenset([name for name in answering if await self._refuses(name)])
-        before, self.opened, self.refusing = self.ready, frozenset(answering), refusing
+        before = self.ready
+        self.opened = frozenset(answering)
+        self.refusing = refusing
         self.ready = self.opened - refusing
         return self.ready != before
 
@@ -172,7 +175,8 @@ class Engines:
     def withdraw(self, name: str, error: ExecutorError) -> None:
         """Give an executor no work until it is probed again, because it has failed right after it answered."""
         log.warning("an engine cannot be used", extra={"executor": name, "error": str(error)})
-        self.opened, self.ready = self.opened - {name}, self.ready - {name}
+        self.opened = self.opened - {name}
+        self.ready = self.ready - {name}
 
     async def watch(self, changed: Callable[[], Awaitable[None]]) -> None:
         """Probe repeatedly, until cancelled."""

@@ -141,7 +141,8 @@ class Client:
     """A client for requests. Use `session` to open one."""
 
     def __init__(self, session: aiohttp.ClientSession, proxy: Proxy) -> None:
-        self._session, self._proxy = session, proxy
+        self._session = session
+        self._proxy = proxy
 
     @asynccontextmanager
     async def request(

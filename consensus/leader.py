@@ -165,7 +165,8 @@ def send_append(raft: Raft, node: int, *, if_empty: bool = True) -> bool:
     progress = raft.progress[node]
     if not progress.may_send():
         return False
-    log, before = raft.log, progress.next - 1
+    log = raft.log
+    before = progress.next - 1
     try:
         before_term = log.term(before)
         entries: Sequence[Entry] = ()

@@ -277,7 +277,8 @@ class Node:
         """Return everything to be done now. Call `advance` before the next one."""
         assert self._pending is None, "the last Ready was not advanced"
         raft = self.raft
-        hard, soft = raft.hard_state, raft.soft_state
+        hard = raft.hard_state
+        soft = raft.soft_state
         before = self._hard_state
         entries = raft.log.next_unstable()
         ready = Ready(
@@ -294,11 +295,13 @@ class Node:
             snapshot_needed=raft.snapshot_needed,
         )
         self._accept(ready)
-        self._hard_state, self._soft_state = hard, soft
+        self._hard_state = hard
+        self._soft_state = soft
         return ready
 
     def _accept(self, ready: Ready) -> None:
-        raft, applied = self.raft, ready.committed_entries
+        raft = self.raft
+        applied = ready.committed_entries
         stable = (raft.log.last_index, raft.log.last_term) if raft.log.has_unstable else None
         self._pending = Pending(
             term=raft.term,
@@ -309,7 +312,9 @@ class Node:
             applied_bytes=sum(map(entry_bytes, applied)),
             applied_payload=sum(len(entry.data) for entry in applied),
         )
-        raft.messages, raft.messages_after_sync, raft.read_states = [], [], []
+        raft.messages = []
+        raft.messages_after_sync = []
+        raft.read_states = []
         raft.snapshot_needed = False
         raft.log.accept(applied)
 

@@ -77,7 +77,8 @@ class Raft:
         self.others: tuple[int, ...] = ()  # every member but this node, ordered by id
 
         hard_state, conf_state = config.storage.initial_state()
-        self.term, self.vote = hard_state.term, hard_state.vote
+        self.term = hard_state.term
+        self.vote = hard_state.vote
         self.use_config(configuration.restore(conf_state))
         self.log.commit_to(hard_state.commit)
         if config.applied:
@@ -207,7 +208,8 @@ class Raft:
 
     def _has_unapplied_change(self) -> bool:
         """Return whether a committed change is not applied. Votes would then count in an outdated configuration."""
-        low, high = max(self.log.applied, self._unchanged_until) + 1, self.log.committed + 1
+        low = max(self.log.applied, self._unchanged_until) + 1
+        high = self.log.committed + 1
         while low < high:
             page = self.log.entries(low, high, self.options.max_committed_bytes)
             if any(entry.kind == EntryKind.CONF_CHANGE for entry in page):

@@ -102,7 +102,8 @@ class Reader:
                 self._skip -= 1
                 continue
             if record.time_ns > position.time_ns:
-                position.time_ns, position.seen = record.time_ns, 0
+                position.time_ns = record.time_ns
+                position.seen = 0
             elif record.time_ns < position.time_ns:
                 record = LogLine(position.time_ns, record.stream, record.data, record.partial)
             position.seen += 1

@@ -65,12 +65,16 @@ NAME_TRIES = 60  # a busy engine shows a container only seconds after it has res
 THREADS_MIN = 3
 PULLS_MAX = 8  # at a time
 REGISTRY_S = 300.0  # how long to retry a pull that the registry has not refused
-AGAIN_S_MIN, AGAIN_S_MAX = 1.0, 30.0  # between tries
+# between tries
+AGAIN_S_MIN = 1.0
+AGAIN_S_MAX = 30.0
 LOOK_S = 1.0  # a stop checks this often by itself, in case there are no events
 KILL_S = 30.0  # how long SIGKILL may take before it is an error
 REMOVAL_S = 30.0
 OOM_REPORT_S = 0.25  # the engine may know of the end before it knows the reason
-POLL_S_MIN, POLL_S_MAX, POLL_GROWTH = 0.05, 1.0, 1.6
+POLL_S_MIN = 0.05
+POLL_S_MAX = 1.0
+POLL_GROWTH = 1.6
 TAILS = (16, 256, 4096)  # records requested from the log's end; one of these nearly always reaches back far enough
 OUT_OF_MEMORY_CODE = 137
 RESTART_CODES = frozenset({137, 143, 255})  # of a container that a daemon has killed, stopped or lost
@@ -183,7 +187,8 @@ class DockerExecutor:
     async def fetch(self, spec: AttemptSpec) -> None:
         """Fetch the image. If the registry does not answer, throttles or fails, retry for `REGISTRY_S`."""
         loop = asyncio.get_running_loop()
-        pause_s, until_s = AGAIN_S_MIN, None
+        pause_s = AGAIN_S_MIN
+        until_s = None
         self._waits[spec.name] = f"image {spec.image} is being pulled"
         try:
             while True:
@@ -269,7 +274,8 @@ class DockerExecutor:
             raise ImageError(f"attempt {spec.name} has no image, which the docker executor needs")
         if spec.pull not in PULL_POLICIES:
             raise ImageError(f"attempt {spec.name}: pull must be one of {', '.join(PULL_POLICIES)}, not {spec.pull!r}")
-        name, policy = spec.image, spec.pull
+        name = spec.image
+        policy = spec.pull
         if policy == "always" and spec.name in self._fetched:
             policy = "missing"
         image = None if policy == "always" else await self._call(self._client.image, name)
@@ -292,7 +298,8 @@ class DockerExecutor:
         A cancelled pull ends at the engine's next message, and counts towards `PULLS_MAX` until then.
         """
         await self._pulls.acquire()
-        loop, cancelled = asyncio.get_running_loop(), threading.Event()
+        loop = asyncio.get_running_loop()
+        cancelled = threading.Event()
         pulling: asyncio.Future[None] = loop.create_future()
 
         def pull() -> None:
@@ -433,7 +440,9 @@ class DockerExecutor:
         engine may be away for a while. Raises ExecutorError if there is no such container.
         """
         position = ReadPosition(since_ns)
-        pause_s, need, total = POLL_S_MIN, None, 0 if since_ns == 0 else TAILS[-1]
+        pause_s = POLL_S_MIN
+        need = None
+        total = 0 if since_ns == 0 else TAILS[-1]
         with self._watch.waiting(name) as wake_up:
             while True:
                 count = 0
@@ -451,7 +460,8 @@ class DockerExecutor:
                     ended = False
                 if ended:
                     return
-                need, total = count, total + count
+                need = count
+                total = total + count
                 pause_s = POLL_S_MIN if count else min(pause_s * POLL_GROWTH, POLL_S_MAX)
                 await pause(wake_up, pause_s)
 

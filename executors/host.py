@@ -34,7 +34,8 @@ def boot_id() -> str:
         import ctypes
 
         value = ctypes.create_string_buffer(64)
-        size, libc = ctypes.c_size_t(len(value)), ctypes.CDLL(None, use_errno=True)
+        size = ctypes.c_size_t(len(value))
+        libc = ctypes.CDLL(None, use_errno=True)
         if libc.sysctlbyname(b"kern.bootsessionuuid", value, ctypes.byref(size), None, ctypes.c_size_t(0)):
             raise OSError(ctypes.get_errno(), "sysctl cannot read kern.bootsessionuuid")
         return value.value.decode()

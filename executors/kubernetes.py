@@ -71,7 +71,9 @@ if TYPE_CHECKING:
 TIMEOUT_S: Final = 60.0  # for one response of the API server
 THREADS: Final = 8  # concurrent requests
 OUTPUTS_TRIES: Final = 5  # to read the log of the sidecar for outputs
-AGAIN_S, AGAIN_S_MAX = 2.0, 30.0  # between tries to reach an API server that is away; doubled after each
+# between tries to reach an API server that is away; doubled after each
+AGAIN_S = 2.0
+AGAIN_S_MAX = 30.0
 PULL_LOOK_S: Final = 30.0  # between checks of a pod that lacks its image
 BEGIN_S: Final = 30.0  # how long a start waits to see the container begin
 KILL_S: Final = 75.0  # time for SIGKILL and the node's report: old nodes clean up once a minute
@@ -163,7 +165,8 @@ class KubernetesExecutor:
         client, self.engine_id = await self._call(connect)
         from executors.pods.kubernetes_watch import PodWatch
 
-        self._client_or_none, self._watch_or_none = client, PodWatch(client, self._namespaces, self._quotas)
+        self._watch_or_none = PodWatch(client, self._namespaces, self._quotas)
+        self._client_or_none = client
         self._logs_or_none = PodLogs(client, self._watch, self._find, self._pool)
 
     async def close(self) -> None:
@@ -545,7 +548,9 @@ class KubernetesExecutor:
 
     async def _find(self, name: str) -> Pod | None:
         """Return the Pod of that attempt, or else a tombstone. A known one costs one request, in any namespace."""
-        home, reserved, denied = self._homes.get(name), None, None
+        home = self._homes.get(name)
+        reserved = None
+        denied = None
         for namespace in sorted(self._namespaces, key=lambda namespace: namespace != home):
             try:
                 pod = await self._call(self._client.pod, namespace, object_name(name))
@@ -599,7 +604,8 @@ def _where_allowed(namespaces: Sequence[str], read: Callable[[str], T]) -> dict[
 
 def _namespace_uids(client: KubernetesClient, namespaces: Sequence[str]) -> list[str]:
     """Return the UID of each namespace, or its name if it cannot be read. Blocks; raises ExecutorError if none can."""
-    uids, errors = [], dict[str, ExecutorError]()
+    uids = []
+    errors = dict[str, ExecutorError]()
     for namespace in namespaces:
         try:
             uids.append(client.namespace_uid(namespace))

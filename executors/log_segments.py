@@ -149,7 +149,9 @@ class Cursor:
         self._file: BinaryIO | None = None
         self._number, self._offset = (after.segment, after.offset) if after else (0, 0)
         self._sealed = False  # a later segment exists, so this one is complete
-        self._polling, self._ended = threading.Lock(), False  # a thread may poll while a cancelled reader leaves
+        # a thread may poll while a cancelled reader leaves
+        self._polling = threading.Lock()
+        self._ended = False
 
     @property
     def position(self) -> Position:
@@ -187,7 +189,8 @@ class Cursor:
         numbers = [number for number in segment_numbers(self._directory) if number >= self._number]
         if not numbers:
             return False
-        begin, offset = numbers[0], 0
+        begin = numbers[0]
+        offset = 0
         if self._number:
             missing = begin - self._number
             offset = 0 if missing else self._offset
@@ -217,7 +220,10 @@ class Cursor:
             return False  # deleted since it was listed
         self.close()
         file.seek(offset)
-        self._file, self._number, self._offset, self._sealed = file, number, offset, False
+        self._file = file
+        self._number = number
+        self._offset = offset
+        self._sealed = False
         return True
 
     def _end_of_segment(self, torn: bytes, out: list[LogLine | Gap]) -> bool:
@@ -293,7 +299,8 @@ def _lines_backward(file: BinaryIO) -> Iterator[tuple[int, bytes]]:
         for line in reversed(others):
             yield behind, line
             behind -= len(line) + 1
-        rest, end = first, start
+        rest = first
+        end = start
     yield behind, rest
 
 

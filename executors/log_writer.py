@@ -80,7 +80,8 @@ class SegmentWriter:
         except BlockingIOError:
             raise ExecutorError(f"{self._directory}: another writer is at work on this log") from None
         numbers = segment_numbers(self._directory) or [1]
-        self._first, self._number = numbers[0], numbers[-1]
+        self._first = numbers[0]
+        self._number = numbers[-1]
         self._sealed = {number: segment_path(self._directory, number).stat().st_size for number in numbers[:-1]}
         self._fd = self._open(os.O_CREAT)
         self._size = os.fstat(self._fd).st_size
@@ -209,12 +210,14 @@ class SegmentWriter:
             raise OSError(errno.ENOSPC, "the disk is full but for what is kept for records")
 
     def _roll(self, skip: int = 0) -> None:
-        before, number = self._fd, self._number
+        before = self._fd
+        number = self._number
         self._number += 1 + skip
         try:
             self._fd = self._open(os.O_CREAT | os.O_EXCL)
         except OSError:
-            self._number, self._lost = number, True
+            self._number = number
+            self._lost = True
             raise
         os.close(before)
         self._sealed[number], self._size = self._size, 0

@@ -107,7 +107,9 @@ class Masker:
             yield self.feed(data)
             return
         data = self._tail + data
-        found, begun, candidates = list[Span](), len(data), self._sieve.candidates(data)
+        found = list[Span]()
+        begun = len(data)
+        candidates = self._sieve.candidates(data)
         for text in self._texts:
             if text in candidates:
                 found += self._occurrences(data, [text])
@@ -120,19 +122,23 @@ class Masker:
         spans = _merged(found)
         end = _certain_until(data, spans, max(begun, self._returned))
         result = self._masked(data, spans, end)
-        self._tail, self._returned = data[begun:], end - begun
+        self._tail = data[begun:]
+        self._returned = end - begun
         return result
 
     def finish(self) -> bytes:
         """Return the rest at the end of the stream. The beginning of a value is masked: its writer was interrupted."""
         data = self._tail
         result = self._masked(data, [(0, len(data))] if len(data) >= CUT_BYTES_MIN else [], len(data))
-        self._tail, self._returned, self._in_mask = b"", 0, False
+        self._tail = b""
+        self._returned = 0
+        self._in_mask = False
         return result
 
     def _occurrences(self, data: bytes, texts: Iterable[bytes]) -> list[Span]:
         """Return the places of these texts that are not wholly returned yet."""
-        found, returned = [], self._returned
+        found = []
+        returned = self._returned
         for text in texts:
             size = len(text)
             start = data.find(text, returned - size + 1 if returned >= size else 0)
@@ -144,17 +150,20 @@ class Masker:
 
     def _masked(self, data: bytes, spans: list[Span], end: int) -> bytes:
         """Return the output for the data from the first byte that is not returned yet up to `end`."""
-        parts, at = [], self._returned
+        parts = []
+        at = self._returned
         for start, stop in spans:
             if start >= end:
                 break
             if start > at:
                 parts.append(data[at:start])
-                at, self._in_mask = start, False
+                at = start
+                self._in_mask = False
             if stop > at:
                 masks = _IN_LINE.sub(MASK, data[at:stop])
                 parts.append(masks.removeprefix(MASK) if self._in_mask else masks)
-                at, self._in_mask = stop, masks.endswith(MASK)
+                at = stop
+                self._in_mask = masks.endswith(MASK)
         if end > at:
             parts.append(data[at:end])
             self._in_mask = False

@@ -26,7 +26,8 @@ from executors.errors import EngineUnreachable, ExecutorError, ImageError, Start
 from executors.host import boottime_s
 
 _START_ERRORS = {"image": ImageError, "executor_error": ExecutorError, "unreachable": EngineUnreachable}
-_KILLED, _TERMINATED = 128 + signal.SIGKILL, 128 + signal.SIGTERM
+_KILLED = 128 + signal.SIGKILL
+_TERMINATED = 128 + signal.SIGTERM
 
 
 @dataclass(slots=True)
@@ -113,7 +114,8 @@ class MockEngine:
         attempt = self._get(name)
         at = 0
         while True:
-            changed, last = attempt.changed, not follow or attempt.outcome is not None
+            changed = attempt.changed
+            last = not follow or attempt.outcome is not None
             for line in attempt.lines[at:]:
                 at += 1
                 if line.time_ns >= since_ns:

@@ -408,5 +408,6 @@ def create(config: Mapping[str, str]) -> ProcessExecutor:
     cache = config.get("python_cache")
     python = PythonCache(Path(cache).absolute(), int(config["python_cache_bytes"])) if cache else None
     environment = json.loads(config.get("environment", "{}"))
-    nice, warm_starts = int(config.get("nice", 0)), config.get("warm_starts") != "false"
+    nice = int(config.get("nice", 0))
+    warm_starts = config.get("warm_starts") != "false"
     return ProcessExecutor(Path(config["attempts_root"]), user, environment, python, nice, warm_starts=warm_starts)

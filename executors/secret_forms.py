@@ -34,7 +34,8 @@ def encodings_of(text: str) -> Iterator[str]:
     yield from (repr(text)[1:-1], repr(data)[2:-1], text.replace("'", r"'\''"))
     yield _base64(data)
     for before in range(3):  # inside a longer text, such as `user:password`, the place decides the encoding
-        first_bit, end_bit = 8 * before, 8 * (before + len(data))
+        first_bit = 8 * before
+        end_bit = 8 * (before + len(data))
         yield _base64(bytes(before) + data)[(first_bit + 5) // 6 : end_bit // 6]  # what the neighbours do not affect
 
 

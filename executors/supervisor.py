@@ -135,7 +135,9 @@ class Supervisor:
 
     def _run(self, order: Order, report: socket.socket) -> None:
         """Run one attempt, from its order to its end."""
-        state, attempt, decided = Path(order.state), None, False
+        state = Path(order.state)
+        attempt = None
+        decided = False
         with contextlib.ExitStack() as lock:
             try:
                 state.mkdir(mode=0o700, parents=True, exist_ok=True)

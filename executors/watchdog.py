@@ -109,7 +109,8 @@ class Disk:
 
     def __init__(self, file: StateFile, wake: Callable[[], None]) -> None:
         """Start the thread. wake: called when `done` has callbacks, which the main thread has to call."""
-        self._file, self._wake = file, wake
+        self._file = file
+        self._wake = wake
         self._due: queue.SimpleQueue[_Write | None] = queue.SimpleQueue()
         self.done: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
         self._thread = threading.Thread(target=self._run, daemon=True)
@@ -160,7 +161,8 @@ class Peer:
     """One connection. process: (pid, start ticks) of the process at the other end."""
 
     def __init__(self, sock: socket.socket, process: tuple[int, int]) -> None:
-        self.sock, self.process = sock, process
+        self.sock = sock
+        self.process = process
         self.rest = b""
 
     def send(self, message: dict[str, Any]) -> None:
@@ -271,7 +273,8 @@ class Watchdog:
             self._idle_since_s = boottime_s()
 
     def _take(self, peer: Peer, message: dict[str, Any]) -> None:
-        number, do = message.get("n"), message["do"]
+        number = message.get("n")
+        do = message["do"]
         if do == "hello":
             self._hello(peer, number)
         elif peer is not self._agent:
@@ -323,7 +326,8 @@ class Watchdog:
         if before is not None and before is not peer:
             self._hang_up(before)
             self._agent = peer
-        self._over_sent_s, self._agent_replied = None, False
+        self._over_sent_s = None
+        self._agent_replied = False
         self._greeted = True
         watched = self._watched
         state = {"guards": list(watched.guards), "fenced": watched.fenced, "version": VERSION, "pid": os.getpid()}
@@ -359,7 +363,8 @@ class Watchdog:
             return
         due = self._watched.due(now_s)
         if not due:
-            self._over_sent_s, self._agent_replied = None, False
+            self._over_sent_s = None
+            self._agent_replied = False
         elif self._agent_is_settled(now_s):
             self._mark(due, now_s)
 
@@ -396,14 +401,16 @@ class Watchdog:
             if self._agent is not None:
                 self._agent.send({"event": "fenced", "name": guard.name, "at_ms": at_ms})
         marking = [(guard, self._watched.until(guard.epoch) + self._watched.stop_s) for guard in due]
-        self._marking, self._marking_until_s = marking, now_s + MARK_S
+        self._marking = marking
+        self._marking_until_s = now_s + MARK_S
         lines = [{"do": "fence", "name": guard.name, "at_ms": at_ms} for guard in due]
         self._keep(lines, sync=True, then=lambda _error: self._marked(marking))
 
     def _marked(self, marking: list[tuple[Guard, float]]) -> None:
         """Begin to end the attempts, which are recorded as fenced or have waited `MARK_S` for that."""
         if self._marking is marking:
-            self._marking, self._marking_until_s = [], None
+            self._marking = []
+            self._marking_until_s = None
             # A running agent stops its work as well. For local work, the supervisor records whether a stop reached it.
             signaled = (
                 [guard.name for guard, _ in marking if guard.end["kind"] != "process"] if self._agent_runs() else ()

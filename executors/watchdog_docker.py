@@ -94,7 +94,8 @@ class Engine:
     def _connection(self) -> http.client.HTTPConnection:
         if self._parts.scheme == "unix":
             return _Unix(self._parts.path)
-        host, port = self._parts.hostname or "localhost", self._parts.port or 2375
+        host = self._parts.hostname or "localhost"
+        port = self._parts.port or 2375
         if not self._certificates and self._parts.scheme != "https":
             return http.client.HTTPConnection(host, port, timeout=ANSWER_S)
         folder = Path(self._certificates)

@@ -164,7 +164,8 @@ class Ends:
         """End a container, until the agent has its end on record: an accepted start may still take effect."""
         from executors.watchdog_docker import EngineSilent
 
-        engine, name = _engine(guard.end), str(guard.end["name"])
+        engine = _engine(guard.end)
+        name = str(guard.end["name"])
         term_sent = killed = False
         silent_s = CONTAINER_AGAIN_S
         while self._is_pending(guard.name):

@@ -107,7 +107,9 @@ class Watched:
         mixture.
         """
         if epoch > self.epoch or (epoch == self.epoch and until_s >= self.until_s):
-            self.until_s, self.epoch, self.stop_s = until_s, epoch, stop_s
+            self.until_s = until_s
+            self.epoch = epoch
+            self.stop_s = stop_s
 
     def bind(self, until_s: float) -> None:
         """Set an end for a lease without one: the agent is no longer alone in its cluster."""
@@ -188,7 +190,8 @@ class StateFile:
         """
         self.watched = Watched()
         self.damaged = 0
-        self._path, self._boot_id = directory / FILE, boot_id
+        self._path = directory / FILE
+        self._boot_id = boot_id
         self._read()
         self._fd = -1
         self.write_anew(self.watched.lines())
@@ -210,7 +213,8 @@ class StateFile:
                 self.damaged += 1  # the agent repeats what it knows
         if boot_id != self._boot_id:
             before, self.watched = self.watched, Watched()
-            self.watched.fenced, self.watched.unsignaled = before.fenced, before.unsignaled
+            self.watched.fenced = before.fenced
+            self.watched.unsignaled = before.unsignaled
             self.watched.agent_killed_ms = before.agent_killed_ms
 
     def write_anew(self, lines: Iterable[dict[str, Any]]) -> None:

@@ -74,7 +74,11 @@ class Run:
         id: str = "",  # noqa: A002  as in the API
         attempt: int = 1,
     ) -> None:
-        self.scheduled_at, self.start, self.end, self.id, self.attempt = scheduled_at, start, end, id, attempt
+        self.scheduled_at = scheduled_at
+        self.start = start
+        self.end = end
+        self.id = id
+        self.attempt = attempt
 
     @property
     def day(self) -> date:
@@ -95,12 +99,14 @@ class Job:
     """The definition of a job, which `after` and `needs` accept. Calling it calls its function."""
 
     def __init__(self, function: Callable[..., Any] | None, keys: dict[str, Any]) -> None:
-        self.function, self.keys = function, keys
+        self.function = function
+        self.keys = keys
         self.name: str = keys["name"] if "name" in keys else getattr(function, "__name__", "")
         frame: FrameType = sys._getframe()  # noqa: SLF001  documented, and `inspect` is slow to import
         while frame.f_code.co_name != "<module>" and frame.f_back is not None:
             frame = frame.f_back
-        self.file, self.line = frame.f_code.co_filename, frame.f_lineno
+        self.file = frame.f_code.co_filename
+        self.line = frame.f_lineno
         DEFINED.append(self)
 
     def __call__(self, *arguments: Any, **named: Any) -> Any:

@@ -37,7 +37,8 @@ def sources_of(
         args: the constants.
         declared: the params that the job's keywords declare.
     """
-    arguments, sources = _arguments(function), {}
+    arguments = _arguments(function)
+    sources = {}
     takes_any = any(argument.kind is argument.VAR_KEYWORD for argument, _hint in arguments.values())
     named = _named(function)
     if not takes_any and (unknown := sorted(args.keys() - named.keys())):
@@ -145,7 +146,8 @@ def params_of(calls: Iterable[tuple[Callable[..., Any], Mapping[str, Source]]], 
                 now.setdefault(name, []).append(argument.default)
     params = {}
     for name, each in uses.items():
-        declarations, defaults = [declared for declared, _ in each if declared], [default for _, default in each]
+        declarations = [declared for declared, _ in each if declared]
+        defaults = [default for _, default in each]
         if any(declared != declarations[0] for declared in declarations):
             raise ValueError(f"the steps share the param {name}; give it one type in all of them, or rename one")
         if not declarations:
@@ -203,7 +205,8 @@ def _written_defaults(file: str) -> dict[tuple[int, str], ast.expr | None]:
     found: dict[tuple[int, str], ast.expr | None] = {}
     for node in ast.walk(tree):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            line, written = min(part.lineno for part in (node, *node.decorator_list)), node.args
+            line = min(part.lineno for part in (node, *node.decorator_list))
+            written = node.args
             pairs = (
                 *zip(reversed(written.args), reversed(written.defaults), strict=False),
                 *zip(written.kwonlyargs, written.kw_defaults, strict=True),

@@ -88,7 +88,9 @@ class Calls:
     def __init__(self, job: prime.Job, upstreams: Upstreams, job_named: Callable[[object], str]) -> None:
         """job_named: returns the name of the job that a function defines, or ""."""
         assert job.function is not None
-        self._keys, self._upstreams, self._job_named = job.keys, upstreams, job_named
+        self._keys = job.keys
+        self._upstreams = upstreams
+        self._job_named = job_named
         self._functions = _functions(job.function, job.keys.get("steps", ()), upstreams)
         self._sources: dict[str, dict[str, Source]] = {}
         self._steps: dict[str, Spec] = {}
@@ -113,7 +115,8 @@ class Calls:
         self.warnings += [f"args: {text} stays as it is, because {remedy}" for text in map(unrendered, every) if text]
 
     def _spec(self, function: _Function, last: str) -> Spec:
-        keys, has_event = self._keys, "webhook" in self._keys.get("trigger", ())
+        keys = self._keys
+        has_event = "webhook" in self._keys.get("trigger", ())
         calls = [(self._functions[name], sources) for name, sources in self._sources.items()]
         more = {"description": inspect.getdoc(function), "params": params_of(calls, has_event=has_event)}
         spec = {key: value for key, value in {**more, "inputs": [*dict.fromkeys(self._inputs)]}.items() if value}
@@ -136,7 +139,8 @@ class Calls:
 
     def _add(self, name: str, keys: Mapping[str, Any]) -> None:
         """Add the step that calls a function."""
-        function, others = self._functions[name], [other for other in [*self._functions][:-1] if other != name]
+        function = self._functions[name]
+        others = [other for other in [*self._functions][:-1] if other != name]
         given: dict[str, Source] = {argument: {"job": jobs} for argument, jobs in self._upstreams.items()}
         given |= {other: {"step": other} for other in others}
         step: Spec = {"after": [self._step_named(one, "after") for one in listed(keys.get("after", []))]}
@@ -177,7 +181,8 @@ class Calls:
         """Return the key `for_each` of a step, the form of its items, and the name of the step that splits the list."""
         is_block = isinstance(written, Mapping) and "values" in written
         block = dict(written) if is_block else {"values": written}
-        values, jobs = block["values"], [job for jobs in self._upstreams.values() for job in listed(jobs)]
+        values = block["values"]
+        jobs = [job for jobs in self._upstreams.values() for job in listed(jobs)]
         if not (callable(values) or (isinstance(values, str) and values in (*[*self._functions][:-1], *jobs))):
             text, form = constant_items(values)
             if isinstance(values, set | frozenset):
@@ -226,7 +231,8 @@ def _step_keys(function: _Function) -> dict[str, Any] | None:
 
 def importable(function: _Function) -> str:
     """Return `module:name`, by which a task finds a function with all of its decorators."""
-    module, name = getattr(function, "__module__", ""), getattr(function, "__name__", "")
+    module = getattr(function, "__module__", "")
+    name = getattr(function, "__name__", "")
     found = getattr(sys.modules.get(module), name, None)
     outer = found.function if isinstance(found, prime.Job) else found
     if not any(one is function for one in layers(outer)) or _is_in_loop(function):

@@ -35,7 +35,8 @@ class RequestFailed(Exception):
 
     def __init__(self, message: str, status: int = 0, code: str = "") -> None:
         super().__init__(message)
-        self.status, self.code = status, code
+        self.status = status
+        self.code = code
 
 
 class RunFailed(Exception):
@@ -80,13 +81,15 @@ class Client:
         self._hosts = [host if "://" in host else f"http://{host}" for host in listed if host]
         if not self._hosts or not all(host.startswith(("http://", "https://")) for host in self._hosts):
             raise ValueError(f"expected addresses such as https://10.0.0.1:9100, got {hosts!r}")
-        token, file = token or os.environ.get("PRIME_TOKEN", ""), os.environ.get("PRIME_TOKEN_FILE")
+        token = token or os.environ.get("PRIME_TOKEN", "")
+        file = os.environ.get("PRIME_TOKEN_FILE")
         self._token = "" if api else (token or (Path(file).read_text() if file else "")).strip()
         if any(host.startswith("https://") for host in self._hosts):
             self._tls = ssl.create_default_context(cafile=ca or os.environ.get("PRIME_CA") or None)
         else:  # reading the system's certificates takes longer than a request
             self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self._patience_s, self._current = patience_s, 0
+        self._patience_s = patience_s
+        self._current = 0
         self.project = project
 
     def run(
@@ -138,7 +141,8 @@ class Client:
 
     def _value(self, run: _Json, instance: _Json, found: _Json | None, *, exact: bool) -> Any:
         """Return the value of a task or an item. found: its entry in the outputs of the run."""
-        name, lacks = instance["name"], f"the run {run['id']} of {run['job']} has no value"
+        name = instance["name"]
+        lacks = f"the run {run['id']} of {run['job']} has no value"
         if instance["state"] != "success":
             return None
         if found is None:
@@ -165,7 +169,8 @@ class Client:
 
     def _wait(self, path: str, until_s: float) -> dict[str, Any]:
         """Return a run when it has ended, or at a time. A task lends its slot meanwhile, which the run may need."""
-        is_lent, wait_s = False, QUICK_S
+        is_lent = False
+        wait_s = QUICK_S
         while True:
             wait_s = max(0.0, min(wait_s, until_s - time.monotonic()))
             run: dict[str, Any] = self.request(f"{path}/wait?timeout={wait_s:.3f}")["run"]
@@ -191,7 +196,8 @@ class Client:
     ) -> Any:
         """See `request`. into: gets the bytes of the response, which is no JSON."""
         method = method or ("GET" if body is None else "POST")
-        data, is_safe = None if body is None else json.dumps(body).encode(), method == "GET" or bool(key)
+        data = None if body is None else json.dumps(body).encode()
+        is_safe = method == "GET" or bool(key)
         until_s = time.monotonic() + self._patience_s
         for number in itertools.count():
             host = self._hosts[self._current]

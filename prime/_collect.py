@@ -39,11 +39,13 @@ def main(result: str, target: str, *namespaces: str) -> None:
         target: a jobs file, or a module that is only imported.
         namespaces: the folders of the namespaces.
     """
-    root, is_file = Path.cwd(), target.endswith(".py")
+    root = Path.cwd()
+    is_file = target.endswith(".py")
     opened: set[tuple[str, str]] = set()
     sys.addaudithook(lambda event, values: _note_read(opened, event, values) if event in _READS else None)
     _store_bytecode()
-    sources, leading = Sources(), LeadingImports(_files_of)
+    sources = Sources()
+    leading = LeadingImports(_files_of)
     jobs: list[dict[str, Any]] = []
     errors: list[_Error] = []
     try:
@@ -93,7 +95,8 @@ def _note_read(opened: set[tuple[str, str]], event: str, values: tuple[Any, ...]
 
 def _store_bytecode() -> None:
     """Store the compiled modules of installed packages, which uv does not compile. The project's folder gets none."""
-    store, installed = SourceFileLoader.set_data, (f"{sys.prefix}/lib/", f"{sys.prefix}/lib64/")
+    store = SourceFileLoader.set_data
+    installed = (f"{sys.prefix}/lib/", f"{sys.prefix}/lib64/")
 
     def set_data(loader: SourceFileLoader, path: str, *more: Any, **named: Any) -> None:
         if path.startswith(installed):
@@ -152,7 +155,8 @@ def _jobs(root: Path, file: str, namespaces: tuple[str, ...], errors: list[_Erro
 def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
     if not isinstance(name := vars(job)["name"], str):
         raise TypeError(f"name: expected a text, got {type(name).__name__}")
-    (spec, calls), assets = spec_of(job), dict(job.keys.get("assets", {}))
+    spec, calls = spec_of(job)
+    assets = dict(job.keys.get("assets", {}))
     if not all(isinstance(text, str) for pair in assets.items() for text in pair):
         raise TypeError("assets: expected texts by their paths")
     modules = calls.modules if calls is not None else []
@@ -180,7 +184,8 @@ def _entries(module: str, namespaces: Collection[str]) -> dict[Path, str]:
 
     A top-level package goes whole, with its data. Of one that has a namespace's folder, only the imported files go.
     """
-    entries, pending = dict[Path, str](), [module]
+    entries = dict[Path, str]()
+    pending = [module]
     for name in pending:  # grows in the loop
         for base, path in _files_of(name):
             if path in entries:

@@ -124,7 +124,8 @@ def call_head(text: str) -> tuple[str, str]:
     """Return `function` and `split` of a config CALL that is not rendered yet; "" for one that it lacks."""
     import json
 
-    found, at = ["", ""], 0
+    found = ["", ""]
+    at = 0
     for position, key in enumerate(_HEAD):
         if text.startswith(f'{key}"', at):
             try:

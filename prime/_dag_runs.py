@@ -58,7 +58,9 @@ def identity(
         major: the version of Airflow with which its job was applied then.
         at: its scheduled time.
     """
-    at, given, interval = time_of(at), params.get(DATES), params.get("data_interval")
+    at = time_of(at)
+    given = params.get(DATES)
+    interval = params.get("data_interval")
     date = logical_date(at, window, is_given=by_task or bool(given))
     try:
         start, end = map(time_of, interval.split("/") if interval else window)
@@ -70,7 +72,8 @@ def identity(
     run_id = str((is_manual and params.get("run_id")) or f"{kind}__{(date if major == 2 else at).isoformat()}")
     trigger = "timetable" if not is_manual else "rest_api" if given else "operator" if by_task else "cli"
     if run_id.startswith(tuple(f"{one}__" for one in ON_ASSETS)):
-        kind, trigger = run_id.partition("__")[0], "asset"
+        kind = run_id.partition("__")[0]
+        trigger = "asset"
     return Identity(run_id, kind, trigger, dates, is_manual and not (given or interval))
 
 

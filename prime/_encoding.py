@@ -72,7 +72,8 @@ class _NoClass(Fail):
 
 def pack(value: object) -> Packed:
     """Encode a value. One that cannot be encoded is gone."""
-    encoder, about = Encoder(), {"type": name_of(type(value))}
+    encoder = Encoder()
+    about = {"type": name_of(type(value))}
     try:
         tree = dumps(encoder.encode(value))
         about |= _details(value)
@@ -346,7 +347,9 @@ class Decoder:
     """The decoder of one value."""
 
     def __init__(self, file: IO[bytes], folder: Path | None) -> None:
-        self._file, self._start, self._folder = file, file.tell(), folder
+        self._file = file
+        self._start = file.tell()
+        self._folder = folder
         self._in_key = False
 
     def decode(self, tree: Any) -> Any:
@@ -370,7 +373,8 @@ class Decoder:
     def key(self, tree: Any) -> Any:
         """Return the value of a tree that is the key of a mapping, or an element of a set."""
         outer, self._in_key = self._in_key, True
-        value, self._in_key = self.decode(tree), outer
+        value = self.decode(tree)
+        self._in_key = outer
         return value
 
     def _tagged(self, tree: Tag) -> Any:
@@ -524,7 +528,8 @@ def _dataclass(decoder: Decoder, tag: Tag) -> object:
     import dataclasses
 
     kind = _class(tag, dataclasses.is_dataclass)
-    names, fields = [field.name for field in dataclasses.fields(kind)], decoder.decode(tag["v"])
+    names = [field.name for field in dataclasses.fields(kind)]
+    fields = decoder.decode(tag["v"])
     _check_fields(tag, sorted(tag["fields"]), sorted(names))
     value = object.__new__(kind)
     for name in filter(fields.__contains__, names):
@@ -535,7 +540,8 @@ def _dataclass(decoder: Decoder, tag: Tag) -> object:
 
 
 def _model(decoder: Decoder, tag: Tag) -> object:
-    kind, fields = _class(tag, _is_model), decoder.decode(tag["v"])
+    kind = _class(tag, _is_model)
+    fields = decoder.decode(tag["v"])
     _check_fields(tag, sorted(fields.keys() & kind.model_fields.keys()), sorted(kind.model_fields))
     value = object.__new__(kind)
     value.__setstate__({**decoder.decode(tag["state"]), "__dict__": fields})

@@ -28,7 +28,8 @@ class FilePart:
         if not path.is_file():
             raise Unsupported(f"names {path}, which is no file and no folder")
         with path.open("rb") as file:
-            self.path, self._size = path, file.seek(0, 2)
+            self.path = path
+            self._size = file.seek(0, 2)
 
     def __len__(self) -> int:
         return self._size
@@ -45,10 +46,13 @@ def source_of(file: File) -> Path:
 
 def entries_of(folder: Path) -> Iterator[tuple[str, FilePart | None]]:
     """Yield the relative path of each file below a folder, and of each folder before its files. Raises Unsupported."""
-    pending, count = [root := folder.resolve()], 0
+    pending = [root := folder.resolve()]
+    count = 0
     for above in pending:  # grows in the loop
         for path in sorted(above.iterdir()):
-            name, is_folder, count = path.relative_to(root).as_posix(), path.is_dir(), count + 1
+            name = path.relative_to(root).as_posix()
+            is_folder = path.is_dir()
+            count = count + 1
             if path.is_symlink() and (is_folder or not path.resolve().is_relative_to(root)):
                 raise Unsupported(f"has a folder with the link {name}, which leads to none of its files; copy that")
             if count > ENTRIES_MAX:

@@ -37,7 +37,8 @@ class LeftFiles:
         """Return the relative path of a file, or that of the outermost new folder around it."""
         end = ""
         while (above := path.rpartition("/")[0]) != self._root and above not in self._before:
-            path, end = above, "/"
+            path = above
+            end = "/"
         return path.removeprefix(f"{self._root}/") + end
 
 

@@ -18,7 +18,8 @@ _project = ""
 def set_default(project: str) -> None:
     """Set the default when `logging` is first imported, which takes longer than a short function. project: a folder."""
     global _project
-    is_set, _project = bool(_project), project
+    is_set = bool(_project)
+    _project = project
     if is_set:  # by a fork server, before its libraries made their loggers
         return
     if "logging" in sys.modules:

@@ -30,7 +30,9 @@ class Packed:
     """An encoded value. parts: its data, each as bytes or as a file with its size."""
 
     def __init__(self, header: dict[str, Any], tree: bytes = b"", parts: Sequence[Any] = ()) -> None:
-        self.header, self.tree, self.parts = {**header, "tree": len(tree)}, tree, parts
+        self.header = {**header, "tree": len(tree)}
+        self.tree = tree
+        self.parts = parts
         self.head = MAGIC + json.dumps(self.header, separators=(",", ":")).encode() + b"\n"
         self.size = len(self.head) + len(tree) + sum(map(len, parts))
 

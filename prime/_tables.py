@@ -189,13 +189,15 @@ def _of_pandas(encoder: Encoder, pandas: Any, value: Any) -> Tag | None:
         return {"$": "pandas.scalar", "v": text, "column": _column(encoder, pandas, pandas.Series([value]))}
     else:
         return None
-    index, attributes = _index(encoder, pandas, value.index), encoder.encode(dict(value.attrs))
+    index = _index(encoder, pandas, value.index)
+    attributes = encoder.encode(dict(value.attrs))
     return {"$": name_of(kind), **inner, "index": index, "attrs": attributes}
 
 
 def _column(encoder: Encoder, pandas: Any, column: Any) -> Tag:
     """Return the tree of the values of a series or an index."""
-    kind, values = column.dtype, column.array
+    kind = column.dtype
+    values = column.array
     if isinstance(kind, import_module("numpy").dtype):
         if kind.hasobject:  # in the data, so that the tree stays small
             return {"objects": encoder.add(dumps(encoder.encode(column.tolist())))}
@@ -253,7 +255,8 @@ def _values(decoder: Decoder, pandas: Any, tag: Tag) -> Any:
         categories = _pandas_index(decoder, pandas, tag["categories"])
         return pandas.Categorical.from_codes(_array(decoder, tag["codes"]), categories, tag["ordered"])
     if "npy" in tag:
-        values, zone = _array(decoder, tag["npy"]), tag.get("zone")
+        values = _array(decoder, tag["npy"])
+        zone = tag.get("zone")
         if zone is None:
             return values
         zone = zone if isinstance(zone, str) else timezone(timedelta(seconds=zone))
@@ -303,7 +306,8 @@ def _pandas_table(decoder: Decoder, pandas: Any, tag: Tag) -> Any:
         columns = {number: _series(decoder, pandas, column) for number, column in enumerate(tag["columns"])}
         table = pandas.DataFrame(columns, index=pandas.RangeIndex(len(index)))
         table.columns = _pandas_index(decoder, pandas, tag["names"])
-    table.index, table.attrs = index, decoder.decode(tag["attrs"])
+    table.attrs = decoder.decode(tag["attrs"])
+    table.index = index
     return table
 
 

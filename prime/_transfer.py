@@ -75,14 +75,17 @@ def _written(packed: Packed, url: str) -> str:
 
     The tries end after `UPLOAD_S`, or before the attempt's time-out, after which a retry would repeat the function.
     """
-    until_s, end_s = time.monotonic() + UPLOAD_S, float(os.environ.get(DEADLINE, "inf")) - EXIT_S
-    result, pause_s = _tried(packed, url), 1
+    until_s = time.monotonic() + UPLOAD_S
+    end_s = float(os.environ.get(DEADLINE, "inf")) - EXIT_S
+    result = _tried(packed, url)
+    pause_s = 1
     while isinstance(result, Exception):
         if isinstance(result, ImportError) or time.monotonic() >= until_s or time.time() + pause_s >= end_s:
             raise result
         sys.stderr.write(f"warning: the upload to the store is repeated: {type(result).__name__}: {result}\n")
         time.sleep(pause_s)
-        result, pause_s = _tried_until(packed, url, end_s) or result, min(2 * pause_s, PAUSE_MAX_S)
+        result = _tried_until(packed, url, end_s) or result
+        pause_s = min(2 * pause_s, PAUSE_MAX_S)
     return result
 
 
@@ -118,7 +121,9 @@ def downloaded(header: dict[str, Any], folder: Path | None) -> Iterator[IO[bytes
     import tempfile
     from hashlib import sha256
 
-    url, digest, cure = header["url"], sha256(), "run its producer again"
+    url = header["url"]
+    digest = sha256()
+    cure = "run its producer again"
     with tempfile.TemporaryFile(dir=folder) as copy:
         try:
             with _open(url, "rb") as file:
@@ -202,7 +207,10 @@ def pack_items(values: Sequence[Packed]) -> Packed:
     """Return a value whose data has each element as a value of its own, and whose tree lists the items."""
     from hashlib import sha256
 
-    about, items, parts, sizes = {"type": "items", "length": len(values)}, [], list[Any](), []
+    about = {"type": "items", "length": len(values)}
+    items = []
+    parts = list[Any]()
+    sizes = []
     for position, packed in enumerate(values):
         digest = sha256()
         if "gone" in packed.header:

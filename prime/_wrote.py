@@ -30,7 +30,8 @@ def wrote(
     if not isinstance(name, str) or not hasattr(columns or {}, "items"):
         raise TypeError('expected prime.wrote("schema.table", rows=122, columns={"id": "int"})')
     count, types = (None, []) if frame is None else _described(frame)
-    count, types = count if rows is None else operator.index(rows), types if columns is None else [*columns.items()]
+    count = count if rows is None else operator.index(rows)
+    types = types if columns is None else [*columns.items()]
     for tables in TABLES:
         entry = tables.setdefault(_text(table), {})
         if count is not None and count >= 0:  # a cursor has -1 if it does not know
@@ -40,7 +41,8 @@ def wrote(
 
 
 def _described(frame: Any) -> tuple[int, list[tuple[Any, Any]]]:
-    package, kind = type(frame).__module__.partition(".")[0], type(frame).__name__
+    package = type(frame).__module__.partition(".")[0]
+    kind = type(frame).__name__
     if package == "pyarrow" and kind in ("Table", "RecordBatch"):
         return len(frame), [(field.name, field.type) for field in frame.schema]
     if not all(hasattr(frame, name) for name in ("shape", "columns", "dtypes")):
@@ -58,7 +60,8 @@ def within(tables: Mapping[str, dict[str, Any]], room: int) -> dict[str, Any]:
     for key in ("rows", "columns"):
         for name, entry in tables.items():
             if key in entry and (size := len(json.dumps({name: {key: entry[key]}}))) <= room:
-                kept.setdefault(name, {})[key], room = entry[key], room - size
+                kept.setdefault(name, {})[key] = entry[key]
+                room = room - size
     if cut := [name for name, entry in tables.items() if kept.get(name, {}) != entry]:
         sys.stderr.write(f"warning: prime.wrote has too much to report; {len(cut)} tables are cut, such as {cut[0]}\n")
     return kept

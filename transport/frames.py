@@ -152,7 +152,8 @@ class Codec:
         elif generation != self._generation:
             raise ForeignGeneration(f"sender {sender} has generation {generation}, this agent has {self._generation}")
         try:
-            known_kind, known_lane = _KINDS[kind], _LANES[lane]
+            known_kind = _KINDS[kind]
+            known_lane = _LANES[lane]
         except KeyError:
             raise FrameMalformed(f"unknown kind {kind} or lane {lane}") from None
         if zero:

@@ -39,7 +39,9 @@ class RateLimiter:
             every_s: after how many seconds a client may act once more.
             clock: returns seconds.
         """
-        self._at_once, self._every_s, self._clock = at_once, every_s, clock
+        self._at_once = at_once
+        self._every_s = every_s
+        self._clock = clock
         self._spent: OrderedDict[str, tuple[float, float]] = OrderedDict()  # client -> (used part of its burst, time)
 
     def take(self, client: str) -> float:

@@ -260,7 +260,8 @@ async def _add_agents(request: web.Request, response: web.StreamResponse) -> Non
 @web.middleware
 async def _observe(request: web.Request, handler: problems.Handler) -> web.StreamResponse:
     """Log and count each request. The path is logged only if it matches a route, because it may contain a secret."""
-    begin_s, status = loop_time(), GONE
+    begin_s = loop_time()
+    status = GONE
     try:
         response = await handler(request)
         status = response.status

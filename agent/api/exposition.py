@@ -54,7 +54,8 @@ async def render(context: ApiContext) -> tuple[bytes, str]:
         ("prime_disk_inodes", size.inodes),
         ("prime_attempt_log_bytes", context.logs.usage.bytes),
     ]
-    replica, schedules = context.service.context.replica, context.service.schedules.statistics
+    replica = context.service.context.replica
+    schedules = context.service.schedules.statistics
     tally = await _count_runs(replica)
     await schedules.read(replica.table, replica.clock.now_ms())
     ticks = await _ticks(context.service.problems, context.service.tables)
@@ -122,8 +123,10 @@ def _agent_values(context: ApiContext, mirror: MirrorStatus | None) -> Iterator[
 
 
 def _raft(context: ApiContext, replica: Replica) -> Iterator[Measurement]:
-    node, agents = replica.driver.node, replica.table.rows.agents.values()
-    config, ahead_ms = node.config, replica.clock.members_ms if replica.leads else {}
+    node = replica.driver.node
+    agents = replica.table.rows.agents.values()
+    config = node.config
+    ahead_ms = replica.clock.members_ms if replica.leads else {}
     voters = config.voters.incoming | config.voters.outgoing
     clocks = {(agent.id,): ahead_ms[agent.node] / 1000 for agent in agents if agent.node in ahead_ms}
     yield "prime_clock_ahead_seconds", clocks
@@ -155,7 +158,8 @@ def _gossip(context: ApiContext) -> Iterator[Measurement]:
 
 async def _count_runs(replica: Replica) -> statistics.Tally:
     """Count all unfinished runs without blocking the event loop."""
-    tally, runs = statistics.Tally(replica.clock.now_ms()), list(replica.table.rows.runs.values())
+    tally = statistics.Tally(replica.clock.now_ms())
+    runs = list(replica.table.rows.runs.values())
     for at in range(0, len(runs), SLICE_RUNS):
         tally.count(runs[at : at + SLICE_RUNS])
         await asyncio.sleep(0)
@@ -175,7 +179,8 @@ def _runs(tally: statistics.Tally) -> Iterator[Measurement]:
 
 
 def _schedules(replica: Replica, schedules: ScheduleStatistics) -> Iterator[Measurement]:
-    now_ms, missed = replica.clock.now_ms(), replica.table.rows.ticks_missed
+    now_ms = replica.clock.now_ms()
+    missed = replica.table.rows.ticks_missed
     next_ms = schedules.next_ms(now_ms)
     yield "prime_schedules", _by_label(schedules.counts)
     yield "prime_schedule_lag_seconds", schedules.lag_ms(replica.table, now_ms) / 1000
@@ -200,7 +205,8 @@ async def _ticks(problems: Problems, tables: Tables) -> list[Measurement]:
 def _table(replica: Replica) -> Iterator[Measurement]:
     table = replica.table
     yield "prime_runs_finished_total", replica.history_writer.counts
-    limits, used = table.rows.limits, statistics.used(table)
+    limits = table.rows.limits
+    used = statistics.used(table)
     yield "prime_table_bytes", used.pop("bytes_max")
     yield "prime_table_limit_bytes", limits.bytes_max
     yield "prime_table_rows", _by_label({name.removesuffix("_max"): count for name, count in used.items()})
@@ -209,7 +215,8 @@ def _table(replica: Replica) -> Iterator[Measurement]:
 
 def _queues(replica: Replica) -> Iterator[Measurement]:
     """Yield the metrics about waiting work."""
-    table, pools = replica.table, statistics.pools(replica.table)
+    table = replica.table
+    pools = statistics.pools(replica.table)
     yield "prime_instances_ready", _by_label(statistics.instances_ready(table))
     ready, running = statistics.ephemeral_demand(table)
     yield "prime_instances_ready_ephemeral", ready
@@ -226,12 +233,15 @@ def _queues(replica: Replica) -> Iterator[Measurement]:
 
 def _namespaces(table: Table) -> Iterator[Measurement]:
     """Yield the metrics about namespaces with a policy. Those that share the policy `*` are added up (P12)."""
-    policies, uses = table.rows.access.namespaces or {}, statistics.namespaces(table)
+    policies = table.rows.access.namespaces or {}
+    uses = statistics.namespaces(table)
     named = {team: policy for team, policy in policies.items() if team != OTHERS}
     yield "prime_namespace_slots", {(team,): one.slots for team, one in named.items() if one.slots is not None}
     limits = {(team,): one.unfinished_runs for team, one in named.items() if one.unfinished_runs is not None}
     yield "prime_namespace_runs_limit", limits
-    taken, ready, unfinished = Counter[str](), Counter[str](), Counter[str]()
+    taken = Counter[str]()
+    ready = Counter[str]()
+    unfinished = Counter[str]()
     for team, use in uses.items():
         label = team if team in named else OTHERS
         taken[label] += use.taken
@@ -250,7 +260,8 @@ def _events(replica: Replica) -> Iterator[Measurement]:
 
 
 def _attempts(context: ApiContext, worker: Worker) -> Iterator[Measurement]:
-    own, engines = context.service.context.replica.table.rows.agents.get(context.agent_id), context.engines
+    own = context.service.context.replica.table.rows.agents.get(context.agent_id)
+    engines = context.engines
     states = Counter({"starting": 0, "running": 0, "stopping": 0, "ended": 0})
     states.update(attempt.state for attempt in worker.attempts.values())
     yield "prime_slots", own.slots if own is not None else 0

@@ -106,7 +106,8 @@ async def batches(
             base = cursor.position
             records = await _poll(directory, cursor)
             marked = [(LogCursor(attempt, base, count), record) for count, record in enumerate(records, 1)]
-            skipped, skip = marked[skip:], max(0, skip - len(marked))
+            skipped = marked[skip:]
+            skip = max(0, skip - len(marked))
             if skipped:
                 yield skipped
             elif not records:

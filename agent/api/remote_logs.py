@@ -94,7 +94,10 @@ class RemoteLogs:
             missing: returns the refusal for a log that no longer exists.
         """
         self._missing = missing
-        self._calls, self._replica, self._logs, self._ended = calls, replica, logs, ended
+        self._calls = calls
+        self._replica = replica
+        self._logs = logs
+        self._ended = ended
         calls.serve(ReadLog, self._serve)
 
     async def batches(
@@ -106,7 +109,8 @@ class RemoteLogs:
         """
         with LOOKS.follower():
             while True:
-                part, first = first or await self.part(agent, selection), None
+                part = first or await self.part(agent, selection)
+                first = None
                 selection = msgspec.structs.replace(selection, tail=-1)  # `tail` is only for the first part
                 if part.records:
                     yield [_marked(record) for record in part.records]

@@ -254,7 +254,8 @@ def _beyond(what: str) -> Refusal:
 
 async def _check_run(request: web.Request) -> None:
     """Raise Refusal unless the path has the full id of a run in the task's namespace."""
-    own, run_id = _OWN.get(), request.match_info["run"]
+    own = _OWN.get()
+    run_id = request.match_info["run"]
     try:
         run = await context_of(request).service.queries.run(run_id, auth.caller(request).rights)
     except Refusal as refusal:
@@ -267,7 +268,8 @@ async def _check_run(request: web.Request) -> None:
 
 
 def _job(request: web.Request) -> Job:
-    name, project = request.match_info["job"], _OWN.get().project
+    name = request.match_info["job"]
+    project = _OWN.get().project
     job = context_of(request).service.catalog.applied(project, name)
     if job is None:
         raise not_found("unknown_job", f"job in project {project} called", name, (), project)
@@ -275,7 +277,9 @@ def _job(request: web.Request) -> Job:
 
 
 async def _start(request: web.Request, sent: StartBody) -> r.AcceptedAnswer:
-    own, name, job = _OWN.get(), request.match_info["job"], _job(request)
+    own = _OWN.get()
+    name = request.match_info["job"]
+    job = _job(request)
     if job.namespace != own.namespace:
         raise _beyond(f"starting the job {name}")
     await _refuse_code(request, job, sent)
@@ -286,7 +290,8 @@ async def _start(request: web.Request, sent: StartBody) -> r.AcceptedAnswer:
     path = request.path.removeprefix(f"/{request.match_info['capability']}")  # the same for all attempts (P2)
     submission = replace(runs.run_request(request, body), body_hash=runs.body_hash(path, body), pausable=True)
     who = replace(_caller(own, Role.USER), address=request.remote or "")  # free text needs this role
-    service, run_id = context_of(request).service, sent.params.get("run_id")
+    service = context_of(request).service
+    run_id = sent.params.get("run_id")
     dag = await service.dags.find(own.project, name) if submission.key.startswith(_OF_RUN_IDS) else None
     if dag is None or not isinstance(run_id, str):
         return views.accepted(await service.runs.submit(own.project, name, submission, who))
@@ -323,7 +328,8 @@ async def _got_result(request: web.Request, run: Run) -> None:
 
 
 async def _list(request: web.Request, asked: r.RunsQuery) -> r.RunsAnswer:
-    own, context = _OWN.get(), context_of(request)
+    own = _OWN.get()
+    context = context_of(request)
     if asked.project not in {None, own.project} or asked.namespace not in {None, own.namespace}:
         raise _beyond("a list of other runs")
     if asked.id or asked.replay:
@@ -373,7 +379,8 @@ async def _with_run_id(request: web.Request, run_id: str) -> Page:
 
 
 def _state(run: Run, inputs: Inputs) -> StateView:
-    is_near, window = run.namespace == _OWN.get().namespace, inputs.window
+    is_near = run.namespace == _OWN.get().namespace
+    window = inputs.window
     params = inputs.bundle.params if inputs.bundle is not None and inputs.major else {}
     shown = (DATES, "data_interval", *(("run_id", "conf") if is_near else ()))
     return StateView(
@@ -399,7 +406,8 @@ def _succeeded_ms(run: Run) -> dict[str, int]:
 
 
 async def _slot(request: web.Request, sent: SlotBody) -> SlotAnswer:
-    context, key = context_of(request), _own_key(request)
+    context = context_of(request)
+    key = _own_key(request)
     if sent.state != "working":
         await slots.lend(context.service.context, key, deferred=sent.state == "deferred")
         return SlotAnswer(has_slot=False)

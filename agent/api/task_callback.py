@@ -125,7 +125,8 @@ async def _files_packed(request: web.Request) -> web.StreamResponse:
 
 async def _value(request: web.Request) -> web.Response:
     """Write the value of a pod's function to `out/` of its attempt."""
-    worker, capability = request.app[CONTEXT].worker, capability_of(request)
+    worker = request.app[CONTEXT].worker
+    capability = capability_of(request)
     if (folder := worker.pod_folder(capability)) is None:
         task_api.refuse_unknown(worker)
     if not 0 < (size := request.content_length or 0) <= VALUE_BYTES_MAX or "Content-Encoding" in request.headers:
@@ -138,7 +139,8 @@ async def _value(request: web.Request) -> web.Response:
 
 
 def _files(payload: CallbackPayload) -> tuple[dict[str, str], dict[str, str]]:
-    texts, binaries = {}, {}
+    texts = {}
+    binaries = {}
     for path, data in payload.files.items():
         try:
             texts[path] = data.decode()

@@ -44,7 +44,8 @@ def build_task_port_app(context: ApiContext, port: int) -> web.Application:
 @web.middleware
 async def _for_any_pod(request: web.Request, handler: problems.Handler) -> web.StreamResponse:
     """Serve the request of a running pod, or relay it to the agent that has its attempt."""
-    context, capability = context_of(request), task_callback.capability_of(request)
+    context = context_of(request)
+    capability = task_callback.capability_of(request)
     if (key := attempt_in(capability)) is None:
         raise Refusal("forbidden", task_api.NO_ATTEMPT, 403)
     owner = await _current_owner(context, key)
@@ -95,7 +96,8 @@ async def _relay(request: web.Request, owner: Agent | None) -> web.StreamRespons
     headers |= {RELAYED: "1", request_id.HEADER: request_id.current()}
     if request.content_length and "Content-Encoding" not in request.headers:  # the server has decoded such a body
         headers["Content-Length"] = str(request.content_length)
-    body, response = request.content if request.body_exists else None, web.StreamResponse()
+    body = request.content if request.body_exists else None
+    response = web.StreamResponse()
     try:
         async with aiohttp.request(
             request.method, url, headers=headers, data=body, timeout=RELAY_TIMEOUT, allow_redirects=False

@@ -28,7 +28,8 @@ class Certificate:
 
     def __init__(self, certificate: Path, key: Path) -> None:
         """Load PEM files; the first contains the chain as well. Raises ConfigError if they cannot be used."""
-        self._certificate, self._key = certificate, key
+        self._certificate = certificate
+        self._key = key
         self.good_until = datetime.max.replace(tzinfo=UTC)
         """When the certificate in use expires."""
         self._versions = self._file_versions()

@@ -74,7 +74,8 @@ async def runs(context: ApiContext, rows: Sequence[Run], *, provisional: bool = 
     """Convert runs, with the days of their data. provisional: also with their workers' newest reports."""
     # The rows change in place, so they are read first. The response to a write then has the state of that moment.
     found = [run(row, context.gossip.provisional(row.id) if provisional else ()) async for row in in_slices(rows)]
-    data, replays = await context.service.data_days.of_runs(rows), context.service.context.replica.table.rows.replays
+    data = await context.service.data_days.of_runs(rows)
+    replays = context.service.context.replica.table.rows.replays
     return [
         msgspec.structs.replace(
             view, data=data[row.id], replay_kind=replays[row.replay].kind if row.replay in replays else None
@@ -235,7 +236,8 @@ def pause(off: Off | None) -> schedule_schema.PauseView | None:
 
 def schedule(status: ScheduleStatus, now_ms: int, days: JobWindows | None = None) -> schedule_schema.ScheduleView:
     """Convert the schedule of a job. days: for the data of its ticks."""
-    timetable, key = status.timetable, f"{status.project}/{status.name}"
+    timetable = status.timetable
+    key = f"{status.project}/{status.name}"
     last, due, following = (
         None if at_ms is None or days is None else days.of(key, at_ms)
         for at_ms in (status.last_ms, status.due_ms, status.next_ms)
@@ -265,7 +267,8 @@ def schedule(status: ScheduleStatus, now_ms: int, days: JobWindows | None = None
 def tick(row: PastTicks) -> schedule_schema.TickView:
     """Convert a tick with its run, or ticks without runs."""
     if isinstance(row, ForeignTick):
-        at, text = moment(row.scheduled_at_ms), "its run belongs to another namespace"
+        at = moment(row.scheduled_at_ms)
+        text = "its run belongs to another namespace"
         return schedule_schema.TickView(
             first=at, last=at, count=1, run=None, state=row.state, reason=None, message=text
         )

@@ -43,7 +43,10 @@ class Waits:
 
     def __init__(self, calls: Calls, replica: Replica, own: ByInstance, troubles: ByInstance) -> None:
         """Serve requests of other agents. own, troubles: this agent's `Worker.waits_of` and `Worker.troubles_of`."""
-        self._calls, self._replica, self._own, self._troubles = calls, replica, own, troubles
+        self._calls = calls
+        self._replica = replica
+        self._own = own
+        self._troubles = troubles
         calls.serve(AskWaits, self._serve)
 
     async def _serve(self, _sender: Sender, request: AskWaits) -> WaitReasons:

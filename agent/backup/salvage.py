@@ -112,7 +112,8 @@ def inspect(data_dir: Path) -> Survivor:
         raise RecoveryError(
             f"{data_dir}: its run table does not have {identity.agent}, which had just joined or was removed"
         )
-    entries, meta = report.log.log.entries, report.log.head.meta
+    entries = report.log.log.entries
+    meta = report.log.head.meta
     last_term = entries[-1].term if entries else meta.term
     return Survivor(
         identity,
@@ -203,7 +204,8 @@ def _make(data_dir: Path, survivor: Survivor, now_ms: int) -> Generator[None, No
     for leftover in (staging, data_dir / MADE):
         if leftover.exists():
             shutil.rmtree(leftover)
-    table, own = survivor.table, survivor.table.rows.agents[survivor.identity.agent]
+    table = survivor.table
+    own = survivor.table.rows.agents[survivor.identity.agent]
     reported = _apply_outcomes(table, survivor.identity.agent, _journaled(data_dir), now_ms)
     finished = [*survivor.runs, *reported, *next_generation(table, now_ms)]
     identity = new_identity(staging, table)

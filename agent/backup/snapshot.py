@@ -67,7 +67,9 @@ async def stream(context: Context, version: str, *, history: bool) -> AsyncGener
     """
     replica = context.replica
     rows = replica.table.rows
-    index, image, roots = rows.index, replica.table.image(), list(named_by_rows(rows))
+    index = rows.index
+    image = replica.table.image()
+    roots = list(named_by_rows(rows))
     header = Header(
         form.FORMAT,
         rows.cluster,
@@ -110,7 +112,8 @@ class _Saving:
 
     def table_record(self, pieces: Iterator[bytes]) -> bytes:
         """Return the next record of the table, or b"" after the last one. Call it in a thread."""
-        batch, size = [], 0
+        batch = []
+        size = 0
         for piece in pieces:
             batch.append(piece)
             size += len(piece)
@@ -152,7 +155,8 @@ class _Saving:
 
     async def finished_runs(self, up_to_index: int) -> AsyncIterator[bytes]:
         """Yield records of all runs that ended up to this index, and of the blobs that they reference."""
-        at, end = START, end_of(up_to_index)
+        at = START
+        end = end_of(up_to_index)
         while at < end:
             history = self._context.replica.history
             part = await asyncio.to_thread(partial(history.part, at, up_to_index, RUNS_BYTES))
@@ -201,7 +205,8 @@ class Contents:
 
     def described(self) -> dict[str, Any]:
         """Return a summary for people and programs."""
-        head, rows = self.header, self.table.rows
+        head = self.header
+        rows = self.table.rows
         return {
             **msgspec.structs.asdict(head),
             "agents": sorted(rows.agents),
@@ -220,7 +225,8 @@ class Contents:
 def read(pieces: Iterable[bytes]) -> Contents:
     """Read and verify a whole snapshot. Raises SnapshotError if it is damaged, truncated or not a snapshot."""
     header: Header | None = None
-    loader, position = TableLoader(), START
+    loader = TableLoader()
+    position = START
     blobs = blob_bytes = runs = 0
     named: set[str] = set()
     lacking: list[str] = []
@@ -232,12 +238,14 @@ def read(pieces: Iterable[bytes]) -> Contents:
         elif kind is Kind.BLOB:
             digest, data = form.blob_of(body)
             named.add(digest)
-            blobs, blob_bytes = blobs + 1, blob_bytes + len(data)
+            blobs = blobs + 1
+            blob_bytes = blob_bytes + len(data)
         elif kind is Kind.LACKING:
             lacking.append(body.hex())
         elif kind is Kind.RUNS:
             batch = form.decode(body, form.Runs)
-            runs, position = runs + len(batch.rows), _follow(position, batch.after, batch.complete)
+            runs = runs + len(batch.rows)
+            position = _follow(position, batch.after, batch.complete)
         elif kind is Kind.MISSING_RUNS:
             missing_runs = form.decode(body, form.MissingRuns)
             position = _follow(position, missing_runs.after, missing_runs.to)

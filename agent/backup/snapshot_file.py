@@ -121,7 +121,8 @@ class Writer:
         for part in body:
             crc = crc32c(part, crc)
         self._crc = crc
-        begin, self._begun = b"" if self._begun else MAGIC, True
+        begin = b"" if self._begun else MAGIC
+        self._begun = True
         return b"".join((begin, _RECORD.pack(length, kind, crc), *body))
 
     def struct(self, value: AnyBody) -> bytes:
@@ -219,7 +220,8 @@ def decode(body: bytes, kind: type[StructT]) -> StructT:
 
 def blob_of(body: bytes) -> tuple[str, bytes]:
     """Return (name, bytes) of a blob's record. Raises SnapshotError if the bytes do not match the name."""
-    digest, data = body[:DIGEST_BYTES], body[DIGEST_BYTES:]
+    digest = body[:DIGEST_BYTES]
+    data = body[DIGEST_BYTES:]
     if hashlib.sha256(data).digest() != digest:
         raise SnapshotError(f"blob {digest.hex()}: its bytes do not match its name")
     return digest.hex(), data

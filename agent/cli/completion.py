@@ -24,7 +24,8 @@ def join_words(environment: MutableMapping[str, str]) -> None:
     """Join the words that bash splits at `:` and `=`: it passes `--host http://h` as `--host http : //h`."""
     from click.shell_completion import split_arg_string
 
-    words, current = split_arg_string(environment["COMP_WORDS"]), int(environment["COMP_CWORD"])
+    words = split_arg_string(environment["COMP_WORDS"])
+    current = int(environment["COMP_CWORD"])
     words += [""] * (current + 1 - len(words))
     joined: list[str] = []
     goes_on = False
@@ -38,7 +39,8 @@ def join_words(environment: MutableMapping[str, str]) -> None:
             goes_on = is_break
         else:
             joined.append(word)
-    environment["COMP_WORDS"], environment["COMP_CWORD"] = shlex.join(joined), str(len(joined) - 1)
+    environment["COMP_WORDS"] = shlex.join(joined)
+    environment["COMP_CWORD"] = str(len(joined) - 1)
 
 
 def folder_jobs(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -112,7 +114,9 @@ def _get_or_none(request: Callable[[api.Client], T]) -> T | None:
 
     try:
         client = make_client()
-        client.limit_s, client.known = LIMIT_S, None  # no time to look for other agents
+        # no time to look for other agents
+        client.limit_s = LIMIT_S
+        client.known = None
         return request(client)
     except (ClientError, SystemExit):
         return None

@@ -73,7 +73,10 @@ class BlobReplication:
 
         named_in: returns the digests that a blob references, from its kind and its bytes.
         """
-        self.store, self._replica, self._calls, self._references_in = store, replica, calls, named_in
+        self.store = store
+        self._replica = replica
+        self._calls = calls
+        self._references_in = named_in
         self._fetching: dict[str, asyncio.Task[None]] = {}
         self._held: dict[str, tuple[float, frozenset[int]]] = {}  # when which nodes confirmed a blob; the oldest first
         self.missing_count = 1  # number of referenced blobs that are missing here; 1 until the first count
@@ -87,7 +90,8 @@ class BlobReplication:
 
     async def spread(self, digests: Sequence[str]) -> None:
         """Wait until a majority of the voters has these local blobs on disk. Raises Refusal("no_majority")."""
-        node, config = self._replica.driver.node.id, self._replica.driver.node.config
+        node = self._replica.driver.node.id
+        config = self._replica.driver.node.config
         if not digests or (config.singleton and node in config.voters.incoming):
             return
         if self._are_held(digests, config):
@@ -192,7 +196,8 @@ class BlobReplication:
             task.exception()  # marks the error as seen: the caller may have stopped waiting
 
     async def _fetch(self, digest: str) -> None:
-        me, rows = self._replica.driver.node, self._replica.table.rows.agents.values()
+        me = self._replica.driver.node
+        rows = self._replica.table.rows.agents.values()
         others = (me.config.members | {row.node for row in rows}) - {me.id}
         lacking = {me.id}
         for node in sorted(others, key=lambda other: (other != me.leader, other not in me.config.voters, other)):
@@ -252,7 +257,8 @@ class BlobReplication:
         """
         complete: set[str] = set()  # roots that are here with all blobs that they reference
         while True:
-            changed, index = self._replica.changed(), self._replica.applied_index
+            changed = self._replica.changed()
+            index = self._replica.applied_index
             referenced = {digest: kind async for part in in_batches(roots()) for kind, digest in part}
             complete &= referenced.keys()
             lacking = {digest: referenced[digest] for digest in referenced.keys() - complete}

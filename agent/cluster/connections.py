@@ -54,8 +54,12 @@ class Connections:
             initial: {node: address} of members, used until the table has them. The table may have this agent first,
                 and without a connection to the leader it would get no further entries.
         """
-        self._replica, self._transport, self._calls, self._initial = replica, transport, calls, initial
-        self._agent, self._address = agent, address
+        self._replica = replica
+        self._transport = transport
+        self._calls = calls
+        self._initial = initial
+        self._agent = agent
+        self._address = address
         self._own_node = replica.driver.node.id
         self._connected: dict[int, str] = {}
         self._moved: dict[int, tuple[str, str]] = {}  # node: the address in the table, and the one that it reports

@@ -77,7 +77,9 @@ class DivergenceMonitor:
 
     def __init__(self, replica: Replica, calls: Calls, mark: Callable[[str], None]) -> None:
         """mark: marks this agent's table as unusable for the next start, with a reason. May block. Raises OSError."""
-        self._replica, self._calls, self._mark = replica, calls, mark
+        self._replica = replica
+        self._calls = calls
+        self._mark = mark
         self._term = 0
         # Others' clocks by node, minus this host's steady clock. That stays right if this host's clock is set.
         self._clocks_ms: dict[int, int] = {}
@@ -93,7 +95,8 @@ class DivergenceMonitor:
     async def run_forever(self) -> None:
         """Compare at intervals. Ends when cancelled."""
         while True:
-            leader_changed, changed = self._replica.leader_changed(), self._replica.changed_if()
+            leader_changed = self._replica.leader_changed()
+            changed = self._replica.changed_if()
             if self._replica.leads:
                 stepped = self._replica.clock.stepped.next()
                 await self.compare()
@@ -106,7 +109,8 @@ class DivergenceMonitor:
         """Compare the tables of all reachable agents and act on the result. None: this agent no longer leads."""
         driver = self._replica.driver
         nodes = [row.node for row in self._replica.table.rows.agents.values() if row.node not in (0, driver.node.id)]
-        term, states = self._replica.term, await self._ask_all(nodes)
+        term = self._replica.term
+        states = await self._ask_all(nodes)
         if not self._replica.leads or self._replica.term != term:
             return None
         others = {node: dict(state.digests) for node, state in states.items() if state.form == OWN_FORM}
@@ -122,9 +126,12 @@ class DivergenceMonitor:
 
         Sets the clock as soon as a majority has responded, and again with each response.
         """
-        term, states = self._replica.term, dict[int, State]()
+        term = self._replica.term
+        states = dict[int, State]()
         if self._term != term:
-            self._term, self._clocks_ms, self._times_ms = term, {}, {}
+            self._term = term
+            self._clocks_ms = {}
+            self._times_ms = {}
         async with asyncio.TaskGroup() as group:
             for node in nodes:
                 group.create_task(self._ask(node, states))
@@ -146,7 +153,8 @@ class DivergenceMonitor:
                 "a member has not reported the state of its table", extra={"node": node, "error": refusal.message}
             )
             return
-        state, took_ms = states[node], clock.steady_ms() - sent_ms
+        state = states[node]
+        took_ms = clock.steady_ms() - sent_ms
         self._steady_ms.pop(node, None)
         if took_ms > 2000 * ASK_S:  # this process has stood still, so it is unknown when the clocks were read
             return
@@ -166,7 +174,8 @@ class DivergenceMonitor:
         """
         if not self._replica.leads or self._replica.term != self._term:
             return
-        node, clock = self._replica.driver.node, self._replica.clock
+        node = self._replica.driver.node
+        clock = self._replica.clock
         own_ms = clock.host_ms() - clock.steady_ms()
         offsets_ms = {node_id: clock_ms - own_ms for node_id, clock_ms in self._clocks_ms.items()}
         known_ms = ahead_ms(node.id, node.config.voters.incoming, offsets_ms)
@@ -183,7 +192,8 @@ class DivergenceMonitor:
 
     def _take_over_time(self) -> None:
         """Begin a term with the median of the times that the voters know: this agent may have missed a step."""
-        clock, voters = self._replica.clock, self._replica.driver.node.config.voters.incoming
+        clock = self._replica.clock
+        voters = self._replica.driver.node.config.voters.incoming
         own = clock.reading()
         known = [at_ms for node, at_ms in self._times_ms.items() if node in voters]
         if known:
@@ -248,7 +258,8 @@ class DivergenceMonitor:
     # -- the other side ----------------------------------------------------------------------------------------------
 
     async def _state(self, _sender: Sender, _request: AskState) -> State:
-        clock, digests = self._replica.clock, tuple(self._replica.digests.kept.items())
+        clock = self._replica.clock
+        digests = tuple(self._replica.digests.kept.items())
         own = clock.reading()
         self._reported_ms = clock.steady_ms()
         return State(OWN_FORM, digests, clock.host_ms(), self._reported_ms, None if own is None else own.time_ms)

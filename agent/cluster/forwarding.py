@@ -38,7 +38,8 @@ class Forwarder:
 
     def __init__(self, calls: Calls, replica: Replica) -> None:
         """replica: its `forward` is set to this object."""
-        self._calls, self._replica = calls, replica
+        self._calls = calls
+        self._replica = replica
         calls.serve(Propose, self._serve)
         replica.forward = self.send
 

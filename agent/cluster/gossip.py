@@ -39,7 +39,8 @@ class GossipService:
 
     def __init__(self, replica: Replica, peers: Peers, metadata: Metadata) -> None:
         """peers: its `on_gossip` is set to this object. metadata: what the gossip says about this agent."""
-        self._replica, self._peers = replica, peers
+        self._replica = replica
+        self._peers = peers
         started_s = replica.clock.host_ms() // 1000
         self._gossip = Gossip(peers.own_id, metadata, random.randrange, _now_ms(), config=QUIET, incarnation=started_s)
         self._due = Notify()
@@ -154,7 +155,8 @@ class GossipService:
         for event in output.events:
             self.changes[event.change.name.lower()] += 1
             if event.change in (Change.DEAD, Change.JOINED, Change.LEFT):
-                agent, change = self._replica.name_of(event.member.id), event.change.name.lower()
+                agent = self._replica.name_of(event.member.id)
+                change = event.change.name.lower()
                 log.info("gossip", extra={"agent": agent, "change": change})
         self._take(output.rumors)
         self._set_timer()

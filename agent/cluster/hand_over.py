@@ -64,11 +64,17 @@ class HandOver:
         fetch_blobs: Callable[[], Awaitable[None]],
     ) -> None:
         """fetch_blobs: fetches those that table and history reference, or raises StoreError."""
-        self._replica, self._calls, self._membership = replica, calls, membership
-        self._values, self._fetch_blobs = values, fetch_blobs
-        self._wanted_index, self._copied_index = 1, 0
-        self._wanted, self._copied = asyncio.Event(), asyncio.Event()
-        self._fetching, self._error = "the log", ""
+        self._replica = replica
+        self._calls = calls
+        self._membership = membership
+        self._values = values
+        self._fetch_blobs = fetch_blobs
+        self._wanted_index = 1
+        self._copied_index = 0
+        self._wanted = asyncio.Event()
+        self._copied = asyncio.Event()
+        self._fetching = "the log"
+        self._error = ""
         calls.serve(AskHandOver, self._lead)
         calls.serve(AskCopy, self._copy)
         calls.serve(AskLastCopies, self._last_copies)
@@ -92,7 +98,8 @@ class HandOver:
             return Progress((f"a response of {name}",))
 
     async def _lead(self, _sender: Sender, request: AskHandOver) -> Progress:
-        replica, node = self._replica, request.node
+        replica = self._replica
+        node = request.node
         if not replica.leads:
             return Progress(("a response of a leader",))
         notice, view = self._membership.give_notice(node)
@@ -144,7 +151,8 @@ class HandOver:
                 await self._wanted.wait()
             try:
                 self._copied_index = await self._fetch()
-                self._error, again_s = "", AGAIN_S
+                self._error = ""
+                again_s = AGAIN_S
             except StoreError as error:
                 log.info("the cluster's data is not complete here yet", extra={"error": str(error)})
                 self._error = str(error)
@@ -153,7 +161,8 @@ class HandOver:
 
     async def _fetch(self) -> int:
         """Fetch what the other agents have, and return the log index for which that holds. Raises StoreError."""
-        replica, self._fetching = self._replica, "the log and the history"
+        replica = self._replica
+        self._fetching = "the log and the history"
         while replica.applied_index < self._wanted_index or replica.history.missing or not self._has_joined():
             await asyncio.wait((replica.changed(),), timeout=AGAIN_S)
         index = replica.applied_index

@@ -47,7 +47,8 @@ class HistoryBackfill:
 
     def __init__(self, replica: Replica, calls: Calls) -> None:
         """Serve the requests of other agents from now on."""
-        self._replica, self._calls = replica, calls
+        self._replica = replica
+        self._calls = calls
         self._source = 0  # the node that sent the last part
         self._unavailable: HistoryGap | None = None  # the gap that no agent could fill in the last round
         calls.serve(AskHistory, self._serve)
@@ -110,7 +111,8 @@ class HistoryBackfill:
 
     def _others(self) -> list[int]:
         """Return the other durable members in the order to ask: first the sender of the last part, the leader last."""
-        node, rows = self._replica.driver.node, self._replica.table.rows.agents.values()
+        node = self._replica.driver.node
+        rows = self._replica.table.rows.agents.values()
         others = node.config.members - {node.id, *(row.node for row in rows if row.ephemeral)}
         return sorted(others, key=lambda member: (member != self._source, member == node.leader, member))
 

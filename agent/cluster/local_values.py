@@ -55,13 +55,16 @@ class LocalValues:
     """
 
     def __init__(self, store: ValueStore, stored: Sequence[Held], replica: Replica, limits: ValueLimits) -> None:
-        self._store, self._replica, self.limits = store, replica, limits
+        self._store = store
+        self._replica = replica
+        self.limits = limits
         self.held = {held.id: held for held in stored}
         self._coming: dict[str, Held] = {}  # values that are being written; their room is reserved
         self.sizes = {(held.project, held.job): held.size for held in sorted(stored, key=lambda held: held.size)}
         self.demand: DemandOf = _unknown_demand
         self.causes: dict[str, str] = {}
-        self._changed, self._evicting = Notify(), asyncio.Lock()
+        self._changed = Notify()
+        self._evicting = asyncio.Lock()
 
     @property
     def stored(self) -> list[Held]:
@@ -164,7 +167,8 @@ class LocalValues:
         Those that unfinished runs need stay, unless the log is about to lack space.
         """
         async with self._evicting:
-            on_disk, beyond_max = size - await self.spare_bytes(), self.used_bytes - self.limits.bytes_max
+            on_disk = size - await self.spare_bytes()
+            beyond_max = self.used_bytes - self.limits.bytes_max
             if max(on_disk, beyond_max) <= 0 or not self.held:
                 return
             cause = "it was deleted to make room"

@@ -80,7 +80,10 @@ class LogSender:
     """The ephemeral agent's side. closed: whether nothing more is written to the log of (run, instance, number)."""
 
     def __init__(self, replica: Replica, calls: Calls, logs: LogStore, closed: Callable[[str, str, int], bool]) -> None:
-        self._replica, self._calls, self._logs, self._closed = replica, calls, logs, closed
+        self._replica = replica
+        self._calls = calls
+        self._logs = logs
+        self._closed = closed
         self.pending: dict[AttemptKey, None] = {}  # oldest first
         self._handed: deque[tuple[float, AttemptKey]] = deque()  # with the time, oldest first
         self._searched = False
@@ -150,7 +153,8 @@ class LogSender:
         return is_done
 
     async def _offer(self, key: AttemptKey, segments: Segments) -> bool:
-        now_s, problem = loop_time(), "no durable agent is available"
+        now_s = loop_time()
+        problem = "no durable agent is available"
         self._failed_s = {node: at_s for node, at_s in self._failed_s.items() if now_s - at_s < AVOID_S}
         able = [
             heir for heir in heirs(self._replica.table.rows.agents.values(), key[0]) if heir.slots and not heir.lost
@@ -161,7 +165,8 @@ class LogSender:
             try:
                 await self._calls.request(heir.node, HoldLog(key, segments), LogHeld, timeout_s=timeout_s)
             except Refusal as refusal:
-                self._failed_s[heir.node], problem = loop_time(), refusal.message
+                self._failed_s[heir.node] = loop_time()
+                problem = refusal.message
             else:
                 self._problem = ""
                 self._handed.append((loop_time(), key))
@@ -197,7 +202,10 @@ class LogReceiver:
     """
 
     def __init__(self, replica: Replica, calls: Calls, logs: LogStore, incoming: Path) -> None:
-        self._replica, self._calls, self._logs, self._incoming = replica, calls, logs, incoming
+        self._replica = replica
+        self._calls = calls
+        self._logs = logs
+        self._incoming = incoming
         self.on_held: Callable[[AttemptKey], None] = lambda _key: None
         shutil.rmtree(incoming, ignore_errors=True)
         calls.serve(HoldLog, self._hold)

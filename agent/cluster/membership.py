@@ -119,12 +119,16 @@ class MembershipController:
             has_room: whether its disk has space. For other agents the leader uses the slots in the table.
             just_left: returns the members that have announced their stop, and may not count as silent yet.
         """
-        self._replica, self._calls = replica, calls
+        self._replica = replica
+        self._calls = calls
         self._tracks: dict[int, _Track] = {}
         self._term = 0
         self._announced = (0, frozenset[int]())  # the term and its unreachable members, as the planner knows them
         self._last_index = 0
-        self._lacks, self._counted, self._bound, self._has_room = lacks, counted, bound, has_room
+        self._lacks = lacks
+        self._counted = counted
+        self._bound = bound
+        self._has_room = has_room
         self._just_left = just_left
         calls.serve(AskComplete, self._complete)
         calls.serve(AskSeen, self._serve_seen)
@@ -171,7 +175,8 @@ class MembershipController:
 
     def give_notice(self, node: int) -> tuple[Notice, ClusterView]:
         """Count a member as leaving for a while, and return the members. Only the leader may call it."""
-        now_s, status = loop_time(), self._replica.driver.status()
+        now_s = loop_time()
+        status = self._replica.driver.status()
         if status.term != self._term:
             self._note(status)
         track = self._tracks.get(node, _Track(now_s, now_s))
@@ -183,7 +188,8 @@ class MembershipController:
 
         They include those that have not responded in this term, such as the leader whose end caused the election.
         """
-        now_s, status = loop_time(), self._replica.driver.status()
+        now_s = loop_time()
+        status = self._replica.driver.status()
         tracks = self._tracks if status.term == self._term else {}
         silent = frozenset(node for node, track in tracks.items() if now_s - track.contact_s > UNREACHABLE_S)
         unheard = {node for node, progress in status.progress.items() if not progress.match and node != status.id}
@@ -219,7 +225,8 @@ class MembershipController:
         """Return this leader's view. Raises Refusal if this agent does not lead."""
         if not self._replica.leads:
             raise Refusal("no_leader", "another agent leads, or none", 503)
-        now_s, status = loop_time(), self._replica.driver.status()
+        now_s = loop_time()
+        status = self._replica.driver.status()
         contacts = [
             Contact(
                 node,
@@ -260,7 +267,8 @@ class MembershipController:
         """Record the contacts since the last check. A new leader has had no contacts, so it counts from now."""
         now_s = loop_time()
         if status.term != self._term:
-            self._term, self._tracks = status.term, {}
+            self._term = status.term
+            self._tracks = {}
         last_index, self._last_index = self._last_index, self._replica.driver.node.last_index
         for node, progress in status.progress.items():
             track = self._tracks.setdefault(node, _Track(now_s, now_s))
@@ -296,13 +304,16 @@ class MembershipController:
             self._tracks[node].complete_s = loop_time()
 
     def _view(self, status: Status) -> ClusterView:
-        now_s, tolerated_s = loop_time(), self._replica.patience_s(0.0)  # a busy host keeps its vote for longer
+        # a busy host keeps its vote for longer
+        now_s = loop_time()
+        tolerated_s = self._replica.patience_s(0.0)
         agents = {}
         for row in self._replica.table.rows.agents.values():
             track = self._tracks.get(row.node, _Track(now_s, now_s))
             complete = now_s - track.complete_s < COMPLETE_FOR_S + COMPLETE_S + ASK_S  # a new request may be open
             has_room = self._has_room() if row.node == status.id else row.slots > 0
-            silent_s, kept_up_s = max(0.0, now_s - track.contact_s - tolerated_s), now_s - track.behind_s
+            silent_s = max(0.0, now_s - track.contact_s - tolerated_s)
+            kept_up_s = now_s - track.behind_s
             agents[row.node] = autopilot.AgentStatus(
                 row.node, silent_s, kept_up_s, complete, has_room, row.ephemeral, now_s < track.notice.until_s
             )

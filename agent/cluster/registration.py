@@ -52,7 +52,10 @@ class AgentRegistration:
             settled: whether all work of this epoch and earlier ones has ended.
             is_removed: whether the leader no longer counts this agent as a member.
         """
-        self._replica, self._describe, self._settled, self._is_removed = replica, describe, settled, is_removed
+        self._replica = replica
+        self._describe = describe
+        self._settled = settled
+        self._is_removed = is_removed
         self._check = asyncio.Event()
 
     def changed(self) -> None:
@@ -67,7 +70,8 @@ class AgentRegistration:
     @property
     def problem(self) -> str | None:
         """Why this agent accepts no work. None: it accepts work."""
-        rows, me = self._replica.table.rows, self._describe().id
+        rows = self._replica.table.rows
+        me = self._describe().id
         row = rows.agents.get(me)
         if me in rows.removed:
             return "this agent was removed from its cluster"

@@ -107,14 +107,16 @@ class RemoteHistory(History):
     async def _request(self, method: str, arguments: dict[str, msgspec.Raw]) -> bytes:
         assert self._cluster is not None
         replica, calls, _loop = self._cluster
-        request, why = QueryHistory(method, arguments, replica.history_index), "none is known yet"
+        request = QueryHistory(method, arguments, replica.history_index)
+        why = "none is known yet"
         for node in self._durable(replica):
             try:
                 result = await calls.request(node, request, QueryResult, timeout_s=ASK_S, lane=Lane.BULK)
             except Refusal as refusal:
                 why = f"{replica.name_of(node)}: {refusal.message}"
                 continue
-            self._source, self._lost = node, result.gaps
+            self._source = node
+            self._lost = result.gaps
             if replica.leader != NONE:  # readers expect no history that is newer than the table
                 await replica.wait_applied(result.index, CATCH_UP_S)
             return result.packed

@@ -93,12 +93,15 @@ class Values:
         self, store: ValueStore, stored: Sequence[Held], replica: Replica, calls: Calls | None, limits: ValueLimits
     ) -> None:
         self.local = LocalValues(store, stored, replica, limits)
-        self._store, self._replica, self._calls = store, replica, calls
+        self._store = store
+        self._replica = replica
+        self._calls = calls
         self._offered: dict[str, Callable[[int, int], bytes]] = {}  # values that the others pull from a task's file
         self._pulling: set[str] = set()
         self._fetching = asyncio.Lock()
         self.missing_count = 0 if calls is None else 1  # until it has fetched from a majority; a learner waits for that
-        self._changed, self._reading = Notify(), asyncio.Semaphore(READING_MAX)
+        self._changed = Notify()
+        self._reading = asyncio.Semaphore(READING_MAX)
         if calls is not None:
             calls.serve(GetValue, self._get)
             calls.serve(HoldValue, self._hold)
@@ -135,7 +138,8 @@ class Values:
 
     async def spread(self, held: Held) -> None:
         """Wait until a majority of the voters has a value. Raises ValueGone, and Refusal if it may succeed later."""
-        node, config = self._replica.driver.node.id, self._replica.driver.node.config
+        node = self._replica.driver.node.id
+        config = self._replica.driver.node.config
         holders = {node} if held.id in self.local.held else set()
         refused = {} if holders else {node: self.local.causes.get(held.id, UNKNOWN_CAUSE)}
         # A learner gets it too, because it may be about to replace a voter.
@@ -274,7 +278,8 @@ class Values:
 
     async def _ask(self, values: Sequence[Held], nodes: Sequence[int] = ()) -> dict[int, tuple[str | None, ...]]:
         """Return what the reachable durable agents, or some nodes, know of some values, by node."""
-        request, responses = FindValues(tuple(held.id for held in values)), {}
+        request = FindValues(tuple(held.id for held in values))
+        responses = {}
 
         async def ask(calls: Calls, node: int) -> None:
             with suppress(Refusal):
@@ -286,7 +291,8 @@ class Values:
 
     def _durable(self) -> list[int]:
         """Return the nodes of the other agents that keep values."""
-        me, rows = self._replica.driver.node, self._replica.table.rows.agents.values()
+        me = self._replica.driver.node
+        rows = self._replica.table.rows.agents.values()
         return sorted(me.config.members - {me.id} - {row.node for row in rows if row.ephemeral or row.lost})
 
     def _cause(self, held: Held, responses: dict[int, str | None]) -> str:
@@ -314,7 +320,8 @@ class Values:
         while not self._replica.table.rows.agents:
             await asyncio.shield(self._replica.changed())
         while True:
-            rows, me = self._replica.table.rows, self._replica.driver.node
+            rows = self._replica.table.rows
+            me = self._replica.driver.node
             is_ephemeral = any(row.node == me.id and row.ephemeral for row in rows.agents.values())
             # After the first pass a tenth of the room stays free, so that evicted values do not come back.
             bytes_max = self.local.limits.bytes_max if self.missing_count else self.local.limits.bytes_max * 9 // 10
@@ -364,7 +371,8 @@ class Values:
         return len(listed) == LISTED_MAX and any(held.id in self.local.held for held in listed)
 
     async def _list(self, _sender: Sender, request: ListValues) -> ListedValues:
-        found, room = list[Held](), request.room
+        found = list[Held]()
+        room = request.room
         needs = await self.local.needs() if self.local.held.keys() - request.has else Needs()
         lacking = map(self.local.held.__getitem__, self.local.held.keys() - request.has)
         for held in sorted(lacking, key=lambda held: -held.at_ms):

@@ -100,7 +100,8 @@ def sources_of(sources: Sources, scope: str) -> tuple[dict[str, SecretSource], l
     except OSError as error:
         return own, [f"directory {folder}: {error.strerror}; mount it, or correct its path or its permissions"]
     named = {Path(one.place[0]) for entries in sources.values() for one in entries.values() if one.kind == FILE}
-    found, left_out = {}, []
+    found = {}
+    left_out = []
     for file, is_file in files.items():
         if not is_file:
             if not any(path.is_relative_to(file) for path in named):

@@ -240,11 +240,13 @@ def _read(path: Path) -> tuple[dict[str, GivenText] | None, list[InvalidSetting]
         table, text = read_toml(path)
     except TomlError as error:
         return None, [error.problem]
-    given_texts, errors = {}, []
+    given_texts = {}
+    errors = []
     for key, value in table.items():
         line = _line_of(key, text)
         where = f"{path}:{line}: {key}"
-        setting, given = BY_KEY.get(key), text_of(value)
+        setting = BY_KEY.get(key)
+        given = text_of(value)
         if setting is None:
             section = "; the file has no sections" if isinstance(value, dict) else ""
             errors.append(

@@ -37,7 +37,10 @@ class Departure:
     """The departure of one agent. output: None if it has none to hand over."""
 
     def __init__(self, replica: Replica, worker: Worker, agent: str, output: LogSender | None) -> None:
-        self._replica, self._worker, self._agent, self._output = replica, worker, agent, output
+        self._replica = replica
+        self._worker = worker
+        self._agent = agent
+        self._output = output
 
     async def run(self, drain_s: float, hurry: asyncio.Event) -> None:
         """Leave the cluster, or give up. hurry: ends the drain time early."""

@@ -29,7 +29,8 @@ def leader_loops(
     service: Service, notifier: Notifier, silent: Callable[[], frozenset[int]] = frozenset
 ) -> dict[str, Loop]:
     """Return the loops by name. Each ends when cancelled. silent: returns the nodes that get no work now."""
-    context, replica = service.context, service.context.replica
+    context = service.context
+    replica = service.context.replica
 
     def stock() -> Stock:
         values = context.values

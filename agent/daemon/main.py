@@ -101,7 +101,8 @@ async def serve(
 
 async def _until(ending: asyncio.Event, work: Coroutine[Any, Any, T]) -> T | None:
     """Return the result of the work. None: the agent must stop before that. Raises what the work raises."""
-    task, end = asyncio.ensure_future(work), asyncio.ensure_future(ending.wait())
+    task = asyncio.ensure_future(work)
+    end = asyncio.ensure_future(ending.wait())
     try:
         await asyncio.wait((task, end), return_when=asyncio.FIRST_COMPLETED)
         return task.result() if task.done() else None
@@ -123,7 +124,8 @@ def _first(errors: ExceptionGroup[Exception]) -> Exception:
 @contextmanager
 def _signals(ending: asyncio.Event) -> Iterator[asyncio.Event]:
     """Let the first signal set `ending`, and further ones the provided event."""
-    loop, again = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    again = asyncio.Event()
 
     def received() -> None:
         (again if ending.is_set() else ending).set()
@@ -190,7 +192,8 @@ async def _run(
         loops = leader_loops(daemon.service, daemon.notifier, daemon.membership.unreachable)
         for name, loop in (loops | unless_paused(daemon.replica, _acting_loops(daemon))).items():
             go(name, loop())
-        daemon.starting, link.calls.phase = None, ""
+        daemon.starting = None
+        link.calls.phase = ""
         log.info("agent started", extra={"agent": daemon.identity.agent, "http": daemon.http})
         if daemon.replica.table.rows.pause is not None:
             log.warning("the cluster is paused: nothing is started, sent, mirrored or deleted")

@@ -101,7 +101,8 @@ def _by_window(
     def is_past(at_ms: int) -> bool:
         return awaited_after_ms(downstream, bounds[0], tick_ms(upstream, at_ms)) >= last_ms
 
-    low_ms, high_ms = bounds[0], min(bounds[1], _first_ms(is_past, *bounds) + _slack_ms(downstream))
+    low_ms = bounds[0]
+    high_ms = min(bounds[1], _first_ms(is_past, *bounds) + _slack_ms(downstream))
     while low_ms <= high_ms and is_past(low_ms):  # all runs before the upstream's next tick wait for the same ticks
         following_ms = upstream.next_ms(low_ms)
         low_ms = (following_ms and own.next_ms(following_ms - 1)) or END_MS

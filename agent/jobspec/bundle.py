@@ -320,7 +320,8 @@ def _tasks(bundle: Bundle, pre: tuple[str, ...]) -> list[Planned]:
 
 def _hooks(bundle: Bundle, place: Place, first: tuple[str, ...]) -> list[Planned]:
     """Return the hooks of one place, each after those of the same place that it waits for."""
-    job, plugins = bundle.job, bundle.plugins
+    job = bundle.job
+    plugins = bundle.plugins
     hooks = {instance_name(job, hook): hook for hook in job.hooks if place_of(hook, plugins[hook.name]) is place}
     waits_for = {name: hooks_before(hooks, hook, plugins[hook.name]) for name, hook in hooks.items()}
     return [_planned(bundle, hooks[name], place, (*first, *waits_for[name])) for name in _in_order(hooks, waits_for)]

@@ -58,7 +58,8 @@ class DataWindows:
     @staticmethod
     def of(bundle: Bundle, timeline: Timeline | None = None) -> DataWindows:
         """Return the windows of a job. timeline: its ticks, if they are not those of the bundle."""
-        job, spec = bundle.job, bundle.preset or bundle.job.task.window
+        job = bundle.job
+        spec = bundle.preset or bundle.job.task.window
         has_length = intervals.has_length(job, spec)
         by_schedule = not (spec and spec.location) and (intervals.is_incremental(job, spec) or not has_length)
         zone = load_location(job.schedule.location) if by_schedule else intervals.zone_of(bundle)
@@ -166,7 +167,8 @@ def last_where(timeline: Timeline, holds: Callable[[int], bool], until_ms: int) 
 
     The tick is usually near, so the search goes back in growing steps before it bisects.
     """
-    high_ms, low_ms = until_ms + 1, timeline.latest_ms(until_ms) if until_ms >= 0 else None
+    high_ms = until_ms + 1
+    low_ms = timeline.latest_ms(until_ms) if until_ms >= 0 else None
     while low_ms is not None and not holds(low_ms):
         earlier_ms = low_ms - 1 - (until_ms - low_ms)
         high_ms, low_ms = low_ms, timeline.latest_ms(earlier_ms) if earlier_ms > 0 else None

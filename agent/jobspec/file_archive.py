@@ -85,7 +85,9 @@ class Listing:
         if both := folders & files.keys():
             raise ArchiveError(f"{shorten(min(both))} is both a file and a folder in it")
         tops = frozenset(path.partition("/")[0] for path in files)
-        common, last = min(files, default=""), max(files, default="")  # all others are between these two
+        # all others are between these two
+        common = min(files, default="")
+        last = max(files, default="")
         while common and common != last and not (common in folders and last.startswith(f"{common}/")):
             common = common.rpartition("/")[0]
         return cls(files, frozenset(folders), size, tops, common)
@@ -114,7 +116,8 @@ def pack(contents: Mapping[str, bytes], executable: Collection[str] = ()) -> tup
         Member(path, len(contents[path]), path in executable, hashlib.sha256(contents[path]).hexdigest())
         for path in paths
     ]
-    listing, line = Listing.of(members), msgspec.json.encode(members)
+    listing = Listing.of(members)
+    line = msgspec.json.encode(members)
     _check_listing_size(len(line))
     stream = zlib.compressobj(_LEVEL)
     parts = (line, b"\n", *(contents[path] for path in paths))
@@ -158,7 +161,8 @@ class Unpacker:
         return cls(data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES))
 
     def _read_listing(self) -> Listing:
-        line, found = bytearray(), b""
+        line = bytearray()
+        found = b""
         while not found:
             piece, found, rest = self._next_piece().partition(b"\n")
             line += piece
@@ -171,10 +175,12 @@ class Unpacker:
 
     def content(self, member: Member) -> Iterator[memoryview]:
         """Yield the content of the next file in pieces. Call it for each file of the listing, in order."""
-        left, digest = member.size, hashlib.sha256()
+        left = member.size
+        digest = hashlib.sha256()
         while left:
             self._output = self._output or memoryview(self._next_piece())
-            piece, self._output = self._output[:left], self._output[left:]
+            piece = self._output[:left]
+            self._output = self._output[left:]
             left -= len(piece)
             digest.update(piece)
             yield piece

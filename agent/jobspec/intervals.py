@@ -39,7 +39,8 @@ def _is_off_timetable(bundle: Bundle, at: datetime) -> bool:
     """Return whether a time is between the listed runs of a DAG. The job's window fits only these runs."""
     if not (time_lists.is_list(bundle.job.schedule.interval) and is_dag(bundle.job)):
         return False
-    around, at_ms = _incremental(bundle.job, at), milliseconds(at)
+    around = _incremental(bundle.job, at)
+    at_ms = milliseconds(at)
     return around.start < at < around.end and bundle.timeline.latest_ms(at_ms) != at_ms
 
 
@@ -63,7 +64,8 @@ def _by_timeline(bundle: Bundle, scheduled_at: datetime) -> bool:
     job = bundle.job
     if not bundle.timetables or not _is_incremental(job, bundle.preset or job.task.window):
         return False
-    timeline, at_ms = bundle.timeline, milliseconds(scheduled_at)
+    timeline = bundle.timeline
+    at_ms = milliseconds(scheduled_at)
     latest_ms = timeline.latest_ms(at_ms)
     if latest_ms == at_ms:
         return True
@@ -103,7 +105,8 @@ def span_before(bundle: Bundle, at: datetime, scheduled_at: datetime) -> Interva
     This is the window without `truncate_to`, `offset` and `shift_by`. An incremental one begins at the tick before
     `at`. Raises ValueError as `interval_of`.
     """
-    job, spec = bundle.job, bundle.preset or bundle.job.task.window
+    job = bundle.job
+    spec = bundle.preset or bundle.job.task.window
     if spec is None or _is_incremental(job, spec):
         found = _between(bundle.timeline, at) if _by_timeline(bundle, scheduled_at) else window_at(job, spec, at)
         return Interval(found.start, at)

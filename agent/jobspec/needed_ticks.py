@@ -42,7 +42,8 @@ class NeededTicks:
 def needed_ticks(job: JobSpec, preset: WindowSpec | None = None) -> NeededTicks:
     """Return which ticks a job needs. preset: the window of the preset that it names, as `Bundle.preset`."""
     job = with_window_rules(job)
-    behavior, window = job.behavior, preset or job.task.window
+    behavior = job.behavior
+    window = preset or job.task.window
     incremental = intervals.is_incremental(job, window)
     if isinstance(behavior.needs_ticks, NeedsTicks):
         return NeededTicks(behavior.needs_ticks, written=True, by_window=False, incremental=incremental)

@@ -133,11 +133,13 @@ def reads(reader: Reader, tick_ms: int, at_most: int, jobs: Container[JobKey] | 
 
 def direct_read(reader: Reader, key: JobKey, tick_ms: int, at_most: int) -> Read:
     """Return what a tick reads of a job that it depends on. Raises ValueError if it would await too many ticks."""
-    own, link = reader.own, reader.links[key]
+    own = reader.own
+    link = reader.links[key]
     until_ms = _until_ms(reader, link, tick_ms)
     by_time = awaited_ticks(own.bundle, link.timeline, tick_ms, at_most) if until_ms == tick_ms else ()
     of_window = _overlapping(own, link.windows, tick_ms, until_ms, at_most)
-    ticks, waits = tuple(sorted({*by_time, *of_window})), own.bundle.job.behavior.wait_for_window
+    ticks = tuple(sorted({*by_time, *of_window}))
+    waits = own.bundle.job.behavior.wait_for_window
     if len(ticks) <= at_most:
         return Read(key, ticks, ticks if waits else by_time, of_window or ticks, until_ms)
     if waits:
@@ -155,7 +157,8 @@ def sources(reader: Reader, tick_ms: int, at_most: int, jobs: Container[JobKey] 
     for key, until_ms in _through_builds(reader, tick_ms).items():
         if key not in reader.behind or not (jobs is None or key in jobs):
             continue
-        link, windows = reader.behind[key], _source_windows(reader, key)
+        link = reader.behind[key]
+        windows = _source_windows(reader, key)
         if windows is not None:
             ticks = _overlapping(reader.own, windows, tick_ms, until_ms, at_most)
         else:
@@ -213,10 +216,12 @@ def _overlapping(
 
 def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
     """Return the time of a tick, or the later upstream tick that completes its window (rule 2)."""
-    own, above = reader.own, _comparable(reader.own, link.windows)
+    own = reader.own
+    above = _comparable(reader.own, link.windows)
     if above is None or not (reader.all_rules and own.bundle.job.behavior.wait_for_window):
         return tick_ms
-    (start_ms, end_ms), last_ms = own.at(tick_ms), link.timeline.latest_ms(tick_ms)
+    start_ms, end_ms = own.at(tick_ms)
+    last_ms = link.timeline.latest_ms(tick_ms)
     if last_ms is not None and above.at(last_ms)[1] >= end_ms:
         return tick_ms
     before_ms = min(own.timeline.next_ms(tick_ms) or tick_ms + end_ms - start_ms, END_MS)  # a last tick has no next
@@ -226,7 +231,8 @@ def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
 
 def _direct_readers(reader: Reader, link: Link, after_ms: int, through_ms: int, until_ms: int) -> list[Bounds | None]:
     """Return the ticks that read a span by time, and those that read it by their windows."""
-    own, above = reader.own, _comparable(reader.own, link.windows)
+    own = reader.own
+    above = _comparable(reader.own, link.windows)
     by_time = affected_ticks(own.bundle, link.timeline, after_ms, through_ms, until_ms)
     if by_time and _until_ms(reader, link, by_time[1]) > by_time[1]:
         by_time = own.timeline.bounds(by_time[0] - 1, by_time[1] - 1)
@@ -265,7 +271,8 @@ def _by_time_after_ms(reader: Reader, link: Link, tick_ms: int, until_ms: int) -
 
 
 def _readers_of_source(reader: Reader, key: JobKey, ticks: Bounds, until_ms: int) -> Bounds | None:
-    timeline, link = reader.own.timeline, reader.behind[key]
+    timeline = reader.own.timeline
+    link = reader.behind[key]
 
     def is_too_early(tick_ms: int) -> bool:
         return _through_builds(reader, tick_ms)[key] < ticks[0]

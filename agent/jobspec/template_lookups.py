@@ -136,7 +136,9 @@ class Tasks(Mapping[str, object]):
             for_each: returns whether a task has an instance for each value of a list.
         """
         self._for_each = for_each
-        self._before, self._every, self._outputs = before, every, outputs
+        self._before = before
+        self._every = every
+        self._outputs = outputs
         self.reads = TemplateAccessLog()
 
     def __getitem__(self, name: str) -> object:
@@ -202,7 +204,8 @@ class _Outputs(Mapping[str, object]):
     """The outputs of an instance. missed: called with each missing name that is read."""
 
     def __init__(self, values: Mapping[str, object], missed: Callable[[str], None]) -> None:
-        self._values, self._missed = values, missed
+        self._values = values
+        self._missed = missed
 
     def __getitem__(self, name: str) -> object:
         return self._values[name]
@@ -225,7 +228,8 @@ class _Placeholders(Mapping[str, str]):
 
     def __init__(self, path: str, on_access: Callable[[], None]) -> None:
         """Create them. path: such as `load.outputs`."""
-        self._path, self._on_access = path, on_access
+        self._path = path
+        self._on_access = on_access
 
     def __getitem__(self, name: str) -> str:
         self._on_access()

@@ -55,7 +55,8 @@ class Part:
         bounds = self.bounds(after_ms, through_ms)
         if bounds is None:
             return []
-        (at_ms, last_ms), spec = bounds, self.spec
+        at_ms, last_ms = bounds
+        spec = self.spec
         if at_ms == last_ms:
             return [at_ms][:at_most]
         first = list(map(milliseconds, islice(schedules.within(self.schedule, *map(moment, bounds)), 3)))

@@ -130,7 +130,8 @@ def around(line: str, column: int) -> tuple[str, int]:
     Columns count from 1.
     """
     start = max(0, min(column - _LINE_MAX // 2, len(line) - _LINE_MAX))
-    before, after = "... " if start else "", " ..." if len(line) > start + _LINE_MAX else ""
+    before = "... " if start else ""
+    after = " ..." if len(line) > start + _LINE_MAX else ""
     return f"{before}{line[start : start + _LINE_MAX]}{after}", column - start + len(before)
 
 
@@ -262,7 +263,8 @@ def _unquoted(error: yaml.MarkedYAMLError, text: str) -> str:
     lines = text.removeprefix("\ufeff").splitlines()
     if mark is None or mark.line >= len(lines):
         return ""
-    before, begin = lines[mark.line][: mark.column], lines[mark.line][mark.column : mark.column + 1]
+    before = lines[mark.line][: mark.column]
+    begin = lines[mark.line][mark.column : mark.column + 1]
     if begin == ":" and ": " in before:
         return "; put a value that contains a colon and a space in quotes, or in its own lines below `|`"
     return f"; put a value that begins with {begin} in quotes" if begin and begin in _NEEDS_QUOTES else ""

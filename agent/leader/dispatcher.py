@@ -27,7 +27,9 @@ async def lead(replica: Replica, silent: Callable[[], frozenset[int]] = frozense
     silent: returns the nodes of agents that get no work now. `replica.notify_changed` is called when they change.
         Agents that have missed a few heartbeats get none either: work for a dead agent would wait for its lease.
     """
-    term, since_s = 0, 0.0  # the term in which it leads, and when that was first noticed
+    # the term in which it leads, and when that was first noticed
+    term = 0
+    since_s = 0.0
     while True:
         changed = replica.changed()
         if not replica.leads:
@@ -35,7 +37,8 @@ async def lead(replica: Replica, silent: Callable[[], frozenset[int]] = frozense
             await asyncio.shield(changed)
             continue
         if term != replica.term:
-            term, since_s = replica.term, loop_time()
+            term = replica.term
+            since_s = loop_time()
         led_ms = 1000 * (loop_time() - since_s)
         commands = plan(replica.table, replica.clock.now_ms(), silent() | replica.driver.contacts.quiet(), led_ms)
         if commands:

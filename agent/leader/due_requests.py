@@ -64,7 +64,8 @@ class DueRequests(Generic[Key]):
 
     async def _step(self) -> None:
         replica = self.replica
-        changed, deposed = replica.changed_if(self._has_work), replica.leader_changed()
+        changed = replica.changed_if(self._has_work)
+        deposed = replica.leader_changed()
         if not replica.leads:
             await self._cancel()
             await asyncio.shield(changed)

@@ -52,7 +52,10 @@ class HttpGates:
         proxy: Proxy | None = None,
     ) -> None:
         """fetch_blobs: brings the blobs with these names to this disk. Raises BlobError."""
-        self._replica, self._renderer, self._fetch_blobs, self._proxy = replica, renderer, fetch_blobs, proxy
+        self._replica = replica
+        self._renderer = renderer
+        self._fetch_blobs = fetch_blobs
+        self._proxy = proxy
         self._slow: dict[Dependency, None] = {}  # the newest last
 
     async def run_forever(self) -> None:
@@ -65,7 +68,8 @@ class HttpGates:
         return self._replica.table.awaiting.next_poll_ms((), slow_too=True) is not None
 
     def _due(self, client: outbound_http.Client, now_ms: int, busy: Busy[GateKey]) -> Iterator[tuple[GateKey, Send]]:
-        awaiting, slow_too = self._replica.table.awaiting, not busy.slow
+        awaiting = self._replica.table.awaiting
+        slow_too = not busy.slow
         polls = awaiting.polls_due(now_ms, CONCURRENT_MAX, busy.keys, self._is_slow, slow_too=slow_too)
         for _ms, run_id, number in polls:
             yield (run_id, number), partial(self._poll, client, (run_id, number))
@@ -91,7 +95,8 @@ class HttpGates:
         if run is None:
             return
         gate = run.gates[number]
-        name, response_count = gate.plan.name, gate.asked
+        name = gate.plan.name
+        response_count = gate.asked
         began_s = loop_time()
         met, message = await self._send(client, run, name)
         self._record_duration(_dependency(run, number), loop_time() - began_s)

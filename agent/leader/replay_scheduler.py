@@ -59,7 +59,8 @@ async def run_replays(replica: Replica, gates_of: GatesOf = _none) -> None:
         return replica.leads and bool(replica.table.replaying.ready)
 
     while True:
-        changed, term = replica.changed_if(has_work), replica.term
+        changed = replica.changed_if(has_work)
+        term = replica.term
         ready = (replay_id for replay_id in replica.table.replaying.ready if replay_id not in refused)
         chosen = list(islice(ready, AT_ONCE)) if replica.leads else []
         if chosen:
@@ -124,13 +125,16 @@ class ReplayPlanner:
 
         to_begin: only ticks whose runs can begin at once.
         """
-        cursor, free = replay.progress[position].cursor, _free(table, replay, position, to_begin=to_begin)
+        cursor = replay.progress[position].cursor
+        free = _free(table, replay, position, to_begin=to_begin)
         cursor_key = (replay.id, position, replay.round, cursor)
         earlier = self._obstacles.get(cursor_key)
         if earlier is not None and _remains(table, replay, earlier, to_begin=to_begin):
             return None
         ticks: dict[int, tuple[GatePlan, ...]] = {}
-        awaited, done, obstacle = 0, True, None
+        awaited = 0
+        done = True
+        obstacle = None
         for tick_ms in ticks_after(replay.plan, position, cursor):
             gates = await self._gates_of(replay, position, tick_ms)
             awaited += sum(len(gate.ticks_ms) for gate in gates)
@@ -161,7 +165,8 @@ class ReplayPlanner:
 
 def _free(table: Table, replay: Replay, position: int, *, to_begin: bool) -> int:
     """Return how many runs of a job may be created. to_begin: only as many as its own limit lets begin."""
-    runs, job = table.replaying.runs(replay.id), replay.plan.jobs[position]
+    runs = table.replaying.runs(replay.id)
+    job = replay.plan.jobs[position]
     free = int(min(replay.plan.parallel - len(runs), room_of_replayed(table, replay, position)))
     if not (to_begin and job.at_once):
         return free

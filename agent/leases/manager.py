@@ -90,7 +90,10 @@ class Leases:
         self.is_stopping: Callable[[AttemptKey], bool] = lambda _attempt: False  # asks the worker
         self._stops: frozenset[AttemptKey] = frozenset()
         self._changed = Notify()
-        self._replica, self._calls, self._agent, self._boottime_s = replica, calls, agent, boottime_s
+        self._replica = replica
+        self._calls = calls
+        self._agent = agent
+        self._boottime_s = boottime_s
         self._lessor: Lessor | None = None
         self._former_terms = FormerTerms()
         self._term = 0
@@ -304,7 +307,8 @@ class Leases:
         stops = self._stops_for(lessor, request)
         if self._current() is not lessor or not lessor.may_grant(row, request.epoch):
             raise Refusal("no_lease", f"{request.agent} gets no lease for epoch {request.epoch}", 409)
-        terms, commit = self._replica.table.rows.leases.terms, self._replica.driver.node.committed
+        terms = self._replica.table.rows.leases.terms
+        commit = self._replica.driver.node.committed
         return Granted(terms.ttl_ms, request.epoch, commit, stops, terms.stop_ms)
 
     def _stops_for(self, lessor: Lessor, request: AskLease) -> tuple[AttemptKey, ...]:
@@ -312,7 +316,8 @@ class Leases:
 
         An ignored stop costs the lease only if the lease's end would stop the attempt.
         """
-        agent, epoch = request.agent, request.epoch
+        agent = request.agent
+        epoch = request.epoch
         stops = {
             (run.id, instance.plan.name, attempt.number): (instance, attempt)
             for run, instance, attempt in attempts_to_stop(self._replica.table, agent)[:STOPS_MAX]
@@ -328,7 +333,9 @@ class Leases:
 
     async def _assume_stopped(self, command: c.AssumeStopped) -> Declared:
         """Propose an operator's statement once the agent can start nothing more (P3). Raises Refusal."""
-        lessor, agent, epoch = self._current(), command.agent, command.epoch
+        lessor = self._current()
+        agent = command.agent
+        epoch = command.epoch
         if lessor is None:
             raise _no_leader()
         rho = self._replica.table.rows.leases.terms.rho_permille / 1000
@@ -361,7 +368,9 @@ class Leases:
         while True:
             leader_changed = self._replica.leader_changed()
             lessor = self._current()
-            wait_s, loss_s = CHECK_MAX_S, self._loss_s()  # also as a follower, which may lead later
+            # also as a follower, which may lead later
+            wait_s = CHECK_MAX_S
+            loss_s = self._loss_s()
             if lessor is not None:
                 rows = self._replica.table.rows.agents
                 now_s = self._boottime_s()

@@ -95,22 +95,27 @@ class LeaseHolder:
         if grant.epoch < self._epoch:
             return False  # delayed grant of an earlier epoch
         if grant.epoch > self._epoch:
-            self._epoch, self._until_s = grant.epoch, float("-inf")
+            self._epoch = grant.epoch
+            self._until_s = float("-inf")
         if sent_s + grant.ttl_s > self._until_s:  # the margin covers ttl and stop_s of one grant only
-            self._until_s, self.stop_s = sent_s + grant.ttl_s, grant.stop_s
+            self._until_s = sent_s + grant.ttl_s
+            self.stop_s = grant.stop_s
         self._starts_until_s = max(self._starts_until_s, sent_s + START_S)
         self._commit = max(self._commit, grant.commit)
         return True
 
     def start_alone(self, epoch: int) -> None:
         """Record that the table has no other agent, so that no agent can get this one's work."""
-        self._alone, self._epoch, self.stop_s = True, epoch, None
+        self._alone = True
+        self._epoch = epoch
+        self.stop_s = None
 
     def end_alone(self, now_s: float, ttl_s: float) -> None:
         """Record that the table has another agent. Running work has the time of one lease to get its first one."""
         if self._alone:
             self._alone = False
-            self._until_s, self._starts_until_s = now_s + ttl_s, now_s + START_S
+            self._until_s = now_s + ttl_s
+            self._starts_until_s = now_s + START_S
 
     def until_s(self, epoch: int) -> float:
         """Return when the lease for attempts of this epoch ends; infinity if it does not end."""

@@ -55,7 +55,8 @@ def how_to_end(executor: Executor, name: str, directory: Path) -> dict[str, Any]
     if own is not None:
         return own(name, directory)
     if isinstance(executor, ProcessExecutor):
-        state, marks = str(executor.state(name)), executor.marks(name, directory)
+        state = str(executor.state(name))
+        marks = executor.marks(name, directory)
         return {"kind": "process", "state": state, "directory": marks.directory, "limit_us": marks.limit_us}
     if executor.kind == "docker":
         url = os.environ.get("DOCKER_HOST") or DOCKER_URL

@@ -85,7 +85,8 @@ def _key(text: str) -> JobKey:
 def written_by(table: Table, key: JobKey) -> tuple[str, ...]:
     """Return the tables of which a job counts as a writer, in its own spelling."""
     project, name = key
-    job, row = table.rows.jobs.get(project, {}).get(name), table.rows.resources.get(project, {}).get(name)
+    job = table.rows.jobs.get(project, {}).get(name)
+    row = table.rows.resources.get(project, {}).get(name)
     if job is None or row is None:
         return ()
     row = table.claims.granted(project, job.namespace, row)

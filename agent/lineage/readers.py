@@ -23,7 +23,8 @@ class Readers:
     """Reads each job at its first use, so make one for each task. Its methods raise what `windows_of` does."""
 
     def __init__(self, table: Table, windows_of: WindowsOf) -> None:
-        self._table, self._windows_of = table, windows_of
+        self._table = table
+        self._windows_of = windows_of
         self._windows: dict[JobKey, DataWindows | None] = {}
         self._direct: dict[JobKey, Reader] = {}
 
@@ -57,7 +58,8 @@ class Readers:
         return Reader(own, links, all_rules=job_links.knows_builds(self._table))
 
     async def _with_builds(self, reader: Reader) -> Reader:
-        builds, line = dict[JobKey, Reader](), [reader]
+        builds = dict[JobKey, Reader]()
+        line = [reader]
         for below in line:  # grows in the loop
             for key in below.links:
                 if key not in builds and self._is_build(key, below, reader) and (build := await self._of_applied(key)):

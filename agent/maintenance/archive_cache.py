@@ -42,7 +42,9 @@ class ArchiveCache:
 
     def __init__(self, archive: Archive | None, root: Path, max_bytes: int = FETCHED_BYTES_MAX) -> None:
         """root: a directory for the copies only. Copies of an earlier process are removed."""
-        self._archive, self._root, self._max_bytes = archive, root, max_bytes
+        self._archive = archive
+        self._root = root
+        self._max_bytes = max_bytes
         self._copies: dict[AttemptKey, _Copy] = {}  # the most recently used one is last
         self._threads = Threads(THREADS, "archive cache")
         shutil.rmtree(root, ignore_errors=True)
@@ -66,7 +68,8 @@ class ArchiveCache:
         try:
             async with copy.lock:
                 if copy.path is None or not await asyncio.to_thread(copy.path.exists):  # copies may be deleted
-                    copy.path, copy.size = None, 0
+                    copy.path = None
+                    copy.size = 0
                     await self._fetch(self._archive, key, copy, caller)
             yield copy.path
         finally:

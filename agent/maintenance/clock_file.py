@@ -50,7 +50,8 @@ def save(data_dir: Path, reading: Reading, boot: str) -> None:
 async def save_forever(data_dir: Path, clock: ClusterClock, boot: str) -> None:
     """Save the time at intervals and after each step. Ends when cancelled."""
     while True:
-        stepped, reading = clock.stepped.next(), clock.reading()
+        stepped = clock.stepped.next()
+        reading = clock.reading()
         if reading is not None:
             await asyncio.to_thread(save, data_dir, reading, boot)
         await asyncio.wait((stepped,), timeout=EVERY_S)

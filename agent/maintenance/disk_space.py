@@ -41,7 +41,8 @@ class DiskSpaceMonitor:
     """The monitor of one disk's free space. has_space: whether there was enough at the last check."""
 
     def __init__(self, data_dir: Path, python_cache: Path) -> None:
-        self._data_dir, self._python_cache = data_dir, python_cache
+        self._data_dir = data_dir
+        self._python_cache = python_cache
         self.has_space = True
 
     async def watch_forever(self, changed: Callable[[], None]) -> None:

@@ -97,7 +97,8 @@ async def _follow(path: Path, keyring: Keyring, replica: Replica, calls: Calls) 
     An agent that missed a whole rotation has no key of the others' file. It accepts that file because they have it.
     """
     file_keys = await asyncio.to_thread(Keyring.open, path, create=False)
-    earlier_ids, needed = keyring.ids, secret_keys(replica.table.rows)
+    earlier_ids = keyring.ids
+    needed = secret_keys(replica.table.rows)
     replaced = not set(file_keys.ids) & set(earlier_ids)
     shared: Collection[str] = ()
     if replaced:
@@ -180,7 +181,8 @@ def _old_secrets(keyring: Keyring, replica: Replica) -> list[str]:
 
 
 async def _reseal(names: Sequence[str], keyring: Keyring, replica: Replica) -> None:
-    term, done = replica.term, 0
+    term = replica.term
+    done = 0
     for name in names:
         secret = replica.table.rows.secrets.get(name)
         if secret is None:  # deleted meanwhile

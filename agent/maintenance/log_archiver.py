@@ -63,7 +63,10 @@ class Archiver:
         self, archive: Archive | None, logs: LogStore, closed: Callable[[str, str, int], bool], calls: Calls
     ) -> None:
         """closed: whether the attempt (run, instance, number) has ended and its work has ended, as far as is known."""
-        self._archive, self._logs, self._closed, self._calls = archive, logs, closed, calls
+        self._archive = archive
+        self._logs = logs
+        self._closed = closed
+        self._calls = calls
         self._pending: dict[AttemptKey, None] = {}
         self._added = asyncio.Event()
         self._threads = Threads(1, "log archiver")
@@ -106,7 +109,8 @@ class Archiver:
         if self._archive is None:
             return
         loop = asyncio.get_running_loop()
-        search_at_s, wait_s = 0.0, RETRY_S
+        search_at_s = 0.0
+        wait_s = RETRY_S
         while True:
             if loop.time() >= search_at_s:
                 search_at_s = loop.time() + SEARCH_S

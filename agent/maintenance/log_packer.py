@@ -34,7 +34,11 @@ class LogPacker:
         closed: Callable[[str, str, int], bool],
         archiver: Archiver,
     ) -> None:
-        self._logs, self._replica, self._keep, self._closed, self._archiver = logs, replica, keep, closed, archiver
+        self._logs = logs
+        self._replica = replica
+        self._keep = keep
+        self._closed = closed
+        self._archiver = archiver
 
     async def run_forever(self) -> None:
         """Pack at intervals. Failures are logged and tried again. Ends when cancelled."""

@@ -25,7 +25,8 @@ class LogKeep:
     """A look-up of the current settings of jobs and projects. A change also applies to earlier runs."""
 
     def __init__(self, replica: Replica, blobs: BlobStore) -> None:
-        self._replica, self._blobs = replica, blobs
+        self._replica = replica
+        self._blobs = blobs
         self._runs: dict[str, tuple[str, int]] = {}  # job and time of creation of the runs of the last look-up
         self._specs: dict[str, int | None] = {}  # the setting in each job's blob of the last look-up
 
@@ -58,7 +59,8 @@ class LogKeep:
             specs = {job: row.spec for job, key in names.items() if (row := rows.jobs.get(key[0], {}).get(key[1]))}
             known |= await asyncio.to_thread(self._of_jobs, list(specs.values()))
             for job, key in names.items():
-                own, project = known.get(specs.get(job, "")), rows.projects.get(key[0])
+                own = known.get(specs.get(job, ""))
+                project = rows.projects.get(key[0])
                 keep_ms = own if own is not None else _of_project(project.config) if project is not None else None
                 if keep_ms is not None:
                     keep[job] = keep_ms

@@ -90,7 +90,8 @@ class LogSweep:
             if self.may_go(self._folders.get(log.key, log)):  # a row that still has its folder may be older than that
                 going.append(log)
             else:
-                self.held, self.held_bytes = self.held + 1, self.held_bytes + log.size
+                self.held = self.held + 1
+                self.held_bytes = self.held_bytes + log.size
         if going:
             self.note(going, reason)
             self.logs.remove([log.key for log in going])
@@ -100,9 +101,11 @@ class LogSweep:
 def _beyond(oldest: Iterator[LogRef], usage: Usage, limit: Usage) -> list[LogRef]:
     """Return the next logs that must go for `usage` to fit into `limit`, at most one batch."""
     batch: list[LogRef] = []
-    size, inodes = usage.bytes - limit.bytes, usage.inodes - limit.inodes
+    size = usage.bytes - limit.bytes
+    inodes = usage.inodes - limit.inodes
     while (size > 0 or inodes > 0) and len(batch) < BATCH and (log := next(oldest, None)) is not None:
         if size > 0 or log.inodes:
             batch.append(log)
-            size, inodes = size - log.size, inodes - log.inodes
+            size = size - log.size
+            inodes = inodes - log.inodes
     return batch

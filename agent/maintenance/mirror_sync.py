@@ -30,7 +30,9 @@ class Mirroring:
 
     def __init__(self, replica: Replica, mirror: database.Mirror, *, check_s: float = CHECK_S) -> None:
         """check_s: time between checks of an agent that does not lead, or whose database another agent writes."""
-        self._replica, self._mirror, self._check_s = replica, mirror, check_s
+        self._replica = replica
+        self._mirror = mirror
+        self._check_s = check_s
         self._last_behind: int | None = None  # number of missing runs at this agent's last check
 
     def status(self) -> database.MirrorStatus:
@@ -66,7 +68,8 @@ class Mirroring:
         """Check at intervals. Returns when this agent leads."""
         check_at_s = 0.0
         while not self._replica.leads:
-            leader_changed, changed = self._replica.leader_changed(), self._replica.changed()
+            leader_changed = self._replica.leader_changed()
+            changed = self._replica.changed()
             left_s = check_at_s - loop_time()
             if left_s <= 0:
                 await self._check()

@@ -137,10 +137,12 @@ class Housekeeper:
 
     async def sweep(self, mirrored: tuple[int, int] | None) -> None:
         """Remove everything that is due now. Raises StoreError."""
-        now_ms, keep = self._replica.settled_ms(), self._keep
+        now_ms = self._replica.settled_ms()
+        keep = self._keep
         logs = await _despite_failure(self._sweep_logs(now_ms))
         if self._fetch is None:  # durable agents keep the history, also for the database
-            keep, mirrored = replace(keep, history_ms=min(keep.history_ms, COPIED_RUNS_MS)), None
+            keep = replace(keep, history_ms=min(keep.history_ms, COPIED_RUNS_MS))
+            mirrored = None
         history_max = max(keep.history_bytes, UNMIRRORED_MAX_BYTES)
         prune = partial(
             self._replica.history.prune,
@@ -152,7 +154,8 @@ class Housekeeper:
         await _despite_failure(self._pack_blobs())
         async with self._using_index():
             if self._fetch is None:
-                more, blobs = 0, await self._sweep_copies(now_ms)
+                more = 0
+                blobs = await self._sweep_copies(now_ms)
             else:
                 more, blobs = await self._sweep_blobs(now_ms, prune, self._fetch)
         log.info("swept", extra={"logs": logs or 0, "history": pruned + more, "blobs": blobs})
@@ -190,7 +193,8 @@ class Housekeeper:
         Returns the numbers of pruned runs and removed blobs.
         """
         finished = await self._index()
-        reachable, pruned = await self._find_all_reachable(finished), 0
+        reachable = await self._find_all_reachable(finished)
+        pruned = 0
         # As files the blobs are much larger, and would displace runs just before they shrink.
         if finished.lasting and not finished.behind:
             pruned = await asyncio.to_thread(lambda: prune(blob_bytes=finished.bytes_from(reachable.referenced)))
@@ -233,7 +237,8 @@ class Housekeeper:
 
     def _host_clock_jumped(self) -> bool:
         """Whether the host's clock was set forward since the last call, which makes young files look old."""
-        clock, before_ms = self._replica.clock, self._booted_ms
+        clock = self._replica.clock
+        before_ms = self._booted_ms
         self._booted_ms = clock.host_ms() - clock.steady_ms()
         return self._booted_ms - before_ms > SKEW_MS
 

@@ -28,8 +28,10 @@ _GIB: Final = 1024**3
 
 def data(settings: LoadedSettings) -> Iterator[Finding]:
     """Check the rights, the content and the disk of the data directory."""
-    config, where = settings.config, settings.where("data_dir")
-    folder, existing = config.data_dir, nearest_existing(config.data_dir)
+    config = settings.config
+    where = settings.where("data_dir")
+    folder = config.data_dir
+    existing = nearest_existing(config.data_dir)
     if _is_of_another_user(folder):
         text = f"belongs to user {folder.stat().st_uid}; run this check as that user, whose rights and limits differ"
         yield Finding(where, f"{folder} {text}", Level.NOTE)
@@ -45,7 +47,8 @@ def data(settings: LoadedSettings) -> Iterator[Finding]:
     except PrimeError as error:
         yield Finding(where, str(error))
     disk = os.statvfs(existing)
-    size, kept = disk.f_blocks * disk.f_frsize, config.log_max_bytes + config.history_max_bytes
+    size = disk.f_blocks * disk.f_frsize
+    kept = config.log_max_bytes + config.history_max_bytes
     if why := shortage(existing):
         yield Finding(where, f"the agent would get no work: {why}; free some space")
     elif size < kept:
@@ -62,7 +65,8 @@ def keys(settings: LoadedSettings) -> Iterator[Finding]:
     """Check the certificate's expiry and the keys that the agent creates. The settings have opened the other keys."""
     config = settings.config
     if (found := certificate(config)) is not None:
-        left, when = found.good_until - datetime.now(UTC), f"{found.good_until:%Y-%m-%d %H:%M} UTC"
+        left = found.good_until - datetime.now(UTC)
+        when = f"{found.good_until:%Y-%m-%d %H:%M} UTC"
         if left <= timedelta():
             yield Finding(settings.where("tls_cert"), f"expired on {when}, so clients refuse it; renew it")
         elif left < EXPIRY_NOTICE:

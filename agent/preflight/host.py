@@ -48,8 +48,10 @@ def kernel(settings: LoadedSettings) -> Iterator[Finding]:
 def limits(config: AgentConfig) -> Iterator[Finding]:
     """Check whether the limits of this process are enough for an agent whose slots are all in use."""
     slots = config.slots_or_default
-    files, connections = resource.getrlimit(resource.RLIMIT_NOFILE)[0], connections_allowed(config.http_connections)
-    needed, raise_it = FILES + FILES_PER_SLOT * slots, "raise the limit (ulimit -n; systemd: LimitNOFILE=)"
+    files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    connections = connections_allowed(config.http_connections)
+    needed = FILES + FILES_PER_SLOT * slots
+    raise_it = "raise the limit (ulimit -n; systemd: LimitNOFILE=)"
     if files - connections < needed:
         text = f"{files} open files leave {files - connections} beside HTTP, and {slots} slots need about {needed}"
         yield Finding("RLIMIT_NOFILE", f"{text}; {raise_it} or lower --slots")

@@ -167,7 +167,8 @@ def _wrong_url(url: str) -> str:
     """Return what is wrong with the address of a provider or a console; "" = nothing."""
     try:
         parts = urlsplit(url)
-        host, _port = parts.hostname or "", parts.port
+        host = parts.hostname or ""
+        _port = parts.port
     except ValueError:
         return "expected a URL with a valid host and port, such as https://id.example.com"
     if "@" in parts.netloc or "?" in url or "#" in url or not _WORD.fullmatch(url):

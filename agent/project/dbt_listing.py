@@ -50,13 +50,15 @@ def list_models(folder: Folder, job: FolderJob, bundle: Bundle) -> tuple[dict[st
 
     There are no assets if the job asks for none, or has errors that other checks report.
     """
-    file, tasks = job.file, listed_tasks(bundle)
+    file = job.file
+    tasks = listed_tasks(bundle)
     if not tasks or any(bundle.plugins[task.name].origin != "dbt" for task in tasks.values()):
         return {}, []
     packed, errors = folder.packer.pack(file.path, bundle.job.files or ())
     if errors or any(asset_problems(file.assets)):
         return {}, []
-    key, graphs = "", list[Graph]()
+    key = ""
+    graphs = list[Graph]()
     try:
         for name, task in tasks.items():
             key = f"{task_path(task)}.config.{dbt_models.KEY}"
@@ -182,7 +184,8 @@ def _listing(scratch: Path, machine: Mapping[str, str], config: Mapping[str, str
     config = {**config, "JOB_DIR": str(scratch), "WORKSPACE": str(scratch), "PRIME_RUN_ID": "", "PRIME_ATTEMPT": "1"}
     is_given = config.get("INSTALL", "").strip().lower() == "false"  # else `--python` is meant for other jobs
     python = children.interpreter(scratch, config) if is_given else children.installed(scratch, config)
-    result, cure = scratch / "result.json", "check that it can reach the hosts of its packages"
+    result = scratch / "result.json"
+    cure = "check that it can reach the hosts of its packages"
     command = [*python, "-c", _START, str(children.PLUGINS), str(result)]
     found: dict[str, Any] = children.result_of(command, scratch, {**machine, **config}, result, LIST_S, cure, "dbt")
     if "error" in found:

@@ -63,7 +63,8 @@ class Reader:
         if not os.path.isdir(base):
             self.warn_of_almost(Path(base).parent, ASSETS)
             return {}, frozenset()
-        entries, pending = [], [base]
+        entries = []
+        pending = [base]
         for directory in pending:  # grows in the loop
             folders, others = entries_in(directory, self.not_listed)
             for entry in folders:
@@ -89,7 +90,8 @@ class Reader:
             return data.decode()
         except UnicodeDecodeError as error:
             before = data[: error.start]
-            line, column = before.count(b"\n") + 1, len(before) - before.rfind(b"\n")
+            line = before.count(b"\n") + 1
+            column = len(before) - before.rfind(b"\n")
             message = f"this is not UTF-8: {error.reason}; save the file as UTF-8"
             self._add(Problem(self.name(Path(path)), line, column, "", message))
             return ""

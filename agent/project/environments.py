@@ -103,7 +103,8 @@ def read_secrets(reader: Reader) -> dict[str, Secret]:
 def enter(folder: Folder, environment: Environment) -> None:
     """Give a folder the variables of an environment, for all that is then checked, rendered or applied."""
     assert folder.project is not None
-    folder.project, folder.environment = _with_variables(folder.project, environment.variables), environment.name
+    folder.project = _with_variables(folder.project, environment.variables)
+    folder.environment = environment.name
 
 
 def _with_variables(project: ProjectConfig, variables: Mapping[str, str]) -> ProjectConfig:

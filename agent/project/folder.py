@@ -161,7 +161,8 @@ class Folder(Reader):
                 base = (below or self.root).resolve()
                 yield from self._jobs_in(UNNAMED, base, self._job_files(base, (), None))
             return
-        bases, files = self._bases(), {}
+        bases = self._bases()
+        files = {}
         for name, base in bases.items():
             others = frozenset(str(other) for other in bases.values() if other != base)
             files[name] = self._job_files(base, others, below and below.resolve())
@@ -178,7 +179,9 @@ class Folder(Reader):
         lines = self.importer.lines if self.importer is not None else {}
         kept = KeptImports(self._real_root, named, is_read=is_read)
         self.importer = jobs_files.Importer(self._real_root, self.packer, kept)
-        self.importer.lines, self.followers, self._names = lines, Followers(self._as_written), None
+        self.followers = Followers(self._as_written)
+        self.importer.lines = lines
+        self._names = None
 
     def drop_kept_imports(self) -> bool:
         """Let all jobs files be imported again if a kept result was used, and return whether that is so."""
@@ -197,7 +200,8 @@ class Folder(Reader):
         """Warn of each Python file that defines jobs, although it is no jobs file and none imports it."""
         if self.importer is None or self.unread:
             return
-        read, quiet = {name for one in self.importer.results.values() for name in one.read}, Reader(self.root)
+        read = {name for one in self.importer.results.values() for name in one.read}
+        quiet = Reader(self.root)
         for path in map(Path, self._modules):
             is_read = jobs_files.NAME.fullmatch(path.name) or self.name(path) in read
             if not is_read and jobs_files.defines_jobs(quiet.read(path)):
@@ -259,8 +263,11 @@ class Folder(Reader):
     def _without_assets(self, *, inherits_windows: bool) -> Folder:
         """Return a folder with its own `problems`, which shares the results of this one's imports."""
         plain = Folder(self.root, self.is_project, self.project, reads_assets=False, _names=self._names)
-        plain.importer, plain.dags, plain.followers = self.importer, self.dags, self.followers
-        plain.inherits_windows, plain.dag_importing = inherits_windows, self.dag_importing
+        plain.importer = self.importer
+        plain.dags = self.dags
+        plain.followers = self.followers
+        plain.inherits_windows = inherits_windows
+        plain.dag_importing = self.dag_importing
         return plain
 
     def job_names(self) -> Collection[str]:
@@ -313,7 +320,8 @@ class Folder(Reader):
         """Yield the jobs of a jobs file. Without an owner, a job has its namespace as one."""
         if self.importer is None or self.project is None:
             return
-        name, known = self.name(path), len(self.problems)
+        name = self.name(path)
+        known = len(self.problems)
         if not jobs_files.imports_prime(text := self.read(path)):
             self.unread += [name] if len(self.problems) > known else []
             return
@@ -350,7 +358,8 @@ class Folder(Reader):
             below: only this folder is searched, and the way to it.
         """
         wanted = os.path.join(below or base, "")
-        found, pending = [], [str(base)] if below is None or overlap(base, below) else []
+        found = []
+        pending = [str(base)] if below is None or overlap(base, below) else []
         while pending:
             directory = pending.pop()
             folders, files = entries_in(directory, self._not_searched)
@@ -446,7 +455,8 @@ class Folder(Reader):
 
         If the namespace's folder is a link to a place outside the project, the folders above the link follow.
         """
-        root, above = self._real_root, [directory, *directory.parents]
+        root = self._real_root
+        above = [directory, *directory.parents]
         if root in above:
             return above[: above.index(root) + 1]
         folders = [directory]
@@ -489,8 +499,10 @@ def load_folder(start: Path) -> Folder:
     spaces = folder.project.namespaces if folder.project is not None else ()
     sources = (one.airflow for one in spaces if one.airflow)
     found = read_plugins(folder, shared=any(one.mounts or one.plugins == PLUGINS for one in sources))
-    folder.plugins, folder.broken_plugins = found.valid, found.broken
-    folder.plugin_files, folder.program_files = found.texts, found.programs
+    folder.plugins = found.valid
+    folder.broken_plugins = found.broken
+    folder.plugin_files = found.texts
+    folder.program_files = found.programs
     return folder
 
 

@@ -64,7 +64,8 @@ class Followers:
         """Return the keys of a job with its window and zone, and a message with its severity."""
         from agent.jobspec.intervals import has_length
 
-        spec, name = job.spec, job.spec["schedule"]["after"]
+        spec = job.spec
+        name = job.spec["schedule"]["after"]
         if self._depth > CHAIN_MAX:
             return spec, f"more than {CHAIN_MAX} jobs inherit their window in a row; {_CURE}", Severity.ERROR
         upstream = self._job(name)
@@ -74,7 +75,8 @@ class Followers:
             lacks = f"{name} is not in this project's folder, so its {' and '.join(job.lacks)} cannot be inherited"
             cure = _CURE if "window" in job.lacks else "give it the keyword `timezone`"
             return spec, f"{lacks}; {cure}" if job.has_run else "", Severity.WARNING
-        window, zone = upstream.task.window, self._zone(upstream)
+        window = upstream.task.window
+        zone = self._zone(upstream)
         own = dict(spec.get("window", {}) if "steps" in spec else spec.get("task", {}).get("window", {}))
         if "window" in job.lacks and window is not None and (window.preset or has_length(upstream, window)):
             if upstream.version != spec["version"] and not window.preset:

@@ -112,7 +112,9 @@ class Importer:
     """
 
     def __init__(self, root: Path, packer: Packer, kept: KeptImports | None = None) -> None:
-        self._root, self._packer, self.kept = root, packer, kept
+        self._root = root
+        self._packer = packer
+        self.kept = kept
         self._ahead: dict[object, Found | None] = {}  # by `_key`
         self._installing = threading.Lock()
         self._pythons: dict[tuple[str, ...], list[str]] = {}
@@ -150,7 +152,8 @@ class Importer:
         if "." in file.removesuffix(".py"):
             raise ChildFailed("Python cannot import it: it must be below optimus.yaml, with no other dot in its path")
         with _scratch() as scratch:
-            python, begin_ns = self._python(packages, scratch), time.time_ns()
+            python = self._python(packages, scratch)
+            begin_ns = time.time_ns()
             return Found(_collect(python, self._root, scratch, file, *namespaces), begin_ns)
 
     def load(
@@ -190,7 +193,8 @@ class Importer:
     ) -> None:
         key = _key(file, text, namespaces, packages := self._packages(file, text))
         found = self._known(key) or self._import(file, packages, namespaces)
-        child, proven = found.result, len(found.importable)
+        child = found.result
+        proven = len(found.importable)
         result.read += child["read"]
         result.problems += [Problem(name, line, 1, "", message) for name, line, message in child["errors"]]
         jobs = json.loads(json.dumps(child["jobs"])) if self.kept else child["jobs"]  # `_defined` changes them
@@ -206,7 +210,8 @@ class Importer:
 
     def _packages(self, file: str, text: str) -> _Packages:
         """Return the packages of a jobs file: those of its block, else those of the project."""
-        text, project = text.replace("\r\n", "\n"), self._texts("pyproject.toml", "uv.lock", "uv.toml")
+        text = text.replace("\r\n", "\n")
+        project = self._texts("pyproject.toml", "uv.lock", "uv.toml")
         if block := _BLOCK.search(text):
             _declared(file, "\n".join(line[2:] for line in block[0].splitlines()[1:-1]))
             lock = {f"{PACKAGES_ASSET}.lock": text for text in self._texts(f"{file}.lock").values()}
@@ -332,12 +337,11 @@ def _declared(file: str, declaration: str) -> Mapping[str, Any]:
 
 def _collect(python: Sequence[str], folder: Path, scratch: Path, *arguments: str) -> Any:
     """Run `prime._collect` in a folder, and return its result. Raises ChildFailed, OSError."""
-    result, path = scratch / "result.json", os.pathsep.join(map(str, (scratch / "lib", folder, folder / "src")))
+    result = scratch / "result.json"
+    path = os.pathsep.join(map(str, (scratch / "lib", folder, folder / "src")))
     start = "import sys; sys.path[:] = filter(None, sys.path); from prime._collect import main; main(*sys.argv[1:])"
-    command, variables = (
-        [*python, "-c", start, str(result), *arguments],
-        children.own_variables() | {"PYTHONPATH": path},
-    )
+    command = [*python, "-c", start, str(result), *arguments]
+    variables = children.own_variables() | {"PYTHONPATH": path}
     return children.result_of(command, folder, variables, result, IMPORT_S, "move slow work into a job's function")
 
 
@@ -365,7 +369,8 @@ def _drop_unread_defaults(job: dict[str, Any], inherited: Mapping[str, str]) -> 
 
 def _defined(file: str, job: dict[str, Any], packages: _Packages) -> Defined:
     """Return a job of the child's result, with the files and packages of its functions."""
-    spec, assets = job["spec"], job["assets"]
+    spec = job["spec"]
+    assets = job["assets"]
     tasks = (spec["steps"].values() if "steps" in spec else [spec["task"]]) if job["modules"] else ()
     configs = [task["config"] for task in tasks if isinstance(task.get("config"), dict)]
     needed: Collection[str] = job["files"]

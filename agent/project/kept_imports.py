@@ -52,7 +52,9 @@ class KeptImports:
 
     def __init__(self, root: Path, named: Collection[str] = (), *, is_read: bool = True) -> None:
         """named: the jobs whose files are always imported."""
-        self._named, self.is_read, self.was_used = named, is_read, False
+        self._named = named
+        self.is_read = is_read
+        self.was_used = False
         self._folder = _folder()
         self._stamps: dict[str, tuple[str, int]] = {}
         variables = sorted(pair for pair in children.own_variables().items() if pair[0] not in _OF_A_SHELL)

@@ -48,7 +48,8 @@ def read_plugins(folder: Reader, *, shared: bool) -> PluginFolder:
     from agent.jobspec.files.plugin import parse_plugin
 
     names: dict[str, str] = {}
-    base, found = folder.root / PLUGINS, PluginFolder()
+    base = folder.root / PLUGINS
+    found = PluginFolder()
     if not base.is_dir():
         folder.warn_of_almost(folder.root, PLUGINS)
         return found
@@ -64,7 +65,8 @@ def read_plugins(folder: Reader, *, shared: bool) -> PluginFolder:
             folder.ignore(path, f"is ignored; rename it to {path.stem}")
         if not path.match("*.[yY]*[mM][lL]") or LEFTOVER.fullmatch(path.name):
             continue
-        name, text = folder.name(path), folder.read(path)
+        name = folder.name(path)
+        text = folder.read(path)
         text = _with_programs(folder, text, found.programs)
         found.texts.append((name, text))
         if not text and any(problem.file == name for problem in folder.problems):  # it cannot be read

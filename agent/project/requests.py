@@ -25,7 +25,8 @@ APPLY_S: Final = 300.0  # for the response to such a request
 
 def job_body(job: FolderJob) -> dict[str, Any]:
     """Return a job in the form of a request, for `send_jobs`. Raises Refused for errors of its `files` or models."""
-    file, archives = _as_sent(job), archives_of(job)
+    file = _as_sent(job)
+    archives = archives_of(job)
     return {
         "path": file.path,
         "yaml": file.text,
@@ -40,7 +41,8 @@ def job_body(job: FolderJob) -> dict[str, Any]:
 def digest_of(job: FolderJob) -> str:
     """Return the hash of what `job_body` sends, "" if that raises."""
     try:
-        file, archives = _as_sent(job), archives_of(job)
+        file = _as_sent(job)
+        archives = archives_of(job)
     except Refused:
         return ""
     return job_digest(file, {entry: archive.digest for entry, archive in archives.items()})
@@ -61,7 +63,8 @@ def _as_sent(job: FolderJob) -> JobOnDisk:
 
 def archives_of(job: FolderJob) -> dict[str, Packed]:
     """Return the archives of a job's `files` by entry. Raises Refused if an entry has errors."""
-    file, entries = job.file, entries_of(job.file)
+    file = job.file
+    entries = entries_of(job.file)
     if job.packer is None or not entries:
         return {}
     packed, messages = job.packer.pack(file.path, entries)

@@ -30,7 +30,10 @@ PATTERNS_MAX: Final = 10_000  # in one `.primeignore`: each is tried on every fi
 STARS_MAX: Final = 6  # in one pattern, where `**` counts as one: each multiplies the time of a match
 EXECUTE_BITS: Final = stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH
 _OF_AGENTS: Final = ("identity.json", "log", "blobs", "attempts-state")  # of `store.data_dir`, which is slow to import
-_FOLDER, _FILE, _EITHER = "/\0d", "/\0f", "/\0?"  # see `_exact`
+# see `_exact`
+_FOLDER = "/\0d"
+_FILE = "/\0f"
+_EITHER = "/\0?"
 _PATTERN: Final = re.compile(r"(!?)((?:\\.|[^\\])*?)(/?) *")
 
 _Rules = tuple[tuple[str, "GitIgnoreSpec"], ...]
@@ -59,7 +62,8 @@ class Packer:
 
         job: the name of the job's file in the project.
         """
-        packed, messages = {}, []
+        packed = {}
+        messages = []
         for entry in entries:
             start = self.start(job, entry)
             if start not in self._packed:
@@ -139,7 +143,8 @@ class Packer:
             status, direct = self._status(path, direct, base, resolve=path == top)
             yield path, status
             if stat.S_ISREG(status.st_mode):
-                files, size = files + 1, size + status.st_size
+                files = files + 1
+                size = size + status.st_size
                 check_amounts(files, size)
                 continue
             if (identity := (status.st_dev, status.st_ino)) in above:
@@ -193,7 +198,8 @@ class Packer:
 
     def _rules_above(self, base: Path, place: str) -> _Rules:
         """Return the rules of the folders above an entry. Raises ArchiveError if they leave the entry out."""
-        path, rules = base / place, _Rules()
+        path = base / place
+        rules = _Rules()
         steps = [*self._above(path, base), path]
         for folder, below in zip(steps, steps[1:], strict=False):  # noqa: RUF007
             rules = (*self._rules_in(str(folder)), *rules)

@@ -16,6 +16,7 @@ def decision_files(instance: Instance) -> dict[str, bytes]:
         return {}
     decision: TaskDecision = {"attempt": asked[-1], "answer": None}
     if (answer := instance.question.answer) is not None:
-        params, at = msgspec.json.decode(answer.params), timestamp(answer.at_ms)
+        params = msgspec.json.decode(answer.params)
+        at = timestamp(answer.at_ms)
         decision["answer"] = {"options": [*answer.options], "params": params, "by": answer.by, "at": at}
     return {DECISION_FILE: msgspec.json.encode(decision)}

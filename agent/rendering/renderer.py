@@ -58,7 +58,9 @@ class SecretUnread(Exception):
 
     def __init__(self, sealed: SealedSecrets, name: str, secret: ExternalSecret) -> None:
         super().__init__(name)
-        self.sealed, self.name, self.secret = sealed, name, secret
+        self.sealed = sealed
+        self.name = name
+        self.secret = secret
 
 
 class OpenedSecrets(Mapping[str, str]):
@@ -267,7 +269,8 @@ class Renderer:
     def _compile(
         self, run: Run, name: str, secrets: Mapping[str, str], outputs: Mapping[str, InstanceOutputs]
     ) -> Compiled:
-        bundle, instance = self.bundle(run.bundle), run.instance(name)
+        bundle = self.bundle(run.bundle)
+        instance = run.instance(name)
         assert instance is not None
         compiled = compile_instance(
             bundle,
@@ -311,7 +314,8 @@ class Renderer:
 
     def lacks_output(self, run: Run, instance: Instance) -> bool:
         """Return whether a template of an instance reads an output that the run lacks. Raises BlobError."""
-        plan, outputs = instance.plan, task_outputs.outputs_of_run(run)
+        plan = instance.plan
+        outputs = task_outputs.outputs_of_run(run)
         try:
             if plan.kind is InstanceKind.APPROVAL:
                 self.question(run, step_of(plan), outputs)

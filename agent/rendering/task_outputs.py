@@ -57,7 +57,8 @@ class _OutputsOfRun(Mapping[str, InstanceOutputs]):
     """
 
     def __init__(self, rows: Sequence[Instance]) -> None:
-        self._rows, self._found = rows, dict[str, InstanceOutputs]()
+        self._rows = rows
+        self._found = dict[str, InstanceOutputs]()
 
     @cached_property
     def _by_name(self) -> dict[str, Instance]:
@@ -116,7 +117,8 @@ class RunOutputs(Mapping[str, TaskOutputs]):
         return self._read(digest)[0] if digest is not None else {}
 
     def _result(self, row: ItemOutputs) -> Mapping[str, object]:
-        outputs, left = _ReadLater(lambda: self._values(row.digest)), _ReadLater(lambda: self._values(row.left))
+        outputs = _ReadLater(lambda: self._values(row.digest))
+        left = _ReadLater(lambda: self._values(row.left))
         return {"item": msgspec.json.decode(row.item), "state": row.state, "outputs": outputs, "left": left}
 
     def __iter__(self) -> Iterator[str]:

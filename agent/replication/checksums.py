@@ -88,7 +88,8 @@ class Digests:
 
     def restart(self) -> None:
         """Discard all hashes, because a leader's snapshot has replaced the table."""
-        self.kept, self._computing = {}, None
+        self.kept = {}
+        self._computing = None
 
     def close(self) -> None:
         """Stop. Blocks until the current hash is finished."""

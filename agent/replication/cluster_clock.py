@@ -71,7 +71,8 @@ class ClusterClock:
         self.members_ms: dict[int, int] = {}
         self.jump: Jump | None = None
         self.stepped = Notify()
-        self.host_ms, self.steady_ms = host_ms, steady_ms
+        self.host_ms = host_ms
+        self.steady_ms = steady_ms
         self._boot_ms: int | None = None  # the cluster's time when the steady clock was 0; None = unknown
         self._known = False  # False: `_boot_ms` is only a lower bound, from before a reboot
         self._unsettled_ms = self._settles_ms = 0
@@ -123,7 +124,8 @@ class ClusterClock:
         steady_ms = self.steady_ms()
         self._known = same_boot and saved.steady_ms <= steady_ms
         self._boot_ms = saved.time_ms - (saved.steady_ms if self._known else steady_ms)
-        self._unsettled_ms, self._settles_ms = saved.unsettled_ms, saved.settles_ms
+        self._unsettled_ms = saved.unsettled_ms
+        self._settles_ms = saved.settles_ms
 
     def follow(self, time_ms: int, steady_ms: int, jump: Jump | None = None) -> None:
         """Take the time from other agents: it was time_ms when this host's steady clock showed steady_ms."""
@@ -148,7 +150,8 @@ class ClusterClock:
         self.ahead_ms = off_ms
         if self._known or complete:
             self._judge(self.host_ms() - ahead_ms - self.steady_ms())
-        first, self.term = self.term != term, term
+        first = self.term != term
+        self.term = term
         return first
 
     def _judge(self, boot_ms: int) -> None:
@@ -158,7 +161,8 @@ class ClusterClock:
                 log.warning("the clock has returned from its jump", extra={"ahead_ms": self.jump.ahead_ms})
             self._set(boot_ms)
             return
-        ahead_ms, now_ms = boot_ms - self._boot_ms, self._boot_ms + self.steady_ms()
+        ahead_ms = boot_ms - self._boot_ms
+        now_ms = self._boot_ms + self.steady_ms()
         if self.jump is None or abs(ahead_ms - self.jump.ahead_ms) > SKEW_MS:
             log.warning(
                 "the clock has jumped; the cluster keeps its time until the jump has lasted",
@@ -176,9 +180,12 @@ class ClusterClock:
     def _set(self, boot_ms: int) -> None:
         step_ms = 0 if self._boot_ms is None else boot_ms - self._boot_ms
         is_news = not self._known or abs(step_ms) > SKEW_MS
-        self._boot_ms, self._known, self.jump = boot_ms, True, None
+        self._boot_ms = boot_ms
+        self._known = True
+        self.jump = None
         if step_ms < -SKEW_MS:
-            self._unsettled_ms, self._settles_ms = max(0, self._unsettled_ms + step_ms), self._settles_ms + step_ms
+            self._unsettled_ms = max(0, self._unsettled_ms + step_ms)
+            self._settles_ms = self._settles_ms + step_ms
         elif step_ms > SKEW_MS:
             self._unsettle(step_ms, boot_ms + self.steady_ms())
         if is_news:

@@ -13,12 +13,14 @@ class Contacts:
     def __init__(self, quiet_s: float, members: Callable[[], Collection[int]]) -> None:
         """quiet_s: the time without a message after which a member is quiet."""
         self.on_return: Callable[[], None] = lambda: None
-        self._quiet_s, self._members = quiet_s, members
+        self._quiet_s = quiet_s
+        self._members = members
         self._heard_s: dict[int, float] = {}
 
     def note(self, node: int) -> None:
         """Record a message from a member."""
-        now_s, before_s = loop_time(), self._heard_s.get(node)
+        now_s = loop_time()
+        before_s = self._heard_s.get(node)
         if before_s is None:  # forget those that have left (P12)
             members = self._members()
             self._heard_s = {known: at_s for known, at_s in self._heard_s.items() if known in members}

@@ -59,7 +59,8 @@ def judge(me: int, voters: Set[int], own: Digests, others: Mapping[int, Digests]
 
     me: the leader's node, whose hashes are `own`. others: the hashes of other agents, by node.
     """
-    agree, differ = {me}, dict[int, int]()
+    agree = {me}
+    differ = dict[int, int]()
     for node, theirs in others.items():
         index = max(own.keys() & theirs.keys(), default=None)
         if index is None:

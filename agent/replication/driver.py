@@ -446,7 +446,8 @@ class Driver:
             if entry.kind == EntryKind.CONF_CHANGE:
                 self._apply_change(entry)
             result = self.machine.apply(entry)
-            self.applied, self.applied_term = entry.index, entry.term
+            self.applied = entry.index
+            self.applied_term = entry.term
             self._proposals.applied(entry, result)
             if queue and self._clock() > end:
                 self.wake()
@@ -490,7 +491,9 @@ class Driver:
         assert meta == snapshot.meta
         self._durable.storage.install_snapshot(snapshot)
         self.snapshots.free(self.machine.restore(meta, state))
-        self.applied, self.applied_term, self.conf_state = meta.index, meta.term, meta.conf_state
+        self.applied = meta.index
+        self.applied_term = meta.term
+        self.conf_state = meta.conf_state
         self.upkeep.replaced()
         self._proposals.skipped(self.applied)
 

@@ -40,7 +40,9 @@ class HistoryWriter:
         """
         self.runs: dict[str, Run] = {}
         self.counts: Counter[tuple[str, str]] = Counter()
-        self._history, self._old_index, self._arrived = history, old_index, arrived
+        self._history = history
+        self._old_index = old_index
+        self._arrived = arrived
         self._covered_index = history.covered_index
         self._due: list[Ended] = []
         self._writing: list[Ended] = []

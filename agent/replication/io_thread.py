@@ -51,7 +51,8 @@ class LogThread:
     def _run(self) -> None:
         while (item := self._queue.get()) is not _END:
             work, then = item
-            result, error = None, None
+            result = None
+            error = None
             try:
                 result = work()
             except BaseException as caught:

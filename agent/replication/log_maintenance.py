@@ -47,11 +47,18 @@ class LogMaintenance:
             snapshot_bytes, snapshot_entries: size of the log between two snapshots.
             wake: called when the disk has space again, or is full.
         """
-        self._durable, self._machine, self._thread, self._slow = durable, machine, thread, slow
-        self._applied, self._snapshot_bytes, self._wake, self._failed = applied, snapshot_bytes, wake, failed
+        self._durable = durable
+        self._machine = machine
+        self._thread = thread
+        self._slow = slow
+        self._applied = applied
+        self._snapshot_bytes = snapshot_bytes
+        self._wake = wake
+        self._failed = failed
         self._loop = asyncio.get_running_loop()
         self._bytes_since_snapshot = durable.bytes_since_snapshot
-        self._snapshot_entries, self._snapshot_index = snapshot_entries, durable.storage.first_index() - 1
+        self._snapshot_entries = snapshot_entries
+        self._snapshot_index = durable.storage.first_index() - 1
         self._marking = self._preparing = self._lacks_spare = False
         self.unmarked = True  # `mark` must be called once a tick
         self._snapshotting: asyncio.Task[None] | None = None
@@ -116,7 +123,8 @@ class LogMaintenance:
         return due_s is None or due_s == 0.0
 
     def _on_marked(self, done: bool | None, error: BaseException | None) -> None:  # noqa: FBT001  a callback's
-        self._marking, self.unmarked = False, not done
+        self._marking = False
+        self.unmarked = not done
         if error is not None:
             self._failed(error)
 
@@ -128,7 +136,8 @@ class LogMaintenance:
 
     def replaced(self) -> None:
         """Note that a leader's snapshot has replaced the log."""
-        self._bytes_since_snapshot, self._snapshot_index = 0, self._applied().index
+        self._snapshot_index = self._applied().index
+        self._bytes_since_snapshot = 0
 
     def maybe_snapshot(self) -> None:
         """Start a snapshot if one is due."""
@@ -156,8 +165,11 @@ class LogMaintenance:
         Raises LogFull, LogFailed, and Compacted if there is a newer one.
         """
         storage = self._durable.storage
-        at, chunks = self._applied(), self._machine.snapshot()  # of the same moment
-        self._bytes_since_snapshot, self._snapshot_index = 0, at.index
+        # of the same moment
+        at = self._applied()
+        chunks = self._machine.snapshot()
+        self._bytes_since_snapshot = 0
+        self._snapshot_index = at.index
         await self._machine.before_snapshot(at.index)
         head = await self._slow.run(lambda: self._durable.create_snapshot(at, chunks))
         if head.meta.index <= storage.first_index() - 1:

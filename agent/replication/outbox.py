@@ -21,7 +21,10 @@ class Outbox:
         unreachable: Callable[[int], None],
     ) -> None:
         """unreachable: called with a member to which an append was certainly not sent."""
-        self._loop, self._network, self._snapshots, self._unreachable = loop, network, snapshots, unreachable
+        self._loop = loop
+        self._network = network
+        self._snapshots = snapshots
+        self._unreachable = unreachable
         self._commits: dict[int, Message] = {}  # appends without entries, delayed
         self._closed = False
 

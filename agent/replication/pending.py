@@ -215,7 +215,9 @@ class Reads:
         rounds = [future for _until, reads in self._rounds.values() for future in reads]
         for future in (*self._new, *rounds, *(future for _index, future in self._confirmed)):
             fail(future, error)
-        self._new, self._rounds, self._confirmed = [], {}, []
+        self._new = []
+        self._rounds = {}
+        self._confirmed = []
 
 
 def fail(future: asyncio.Future[Any], error: Exception) -> None:

@@ -134,7 +134,9 @@ class Replica:
         self._durable = durable
         self._failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._changed = Notify()
-        self._woken_index, self._woken_s = 0, 0.0  # when `applied` last woke the tasks that wait for a change
+        # when `applied` last woke the tasks that wait for a change
+        self._woken_index = 0
+        self._woken_s = 0.0
         self._routine = True  # all entries since then were
         self._leader_changed = Notify()
         self._table_behind = asyncio.Event()
@@ -208,7 +210,8 @@ class Replica:
 
         None: unknown, because this agent has never received a change.
         """
-        node, now_s = self.driver.node, loop_time()
+        node = self.driver.node
+        now_s = loop_time()
         if node.leader == node.id:
             return 0  # without a majority it would have stopped leading
         if self.driver.leader_contact_s is None:  # none since the start: only the last command's time is known
@@ -395,7 +398,8 @@ class Replica:
 
     def _refuse_without_room(self, data: bytes) -> None:
         """Refuse new work if no agent's disk has space for it. A repeated request gets its existing run (P2)."""
-        rows, me = self.table.rows, self.driver.node.id
+        rows = self.table.rows
+        me = self.driver.node.id
         durable = (row for row in rows.agents.values() if row.node != me and not row.ephemeral)
         if self.has_room() or any(row.slots and not row.lost for row in durable):
             return
@@ -467,7 +471,8 @@ class Replica:
     def apply(self, entry: Entry) -> Applied:
         """See `state_machine.Machine`."""
         if entry.kind != EntryKind.NORMAL or not entry.data:
-            self.table.rows.index, self._routine = entry.index, False
+            self.table.rows.index = entry.index
+            self._routine = False
             return Applied(entry.index)
         before_ms = self.table.rows.time_ms
         applied = apply(self.table, entry.index, entry.data)
@@ -498,7 +503,8 @@ class Replica:
             self._changed.notify()
         elif self.applied_index != self._woken_index:
             self._changed.notify(routine=True)
-        self._woken_index, self._routine = self.applied_index, True
+        self._woken_index = self.applied_index
+        self._routine = True
 
     def snapshot(self) -> Iterable[bytes]:
         """See `state_machine.Machine`."""

@@ -44,7 +44,8 @@ class _Arriving:
     """A leader's snapshot in transit, and the state decoded from it. Call `take` and `finish` in the slow thread."""
 
     def __init__(self, message: Message, head: SnapshotHead, loader: Loader) -> None:
-        self.message, self.head = message, head
+        self.message = message
+        self.head = head
         self.quiet_ticks = 0  # since the last piece
         self._loader = loader
         self._taken = self._checksum = 0  # bytes without a gap, and their CRC-32C
@@ -102,8 +103,13 @@ class Snapshots:
             report: called with (node, ok), see `Node.report_snapshot`.
             arrived: called with a SNAPSHOT message whose bytes are all on disk, and the decoded state.
         """
-        self._durable, self._slow, self._network, self._loader = durable, slow, network, loader
-        self._report, self._arrived, self._failed = report, arrived, failed
+        self._durable = durable
+        self._slow = slow
+        self._network = network
+        self._loader = loader
+        self._report = report
+        self._arrived = arrived
+        self._failed = failed
         self._sending: dict[int, _Sending] = {}
         self._arriving: _Arriving | None = None
 

@@ -25,7 +25,8 @@ class TickClock:
         """Create a clock that stands still. clock: returns seconds that never go back. wake: see `wake_in`."""
         self.count = 0
         self.on_late: Callable[[float], None] = lambda _late_s: None
-        self._clock, self._wake = clock, wake
+        self._clock = clock
+        self._wake = wake
         self._loop = asyncio.get_running_loop()
         self._next_s = 0.0
         self._wake_count = 0  # the tick that the timer is set for
@@ -72,7 +73,8 @@ class TickClock:
 
         A process that was paused must read its messages before an election (P1).
         """
-        due, at_most = self._due(), max(1, TICKS_MAX - skipped)
+        due = self._due()
+        at_most = max(1, TICKS_MAX - skipped)
         if due > at_most:
             self._next_s = self._clock() + TICK_S - at_most * TICK_S
         return self._count(min(due, at_most))

@@ -38,7 +38,8 @@ class _Field:
 
     def __init__(self, name: str, shape: Any) -> None:
         row = get_args(shape)[1] if get_origin(shape) is dict else None
-        self.name, self.is_map = name, row is not None
+        self.name = name
+        self.is_map = row is not None
         self.nested = get_origin(row) is dict  # {project: {key: row}}
         row = get_args(row)[1] if self.nested else row
         self.shared = isinstance(row, type) and (issubclass(row, str | int) or _is_frozen(row))
@@ -124,7 +125,8 @@ def _pieces(rows: Mapping[str, Any]) -> Iterator[dict[str, msgspec.Raw]]:
         data = _encoder.encode(row)
         if piece and size + len(data) > PIECE_BYTES:
             yield piece
-            piece, size = {}, 0
+            piece = {}
+            size = 0
         piece[key] = msgspec.Raw(data)
         size += len(str(key)) + len(data)
     yield piece

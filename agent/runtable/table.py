@@ -149,7 +149,8 @@ class Table:
 
     def held(self, run: Run, instance: Instance) -> SchedulingKey:
         """Return the part of its need that the last attempt of an instance holds while it is open."""
-        need, attempt = self.need(run, instance), instance.attempts[-1]
+        need = self.need(run, instance)
+        attempt = instance.attempts[-1]
         if attempt.slot is Slot.TAKEN:
             return need
         return SchedulingKey(need.executor, pools=() if attempt.lends_pool else need.pools, step=need.step)
@@ -183,7 +184,8 @@ class Table:
     def _update_graph(self, at_most: int | None = None) -> JobGraph:
         alone = {name for name, project in self.rows.projects.items() if project.for_tests}
         if self._graph is None:
-            self._graph, self._graph_changes = JobGraph(self.rows.jobs, self.rows.resources, alone, self.claims), {}
+            self._graph = JobGraph(self.rows.jobs, self.rows.resources, alone, self.claims)
+            self._graph_changes = {}
         else:
             changed = list(islice(self._graph_changes, at_most))
             self._graph = self._graph.updated(changed, alone, self.claims)
@@ -261,23 +263,28 @@ class Table:
 
     def hand_over(self, run: Run, instance: Instance, agent: Agent) -> None:
         """Give the open attempt of an instance to another agent, whose journal has its own sequence numbers."""
-        key, attempt = (run.id, instance.plan.name), instance.attempts[-1]
+        key = (run.id, instance.plan.name)
+        attempt = instance.attempts[-1]
         self._count_held(run, instance, -1)
         self.assigned[attempt.agent].discard(key)
         self.assigned.setdefault(agent.id, set()).add(key)
         attempt.earlier = (*attempt.earlier, attempt.agent)[-EARLIER_MAX:]
-        attempt.agent, attempt.epoch, attempt.seq = agent.id, agent.epoch, 0
+        attempt.agent = agent.id
+        attempt.epoch = agent.epoch
+        attempt.seq = 0
         self._count_held(run, instance, 1)
 
     def put_slot(self, run: Run, instance: Instance, slot: Slot, *, lends_pool: bool) -> None:
         """Change what the open attempt of an instance holds."""
         self._count_held(run, instance, -1)
-        instance.attempts[-1].slot, instance.attempts[-1].lends_pool = slot, lends_pool
+        instance.attempts[-1].slot = slot
+        instance.attempts[-1].lends_pool = lends_pool
         self._count_held(run, instance, 1)
 
     def _count_held(self, run: Run, instance: Instance, sign: int) -> None:
         """Add what the last attempt of an instance holds to the indexes (sign 1), or remove it (-1)."""
-        key, attempt = (run.id, instance.plan.name), instance.attempts[-1]
+        key = (run.id, instance.plan.name)
+        attempt = instance.attempts[-1]
         self.taken.count(self.held(run, instance), sign)
         if attempt.slot is not Slot.TAKEN:
             lenders = self.lenders.setdefault(attempt.agent, set())
@@ -287,7 +294,8 @@ class Table:
             self.wanting[key] = attempt
 
     def _index_attempt(self, run: Run, instance: Instance, attempt: Attempt) -> None:
-        key, attempts = (run.id, instance.plan.name), self.assigned.get(attempt.agent, set())
+        key = (run.id, instance.plan.name)
+        attempts = self.assigned.get(attempt.agent, set())
         if attempt.open and key not in attempts:
             self.assigned.setdefault(attempt.agent, attempts).add(key)
             self._count_held(run, instance, 1)
@@ -593,7 +601,8 @@ class Table:
         self._unsized: dict[str, Run] = {}
         self._bytes_used = 0
         self.replaying = Replaying(self.rows)
-        self._graph, self._graph_changes = None, {}
+        self._graph = None
+        self._graph_changes = {}
         rows = self.rows
         for run in rows.runs.values():
             self._index_run(run)

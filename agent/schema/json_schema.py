@@ -46,7 +46,8 @@ def schema_of(kind: str) -> Schema:
     for path, schema in _SPECIAL[kind](root) if kind in _SPECIAL else ():
         _at(root, path).update(copy.deepcopy(schema))
     for path, description in descriptions_of(kind).items():
-        key, text = keys_of(kind).get(path), _LINK.sub(r"\1", description.text)
+        key = keys_of(kind).get(path)
+        text = _LINK.sub(r"\1", description.text)
         if key is not None and key.default and not text.startswith(NO_EFFECT):
             text += f". Default: `{key.default}`"
         _at(root, path).update(description=text.replace("`", ""), markdownDescription=text)

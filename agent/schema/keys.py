@@ -83,7 +83,9 @@ class _Asked(Reader):
 
     def __init__(self, found: dict[str, Key], where: str = "", absent: tuple[str, ...] = ()) -> None:
         super().__init__(MappingNode({}, _NOWHERE), _NOWHERE, Reading())
-        self.found, self.where, self.absent = found, where, absent
+        self.found = found
+        self.where = where
+        self.absent = absent
 
     def _note(self, key: str, value: str, schema: Schema, default: object = None) -> None:
         shown = str(default).lower() if isinstance(default, bool) else "" if default is None else str(default)

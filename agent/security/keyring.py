@@ -125,8 +125,10 @@ class Keyring:
             for key_id, cipher in self._ciphers.items()
             if key_id.hex() in keep or key_id.hex() == self._sealing
         }
-        self._ciphers, self.lasting = other._ciphers | kept, other.lasting
-        self.filed, self.text = other.filed, other.text
+        self._ciphers = other._ciphers | kept
+        self.lasting = other.lasting
+        self.filed = other.filed
+        self.text = other.text
 
     @property
     def shared(self) -> bool:
@@ -158,7 +160,8 @@ class Keyring:
         """Return the text passed to `encrypt`. Raises SecretError."""
         if len(ciphertext) < _HEADER_BYTES + _NONCE_BYTES + _TAG_BYTES or ciphertext[0] != VERSION:
             raise SecretError(f"secret {context}: not encrypted by this program, or by a later version. Store it again")
-        header, sealed = ciphertext[:_HEADER_BYTES], ciphertext[_HEADER_BYTES:]
+        header = ciphertext[:_HEADER_BYTES]
+        sealed = ciphertext[_HEADER_BYTES:]
         key_id = header[1:]
         if (cipher := self._ciphers.get(key_id)) is None:
             raise SecretError(

@@ -39,7 +39,8 @@ def signing_keys(document: Mapping[str, Any]) -> list[PyJWK]:
     """Return the keys of a JWK set that can check a proof."""
     import jwt
 
-    listed, keys = document.get("keys"), []
+    listed = document.get("keys")
+    keys = []
     for one in listed[:KEYS_MAX] if isinstance(listed, list) else ():
         algorithm = ALGORITHMS.get(str(one.get("kty"))) if isinstance(one, dict) else None
         if algorithm is None or one.get("alg", algorithm) != algorithm or one.get("use", "sig") != "sig":
@@ -63,7 +64,8 @@ def check(proof: str, keys: Sequence[PyJWK], issuer: str, audience: str) -> dict
     import jwt
 
     header = _unchecked(proof)["header"]
-    algorithm, key_id = header.get("alg"), header.get("kid")
+    algorithm = header.get("alg")
+    key_id = header.get("kid")
     if algorithm not in ALGORITHMS.values():
         raise ProofError(f"expected a signature with RS256 or ES256, got {shown(algorithm)}")
     for key in keys:

@@ -88,7 +88,9 @@ class _Cache(Generic[T]):
     """A value from the provider. Callers share one request, and its failure."""
 
     def __init__(self, read: Callable[[], Awaitable[T]], clock: Callable[[], float]) -> None:
-        self._read, self._clock, self._lock = read, clock, asyncio.Lock()
+        self._read = read
+        self._clock = clock
+        self._lock = asyncio.Lock()
         self._value: tuple[float, T] | None = None
         self._failure: tuple[float, str] | None = None
 
@@ -111,7 +113,8 @@ class _Cache(Generic[T]):
                 log.warning("the sign-on provider is not available", extra={"error": str(error)})
                 self._failure = (self._clock(), str(error))
                 raise
-            self._value, self._failure = (self._clock(), value), None
+            self._value = (self._clock(), value)
+            self._failure = None
             return value
 
 
@@ -120,7 +123,8 @@ class Provider:
 
     def __init__(self, url: str, ca: str, proxy: Proxy, clock: Callable[[], float] = loop_time) -> None:
         """Create the client, without a request. ca: certificates in PEM, "" = the system's CAs."""
-        self._url, self._proxy = url, proxy
+        self._url = url
+        self._proxy = proxy
         self._tls = ssl.create_default_context(cadata=ca) if ca else None
         self._discovery = _Cache(self._discover, clock)
         self._keys = _Cache(self._read_keys, clock)
@@ -129,7 +133,8 @@ class Provider:
     async def challenge(self, client_id: str, scopes: Sequence[str], redirect: str) -> Challenge:
         """Begin a sign-in. Ask the provider first, so that the browser is not sent there during an outage."""
         endpoint = _endpoint(await self._discovery.get(PROBE_S, PROBE_S), "authorization_endpoint")
-        state, verifier = secrets.token_urlsafe(32), secrets.token_urlsafe(32)
+        state = secrets.token_urlsafe(32)
+        verifier = secrets.token_urlsafe(32)
         query = {
             "response_type": "code",
             "client_id": client_id,
@@ -164,7 +169,8 @@ class Provider:
         Providers list what any client may use, not what this one may. Some also do not decode the header as RFC 6749
         demands.
         """
-        url, methods = _endpoint(found, "token_endpoint"), found.token_endpoint_auth_methods_supported
+        url = _endpoint(found, "token_endpoint")
+        methods = found.token_endpoint_auth_methods_supported
         with_client = {**form, "client_id": client_id, **({"client_secret": secret} if secret else {})}
         if not secret or (methods and "client_secret_basic" not in methods):
             return await self._request(url, {}, with_client)
@@ -239,9 +245,12 @@ class Provider:
         raise failure(f"{url}: HTTP {status} {said}{advice}")
 
     async def _send(self, url: URL, headers: dict[str, str], form: Mapping[str, str] | None) -> tuple[int, bytes]:
-        method, data, body = "GET", None, bytearray()
+        method = "GET"
+        data = None
+        body = bytearray()
         if form is not None:
-            method, data = "POST", urlencode(form).encode()
+            method = "POST"
+            data = urlencode(form).encode()
             headers["Content-Type"] = "application/x-www-form-urlencoded"
         async with (
             outbound_http.session(1, self._proxy, self._tls) as client,

@@ -106,7 +106,8 @@ class Agents:
 
     async def resume(self, caller: Caller, *, assume_stopped: bool) -> Accepted:
         """End the pause of a restored cluster. Raises Refusal: "not_paused", "saved_cluster_runs"."""
-        context, rows = self._context, self._context.replica.table.rows
+        context = self._context
+        rows = self._context.replica.table.rows
         if rows.pause is None:
             raise Refusal("not_paused", REFUSALS["not_paused"], 409)
         if not assume_stopped:
@@ -126,6 +127,7 @@ class Agents:
     async def set_limits(self, changes: Mapping[str, int], caller: Caller) -> Accepted:
         """Change limits of the run table. changes: new values by the field names of `Limits`."""
         context = self._context
-        limits, names = replace(Limits(), **changes), tuple(changes)
+        limits = replace(Limits(), **changes)
+        names = tuple(changes)
         command = c.SetLimits(context.now_ms(), limits, names, caller.by(context.agent))
         return Accepted((await context.propose(command)).index, names=names)

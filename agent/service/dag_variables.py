@@ -64,7 +64,8 @@ def _collision(context: Context, run: Run, name: str) -> Refusal:
 
 
 async def _write(context: Context, run: Run, name: str, value: str | None, key: str) -> None:
-    table, name = context.replica.table, VARIABLE + name
+    table = context.replica.table
+    name = VARIABLE + name
     if isinstance(context.renderer.secrets(table, run.project, run.namespace).get(name), ExternalSecret):
         text = f"{name} has an external source, which prime cannot change; use another Variable"
         raise Refusal("not_allowed", text, 403)
@@ -97,7 +98,8 @@ async def require_dag(context: Context, run: Run) -> None:
 
 def _check_room(context: Context, run: Run, name: str, size: int) -> None:
     """Raise Refusal if a value would take the Variables of a namespace beyond their limits."""
-    secrets, prefix = context.replica.table.rows.secrets, secret_key(run.project, run.namespace, VARIABLE)
+    secrets = context.replica.table.rows.secrets
+    prefix = secret_key(run.project, run.namespace, VARIABLE)
     sizes = {key: len(secret.ciphertext) for key, secret in secrets.items() if key.startswith(prefix)}
     before = sizes.pop(secret_key(run.project, run.namespace, name), 0)
     is_too_large = size > before and sum(sizes.values()) + size > BYTES_MAX

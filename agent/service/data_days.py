@@ -108,7 +108,8 @@ class JobWindows:
         """Put the days into a sentence of the run table, which knows no windows. own: the job that it is about."""
 
         def with_day(found: re.Match[str]) -> str:
-            key, tick_ms = found["job"] or own, milliseconds(datetime.fromisoformat(found["at"]))
+            key = found["job"] or own
+            tick_ms = milliseconds(datetime.fromisoformat(found["at"]))
             before = f"{key}: " if found["job"] else f"{found['run']} " if found["run"] else ""
             return before + self.words(key, tick_ms) if self.of(key, tick_ms) else found[0]
 
@@ -119,7 +120,8 @@ class DataDayFinder:
     """Reads the windows of applied jobs and of runs, and remembers them."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._catalog = context, catalog
+        self._context = context
+        self._catalog = catalog
         self._of_jobs: dict[str, tuple[object, DataWindows]] = {}  # each with what it was made of
         self._of_bundles: dict[str, DataWindows] = {}
 
@@ -129,7 +131,8 @@ class DataDayFinder:
         return JobWindows({key: windows for key, windows in found if windows is not None})
 
     async def _of_job(self, key: str) -> DataWindows | None:
-        table, (project, _, name) = self._context.replica.table, key.partition("/")
+        table = self._context.replica.table
+        project, _, name = key.partition("/")
         if self._catalog.applied(project, name) is None:
             return None
         made_of = ref(table), table.job_changes, table.rows.projects[project].presets
@@ -189,7 +192,8 @@ def _timing(whole: Bundle) -> Bundle:
 
 
 def _has_data(windows: DataWindows | None, first_ms: int, last_ms: int, days: DaySpan) -> bool:
-    data, zone = data_of(windows, first_ms, last_ms), windows.zone if windows else UTC
+    data = data_of(windows, first_ms, last_ms)
+    zone = windows.zone if windows else UTC
     first, last = (
         (data.first, data.last) if data else (moment(at).astimezone(zone).date() for at in (first_ms, last_ms))
     )

@@ -65,7 +65,8 @@ class FileArchives:
             listings[digest] = listing
             if digest in sent:
                 _keep(self._sent, proof)
-            count, size = count + len(listing.files) + len(listing.folders), size + listing.size
+            count = count + len(listing.files) + len(listing.folders)
+            size = size + listing.size
             if count > REQUEST_FILES_MAX or size > REQUEST_FILES_BYTES_MAX:
                 limit = f"{REQUEST_FILES_MAX} files and folders, and {REQUEST_FILES_BYTES_MAX >> 20} MiB"
                 raise Refusal("too_large", f"the archives of a request can have at most {limit}; send fewer jobs", 413)
@@ -76,7 +77,8 @@ class FileArchives:
         return listings
 
     async def _receive(self, project: str, digest: str, sent: bytes | None, *, store: bool) -> Listing:
-        blobs, listing = self._context.blobs, self._listings.get(digest)
+        blobs = self._context.blobs
+        listing = self._listings.get(digest)
         if sent is not None:  # before the cache, because the bytes are the proof that the caller has the archive
             check_packed_size(len(sent))
             if await asyncio.to_thread(name_of, sent) != digest:
@@ -132,7 +134,8 @@ def _listing_of(data: bytes) -> Listing:
 
 
 def _contents_of(data: bytes, paths: Collection[str]) -> dict[str, bytes]:
-    unpacker, found = Unpacker.of(data), {}
+    unpacker = Unpacker.of(data)
+    found = {}
     for member in unpacker.listing.files.values():
         if member.path in paths:
             found[member.path] = b"".join(unpacker.content(member))

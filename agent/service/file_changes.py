@@ -54,7 +54,8 @@ class Comparison:
         return kept
 
     async def _between(self, before: Collection[str], after: Collection[str]) -> list[FileChange]:
-        old, new = frozenset(before).difference(after), frozenset(after).difference(before)
+        old = frozenset(before).difference(after)
+        new = frozenset(after).difference(before)
         if not old and not new:
             return []
         if (old, new) not in self._known:
@@ -98,8 +99,10 @@ async def changed_texts(
     sent: Mapping[str, bytes] | None = None,
 ) -> dict[str, tuple[str, str]]:
     """Return both versions of the first texts among some changes. sent: as for `contents`. Raises BlobError."""
-    paths, texts = [change.path for change in changes if _has_lines(change)][:TEXTS_MAX], {}
-    old, new = await archives.contents(before.values(), paths), await archives.contents(after.values(), paths, sent)
+    paths = [change.path for change in changes if _has_lines(change)][:TEXTS_MAX]
+    texts = {}
+    old = await archives.contents(before.values(), paths)
+    new = await archives.contents(after.values(), paths, sent)
     for path in paths:
         with suppress(UnicodeDecodeError):  # it is no text, and only named
             texts[f"{KEY}/{path}"] = old[path].decode(), new[path].decode()
@@ -108,7 +111,8 @@ async def changed_texts(
 
 def _has_lines(change: FileChange) -> bool:
     """Return whether a file has other content than before, and is small enough to be compared line by line."""
-    before, after = change.before, change.after
+    before = change.before
+    after = change.after
     if before is None or after is None:
         return False
     return before.digest != after.digest and max(before.size, after.size) <= TEXT_CHARACTERS_MAX

@@ -90,7 +90,10 @@ class Pipelines:
     """The use cases for pipelines."""
 
     def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
-        self._context, self._catalog, self._queries, self._runs = context, catalog, queries, runs
+        self._context = context
+        self._catalog = catalog
+        self._queries = queries
+        self._runs = runs
 
     # -- submit ----------------------------------------------------------------------------------------------------
 
@@ -109,7 +112,8 @@ class Pipelines:
         if request.check_dependencies:
             text = "check_dependencies is not available for pipelines, whose runs wait for each other"
             raise Refusal("invalid", text, 422)
-        context, at = self._context, request.scheduled_at or this_second(self._context)
+        context = self._context
+        at = request.scheduled_at or this_second(self._context)
         keys = self.scope_of((project, job), scope, depth, caller.rights)
         namespace_scope = cache(self._runs.scope)
         requests = {key: _without_values(request) for key in keys} | {(project, job): request}  # `given` is for all
@@ -120,7 +124,8 @@ class Pipelines:
         ids = {key: new_id() for key in keys}
         runs = tuple(self._run(key, run, ids, caller) for key, run in zip(keys, prepared, strict=True))
         key, keep_ms = request_key(context, request, project, caller)
-        scheduled_at_ms, pipeline = milliseconds(at), f"{PIPELINE}{new_id()}"
+        scheduled_at_ms = milliseconds(at)
+        pipeline = f"{PIPELINE}{new_id()}"
         own = prepared[keys.index((project, job))].bundle
         require_user(caller, project, own.namespace, own.job, request)
         what = f"run {ids[project, job]} of {project}/{own.namespace}/{job}, pipeline {pipeline}"
@@ -151,8 +156,10 @@ class Pipelines:
 
         rights: the caller must be an operator of every job.
         """
-        table, keys = self._context.replica.table, dict[JobKey, None]()
-        above, below = partial(job_links.upstreams, table), partial(job_links.downstreams, table)
+        table = self._context.replica.table
+        keys = dict[JobKey, None]()
+        above = partial(job_links.upstreams, table)
+        below = partial(job_links.downstreams, table)
         is_test = table.is_test(requested[0])
 
         def in_reach(found: Sequence[JobKey]) -> Sequence[JobKey]:
@@ -207,7 +214,8 @@ class Pipelines:
             if upstreams is not None and await asyncio.to_thread(
                 upstreams.reads_several, (bundle.project, name), at_ms
             ):
-                data, job = data_of(upstreams.reader.own, at_ms), bundle.job.name
+                data = data_of(upstreams.reader.own, at_ms)
+                job = bundle.job.name
                 days = f"--from {data.first} --to {data.last}" if data else "--from DAY --to DAY"
                 text = (
                     f"{job} reads the values of several ticks of {name}, and a pipeline runs {name} only once; "
@@ -254,7 +262,8 @@ class Pipelines:
         """Return the ids with this beginning of pipelines with a run within a reach, from table and history."""
         if len(prefix) < PREFIX_MIN:
             return []
-        replica, prefix = self._context.replica, prefix.lower()
+        replica = self._context.replica
+        prefix = prefix.lower()
         unfinished = [pipeline for pipeline in replica.table.pipelines if pipeline.startswith(prefix)]
         most = CANDIDATES_MAX + 1 if reach.everywhere else LOOKED_AT_MAX
         found = sorted({*unfinished, *await asyncio.to_thread(replica.history.find_pipelines, prefix, most)})
@@ -303,7 +312,8 @@ class Pipelines:
 
     async def cancel(self, pipeline: str, caller: Caller, *, teardown: bool = False) -> AcceptedPipeline:
         """Cancel all runs in one command. Raises Refusal("pipeline_final", "not_proven_stopped")."""
-        context, pipeline = self._context, await self.resolve(pipeline, Reach.of(caller.rights))
+        context = self._context
+        pipeline = await self.resolve(pipeline, Reach.of(caller.rights))
         if not caller.rights.everywhere(Role.OPERATOR):
             _require_operator(caller, [(run.project, run.namespace) for run in (await self._read(pipeline)).runs])
         if pipeline not in context.replica.table.pipelines:  # it is only in the history
@@ -349,7 +359,8 @@ class Pipelines:
             for member in _with_dependents(current.runs, {run.id})
             if member.id == run.id or member.state is not RunState.SUCCESS or not only_failed
         ]
-        own, again = {member.id for member in current.runs}, {member.id for member in selected}
+        own = {member.id for member in current.runs}
+        again = {member.id for member in selected}
         others = [
             (one.project, one.job) for one in whole.runs if one.id not in own and again.intersection(_awaited(one))
         ]

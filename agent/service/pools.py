@@ -60,8 +60,11 @@ class Pools:
 
     def list(self, project: str) -> Sequence[PoolView]:
         """Return the pools of a project, and those that its instances name in vain. Raises Refusal."""
-        row, table = self._project(project), self._context.replica.table
-        slots, waiting, taken = row.slots, waiting_for_pools(table), table.taken.slots
+        row = self._project(project)
+        table = self._context.replica.table
+        slots = row.slots
+        waiting = waiting_for_pools(table)
+        taken = table.taken.slots
         named = {name for owner, name in waiting if owner == project}
         set_by = {name: PoolSizeView(size.who, moment(size.at_ms), size.why) for name, size in row.sizes.items()}
         return [

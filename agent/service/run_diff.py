@@ -103,12 +103,16 @@ def compare(before: Side, after: Side, files: FileDifferences = NO_FILES) -> Dif
         )
         for part in sorted({*before.unavailable, *after.unavailable})
     }
-    facts, facts_after = dict(_facts(before, unavailable)), dict(_facts(after, unavailable))
-    texts, texts_after = dict(_texts(before, unavailable)), dict(_texts(after, unavailable))
+    facts = dict(_facts(before, unavailable))
+    facts_after = dict(_facts(after, unavailable))
+    texts = dict(_texts(before, unavailable))
+    texts_after = dict(_texts(after, unavailable))
     for what, old, new in files.values:
-        facts[what], facts_after[what] = old, new
+        facts[what] = old
+        facts_after[what] = new
     for name, (old, new) in files.texts.items():
-        texts[name], texts_after[name] = old, new
+        texts[name] = old
+        texts_after[name] = new
     return DiffAnswer(
         run=after.run.id,
         against=before.run.id,
@@ -133,7 +137,8 @@ def _facts(side: Side, unavailable: Mapping[str, str]) -> Iterator[tuple[str, An
     if side.bundle is not None and SPEC not in unavailable:
         yield from ((f"params.{name}", value) for name, value in side.bundle.params.items())
     for instance in run.instances:
-        last, name = instance.last, instance.plan.name
+        last = instance.last
+        name = instance.plan.name
         yield from ((f"{name}.state", instance.state), (f"{name}.attempts", instance.number))
         if instance.plan.item_of:
             yield f"{name}.item", instance.plan.item

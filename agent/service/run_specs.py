@@ -42,7 +42,10 @@ class RunSpecs:
     """The use case."""
 
     def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
-        self._context, self._catalog, self._queries, self._runs = context, catalog, queries, runs
+        self._context = context
+        self._catalog = catalog
+        self._queries = queries
+        self._runs = runs
 
     async def compare(self, run_id: str, rights: Rights = ALL) -> RunSpecAnswer:
         """Compare a run's spec with the applied job. Config and params of the run's request make no difference.

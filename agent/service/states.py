@@ -39,21 +39,26 @@ class States:
     """The use cases. They raise Refusal."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._catalog = context, catalog
+        self._context = context
+        self._catalog = catalog
 
     async def of_job(self, project: str, name: str) -> StateValueView:
         """Return the state of an applied job."""
-        job, row = await self._job(project, name), self._row(f"{project}/{name}")
-        value, at = state.present(job, state.decoded(row.value)), None if row.at_ms is None else moment(row.at_ms)
+        job = await self._job(project, name)
+        row = self._row(f"{project}/{name}")
+        value = state.present(job, state.decoded(row.value))
+        at = None if row.at_ms is None else moment(row.at_ms)
         return StateValueView(value=value, version=row.version, run=row.run or None, updated_at=at)
 
     async def set_job(self, project: str, name: str, value: state.State, version: int, caller: Caller) -> None:
         """Replace a version of a job's state. Missing keys get their first values."""
-        context, why = self._context, one_line(caller.why)
+        context = self._context
+        why = one_line(caller.why)
         _check(state.present(await self._job(project, name), {}), value)
         if not why:
             raise Refusal("invalid", "reason: expected a text, which the audit log keeps", 422)
-        by, key = caller.by(context.agent), f"{project}/{name}"
+        by = caller.by(context.agent)
+        key = f"{project}/{name}"
         await context.propose(c.PutState(context.now_ms(), key, version, state.encoded(value), None, by, why))
 
     def of_asset(self, run: Run, asset: str) -> state.State:

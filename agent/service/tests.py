@@ -67,7 +67,8 @@ class Tests:
         if context.tests is None:
             text = "this cluster runs no tests; allow them with the setting `tests = true` of the agents"
             raise Refusal("tests_not_allowed", text, 403)
-        rights, team = caller.rights, ""
+        rights = caller.rights
+        team = ""
         if not rights.everywhere(Role.USER):
             if tested := tested_project(project):
                 raise Refusal("invalid", f"project: {project} is the project of a test; name {tested}", 422)
@@ -78,7 +79,8 @@ class Tests:
         owner = "" if rights.allows_project(Role.USER, project) else caller.principal
         command = c.PutTestProject(context.now_ms(), name, until_ms, caller.by(context.agent), owner, team)
         applied = await context.propose(command)
-        rows, folder = context.replica.table.rows, None
+        rows = context.replica.table.rows
+        folder = None
         if len(rows.agents) == 1:
             users = None
             if rows.access.namespaces is not None:

@@ -32,16 +32,19 @@ class ValueReaders:
     """The readers of values. They are remembered until a job changes."""
 
     def __init__(self, catalog: Catalog) -> None:
-        self._catalog, self._job_changes = catalog, -1
+        self._catalog = catalog
+        self._job_changes = -1
         self._known: dict[_Tick, list[_Tick]] = {}
 
     async def demand(self, held: Held) -> Demand:
         """Return how much a value is still wanted."""
         table = self._catalog.table
         if self._job_changes != table.job_changes or len(self._known) > KNOWN_MAX:
-            self._job_changes, self._known = table.job_changes, {}
+            self._job_changes = table.job_changes
+            self._known = {}
         job = job_names.meant(table, f"{held.project}/{held.job}").partition("/")[2]
-        tick, known = (held.project, job, held.tick_ms), self._known
+        tick = (held.project, job, held.tick_ms)
+        known = self._known
         if (state := state_of(table, *tick)) is TickState.MARKED_FAILED:
             return Demand.SPENT
         if state is not TickState.SUCCESS:  # a repair keeps the values of successful steps
@@ -55,7 +58,9 @@ class ValueReaders:
         return max(map(self._demand_of, known.get(tick, ())), default=Demand.OPEN)
 
     async def _readers(self, key: JobKey, tick_ms: int) -> list[_Tick]:
-        table, jobs, found = self._catalog.table, self._catalog.readers(), list[_Tick]()
+        table = self._catalog.table
+        jobs = self._catalog.readers()
+        found = list[_Tick]()
         for reader in job_links.downstreams(table, key):
             job = await jobs.of_job(reader)
             if job is None or key not in map(upstream_keys(table, job.own.bundle).get, job.own.bundle.job.inputs or ()):

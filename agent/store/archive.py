@@ -109,7 +109,8 @@ class Archive:
         self.url = url.rstrip("/")
         self._fs: Any = fs
         self._root = str(root).rstrip("/")
-        self._cluster, self._generation = cluster, generation
+        self._cluster = cluster
+        self._generation = generation
         self.id = hashlib.sha256(f"{self.url}/{cluster}/{generation}".encode()).digest()[:8]
         protocols = {fs.protocol} if isinstance(fs.protocol, str) else set(fs.protocol)
         self._flat = not _FLAT.isdisjoint(protocols)
@@ -121,7 +122,8 @@ class Archive:
         Raises ArchiveAway: nothing counts as archived, and the call may succeed later. Raises LogsError for this
         agent's disk.
         """
-        manifest, sent = described(directory), 0
+        manifest = described(directory)
+        sent = 0
         path = self._path(key, self._generation)
         archived = self._found(path)
         if archived is None or archived.manifest != manifest:
@@ -298,7 +300,8 @@ def _files(directory: Path) -> list[Path]:
 
 
 def _segment(path: Path) -> Segment:
-    digest, size = hashlib.sha256(), 0
+    digest = hashlib.sha256()
+    size = 0
     try:
         with path.open("rb") as file:
             while chunk := file.read(_CHUNK_BYTES):

@@ -85,7 +85,8 @@ class BlobStore:
             max_bytes: maximum size of one blob.
             fsync: makes an open file or directory durable.
         """
-        self.root, self.packs = root, packs
+        self.root = root
+        self.packs = packs
         self._max_bytes = max_bytes
         self._fsync = fsync
         self._failure: str | None = None

@@ -73,8 +73,11 @@ class FinishedBlobs:
 
     def __init__(self, history: History, blobs: BlobStore, roots_of: Callable[[HistoryRow], Iterable[Root]]) -> None:
         """Open or create the index. roots_of: returns the blobs that a finished run references directly."""
-        self._history, self._blobs, self._roots_of = history, blobs, roots_of
-        self.lasting, self.behind = blobs.packs(), False
+        self._history = history
+        self._blobs = blobs
+        self._roots_of = roots_of
+        self.lasting = blobs.packs()
+        self.behind = False
         self._path = blobs.root / FILE if self.lasting else blobs.temporary / f"named.{os.urandom(8).hex()}"
         self._unsettled: dict[Root, int] = {}
         self._checked = START  # how far this round has checked runs again
@@ -136,7 +139,8 @@ class FinishedBlobs:
         They do not count for that bound.
         """
         history = self._history
-        pruned, last = history.pruned(), history.last()
+        pruned = history.pruned()
+        last = history.last()
         gaps = history.missing  # after `last`, so that any later gap is behind it
         self._begin = pruned[0]
         self._unsettled = {root: index for root, index in self._unsettled.items() if index >= self._begin}
@@ -154,7 +158,8 @@ class FinishedBlobs:
 
     def _read_unread(self, last: Position, resolve: Resolve, unsettled_max: int) -> list[tuple[Position, Position]]:
         """Read the unread runs up to `last`, as far as the bounds allow. Returns the ranges that are left."""
-        rest, count = [], 0
+        rest = []
+        count = 0
         for after, to in self._unread:
             at = after
             for rows in self._rows(after, min(to, last)):
@@ -162,7 +167,8 @@ class FinishedBlobs:
                     rest.append((at, min(to, last)))
                     break
                 self._take(self._named_by(rows), resolve)
-                at, count = rows[-1].position, count + len(rows)
+                at = rows[-1].position
+                count = count + len(rows)
         return rest
 
     def __contains__(self, digest: object) -> bool:
@@ -185,17 +191,20 @@ class FinishedBlobs:
 
         A part is larger while blobs are missing. A small store is compared completely.
         """
-        absent, unnamed = set[str](), set[str]()
+        absent = set[str]()
+        unnamed = set[str]()
         left = COMPARED
         for _ in PREFIXES:
-            prefix, self._prefix = PREFIXES[self._prefix], (self._prefix + 1) % len(PREFIXES)
+            prefix = PREFIXES[self._prefix]
+            self._prefix = (self._prefix + 1) % len(PREFIXES)
             first = bytes.fromhex(prefix)
             ((text,),) = self._query(
                 "SELECT lower(group_concat(hex(digest), ' ')) FROM named "
                 "WHERE digest BETWEEN ? AND ? AND +log_index >= ?",
                 *(first, first + b"\xff" * 32, self._begin),
             )
-            named, there = set((text or "").split()), set(self._blobs.names(prefix))
+            named = set((text or "").split())
+            there = set(self._blobs.names(prefix))
             absent |= named - there
             unnamed |= there - named
             left -= len(there) if named <= there else 0
@@ -215,7 +224,8 @@ class FinishedBlobs:
         def left(index: int) -> int:
             nonlocal size, begin
             rows = self._query("SELECT digest, size FROM named WHERE log_index >= ? AND log_index < ?", begin, index)
-            size, begin = size - sum(one for digest, one in rows if digest.hex() not in others), index
+            size = size - sum(one for digest, one in rows if digest.hex() not in others)
+            begin = index
             return int(size)
 
         return left

@@ -289,7 +289,8 @@ class Journal(Closeable):
 
     def _roll_back(self) -> None:
         self._names |= self._forgotten  # their removal is undone
-        self._open, self._last = {}, None
+        self._open = {}
+        self._last = None
         if self._database.in_transaction:
             self._database.execute("ROLLBACK")
 
@@ -324,15 +325,20 @@ def _crc(*columns: Any) -> int:
     for value in columns:
         match value:
             case None:
-                tag, data = b"n", b""
+                tag = b"n"
+                data = b""
             case bytes():
-                tag, data = b"b", value
+                tag = b"b"
+                data = value
             case str():
-                tag, data = b"s", value.encode()
+                tag = b"s"
+                data = value.encode()
             case int():
-                tag, data = b"i", struct.pack("<q", value)
+                tag = b"i"
+                data = struct.pack("<q", value)
             case float():
-                tag, data = b"f", struct.pack("<d", value)
+                tag = b"f"
+                data = struct.pack("<d", value)
             case _:
                 raise TypeError(f"{type(value).__name__} is not a value of the journal")
         crc = crc32c(data, crc32c(tag + struct.pack("<Q", len(data)), crc))

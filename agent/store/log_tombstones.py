@@ -32,7 +32,8 @@ class LogTombstones:
     """The records in the file `path`. A record is on disk before `note` returns."""
 
     def __init__(self, path: Path, max_bytes: int = FILE_BYTES_MAX) -> None:
-        self._path, self._max_bytes = path, max_bytes
+        self._path = path
+        self._max_bytes = max_bytes
 
     @property
     def _aside(self) -> Path:

@@ -59,7 +59,9 @@ class LogStore:
 
     def __init__(self, root: Path, *, packs: Callable[[], bool] = lambda: False) -> None:
         """packs: returns whether the pack may be written, which earlier releases cannot read."""
-        self._root, self._large, self.packs = root, root / ".large", packs
+        self._root = root
+        self._large = root / ".large"
+        self.packs = packs
         with _errors(root):
             self._pack = LogPack(root / "pack.db")
         self._readers = Counter[AttemptKey]()  # their logs do not move
@@ -215,7 +217,8 @@ class LogStore:
             size += len(output or b"")
             if size >= _BATCH_BYTES:
                 self._move(batch)
-                batch, size = [], 0
+                batch = []
+                size = 0
         if batch:
             self._move(batch)
 

@@ -45,7 +45,8 @@ class Needs:
 
 async def demands(values: Iterable[Held], size: int, demand: DemandOf) -> dict[str, Demand]:
     """Return the demand for values by their ids, oldest first, until each namespace has spent ones of a size."""
-    found, spent = {}, Counter[tuple[str, str]]()
+    found = {}
+    spent = Counter[tuple[str, str]]()
     async for held in in_slices(sorted(values, key=lambda held: held.at_ms)):
         if not held.spare and spent[held.project, held.namespace] < size:
             found[held.id] = await demand(held)
@@ -72,13 +73,15 @@ def evicted(
     def demand(held: Held) -> Demand:
         return (wanted or {}).get(held.id, Demand.AWAITED)
 
-    values, found = sorted(values, key=lambda held: (held.spare, -held.at_ms)), []
+    values = sorted(values, key=lambda held: (held.spare, -held.at_ms))
+    found = []
     while size > 0 and values and values[-1].spare:
         found.append(values.pop())
         size -= found[-1].size
     if new is not None and new.spare:
         return found
-    used, spare = Counter[tuple[str, str]](), defaultdict[tuple[str, str], list[Held]](list)
+    used = Counter[tuple[str, str]]()
+    spare = defaultdict[tuple[str, str], list[Held]](list)
     for held in sorted(values, key=lambda held: (demand(held), held.at_ms), reverse=True):
         used[held.project, held.namespace] += held.size
         if not is_needed(held):

@@ -28,7 +28,8 @@ class ValueStore:
 
     def load(self) -> list[Held]:
         """Return the complete values, and delete what a crash has left of others."""
-        paths, found = {*self._folder.glob("*")}, []
+        paths = {*self._folder.glob("*")}
+        found = []
         for path in [path for path in paths if path.suffix == ".json"]:
             with suppress(ValueError, FileNotFoundError):
                 held = msgspec.json.decode(path.read_bytes(), type=Held)

@@ -114,7 +114,8 @@ class Expectation:
     def of_items(self, count: int) -> list[Expectation]:
         """Return the same expectation of each item of its task. Without items it is still that of the task."""
         assert self.address is not None
-        job, task = self.address.job, self.address.name
+        job = self.address.job
+        task = self.address.name
         return [
             replace(self, address=Address(job, f"{task}.{number}"), label=f"{self.subject}.{number} {self.key}")
             for number in range(count)

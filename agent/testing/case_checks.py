@@ -39,7 +39,8 @@ class CaseChecks:
         return found
 
     def _values(self, case: Case, job: IndexedJob) -> Iterator[Problem]:
-        values, declared = case.with_, job.spec.params
+        values = case.with_
+        declared = job.spec.params
         _made, wrong = params.values(declared, values.params)
         for name, message in wrong.items():
             yield case.problem(f"with.params.{name}", message.partition(": --param")[0])
@@ -113,7 +114,8 @@ class CaseChecks:
                 yield case.problem(f"{key}.{label}", message + nearest(address.name, instances))
 
     def _input(self, case: Case, label: str, address: Address) -> Iterator[Problem]:
-        name, known = address.name.removeprefix(INPUT), self._index.job(address.job).spec.inputs or ()
+        name = address.name.removeprefix(INPUT)
+        known = self._index.job(address.job).spec.inputs or ()
         if name not in known:
             message = f"the job {address.job} has no input {shorten(name)}{nearest(name, known)}"
             yield case.problem(f"given.{label}", message)

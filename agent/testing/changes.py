@@ -68,7 +68,8 @@ def _changed_paths(root: Path, base: str) -> set[Path]:
 
 def _changed_names(index: JobIndex, cases: Iterable[Case], paths: Collection[Path]) -> set[str]:
     """Return the changed files of the project by their names in it. A link has changed if its target has."""
-    folder, root = index.folder, index.folder.root.resolve()
+    folder = index.folder
+    root = index.folder.root.resolve()
     assert folder.project is not None
     bases = [root, *((root / path).resolve() for space in folder.project.namespaces for path in space.paths)]
     found = {os.path.relpath(path, root) for path in paths if any(map(path.is_relative_to, bases))}
@@ -80,7 +81,8 @@ def _changed_names(index: JobIndex, cases: Iterable[Case], paths: Collection[Pat
 
 def _with_changed_entries(index: JobIndex, paths: set[Path]) -> tuple[set[str], set[str]]:
     """Return the jobs with one of these changed paths in an entry of `files`, and the names of those paths."""
-    packer, root = index.folder.packer, index.folder.root.resolve()
+    packer = index.folder.packer
+    root = index.folder.root.resolve()
     removed = [path for path in paths if not os.path.lexists(path)]
     changed: dict[tuple[Path, str], set[Path]] = {}  # by entry, which many jobs can share
     jobs = set()

@@ -134,7 +134,8 @@ class Comparison:
                 self.differ(expected, key, f"expected an empty mapping, got {shown(actual)}")
         elif isinstance(actual, Mapping):
             for name, entry in expected.entries.items():
-                value, path = actual.get(name, _MISSING), f"{key}.{name}"
+                value = actual.get(name, _MISSING)
+                path = f"{key}.{name}"
                 if value is _MISSING and not is_null(entry.value):
                     self.differ(entry.value, path, f"there is none{nearest(name, map(str, actual))}")
                 elif value is not _MISSING:
@@ -237,7 +238,8 @@ def _is_number(text: str, actual: object) -> bool:
 
 def _is_within(text: str, actual: str) -> bool:
     for scale in _SCALES:
-        ends, value = _range(text, scale), _read(actual, scale)
+        ends = _range(text, scale)
+        value = _read(actual, scale)
         if ends is not None and value is not None:
             low, high = ends
             return (low is None or low <= value) and (high is None or value <= high)

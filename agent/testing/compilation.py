@@ -155,7 +155,8 @@ class Compilation:
         """Return the instance to render, and its value if it is one of a task with `for_each`, such as `load.0`."""
         if (found := item_of(self._bundle.job, name)) is None:
             return name, None
-        (task, number), items = found, self._items(found[0])
+        task, number = found
+        items = self._items(found[0])
         if items is None:
             raise ValueError(f"the values of for_each are known only in a run, so there is no {name}")
         if number >= len(items):
@@ -193,7 +194,8 @@ class Compilation:
 
     def _result(self, name: str) -> Result:
         """Return the last result that the test gives to an instance, or to its task if it is an item."""
-        job, given = self._case.job, self._case.given
+        job = self._case.job
+        given = self._case.given
         results = given.get(Address(job, name), given.get(Address(job, self._index.in_job(job, name))))
         return results[-1] if isinstance(results, tuple) else Result()
 
@@ -207,7 +209,8 @@ class Compilation:
     def _results(self, task: str) -> Iterator[dict[str, object]]:
         for number, item in enumerate(self._items(task) or ()):
             name = f"{task}.{number}"
-            code, skipping = self._result(name).exit_code, tasks_of(self._bundle.job)[task].skip_exit_code
+            code = self._result(name).exit_code
+            skipping = tasks_of(self._bundle.job)[task].skip_exit_code
             state = "skipped" if code in skipping else "failed" if code else "success"
             outputs, left = ({}, self._outputs_of(name)) if code else (self._outputs_of(name), {})
             yield {"item": json.loads(item), "state": state, "outputs": outputs, "left": left}
@@ -215,7 +218,8 @@ class Compilation:
     @cached_property
     def _resources(self) -> Resources:
         def of(name: str) -> Resources:
-            assets, task = self._job.source.file.assets, self._instance(name)
+            assets = self._job.source.file.assets
+            task = self._instance(name)
             return run_resources(self._bundle, task, self._case.at, self._secrets, assets, self._outputs(name))
 
         return with_declared(self._bundle, list(map(of, tasks_of(self._bundle.job))), self._case.at)
@@ -242,7 +246,8 @@ class Compilation:
         written = {dependency.job.removeprefix(f"{project}/") for dependency in self._bundle.job.dependencies}
         if name not in written and f"{project}/{name}" not in self._index.upstreams(self._case.job):
             return None
-        job, at_ms = self._index.job(name), milliseconds(self._case.at)
+        job = self._index.job(name)
+        at_ms = milliseconds(self._case.at)
         spec = self._index.with_ticks(job.spec)
         try:
             waits = self._bundle.job.behavior.wait_for_window

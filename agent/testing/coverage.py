@@ -45,7 +45,8 @@ def coverage_of(index: JobIndex, cases: Iterable[Case], outcomes: Iterable[Outco
             tested |= {job.spec.name for job in jobs_of(index, case)} if case.scope is not Scope.NONE else set()
         except SpecError:
             continue
-    never_failed, never_ran = [], []
+    never_failed = []
+    never_ran = []
     ran = {name for outcome in outcomes for name in outcome.ran}
     for name in sorted(tested):
         try:

@@ -130,7 +130,8 @@ class JobIndex:
     @cached_property
     def graph(self) -> JobGraph:
         """The dependencies between the jobs, with those that follow from queries. Jobs with errors have none."""
-        jobs, resources = {}, {}
+        jobs = {}
+        resources = {}
         for name in self.names:
             try:
                 found = self.job(name)

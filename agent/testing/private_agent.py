@@ -69,7 +69,8 @@ class PrivateAgent:
     def url(self) -> str:
         """The address of the agent, once it is ready. Raises Unreachable if it does not start."""
         until_s = time.monotonic() + START_S
-        file, client = self.folder / AGENT_FILE, None
+        file = self.folder / AGENT_FILE
+        client = None
         while not self._url:
             if self._guardian.poll() is not None or time.monotonic() > until_s:
                 lines = (self.folder / LOG_FILE).read_text(errors="replace").splitlines()[-_LOG_LINES:]

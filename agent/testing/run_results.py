@@ -63,7 +63,8 @@ class RunResults:
 
     def value(self, expectation: Expectation) -> object:
         """Return the actual value for an expectation that needs a run."""
-        address, key = expectation.address, expectation.key
+        address = expectation.address
+        key = expectation.key
         if address is None:
             return self._value_of_test(key)
         if address.name.startswith(FILE):

@@ -90,7 +90,8 @@ def _carry_out(engine: Engine, index: JobIndex, case: Case, sandbox: Sandbox, un
     differences = _differences(index, case, sandbox.folder, results) + unexpected_failure(case, state)
     executors, notes = _executors(index, sandbox, runs)
     broken = results.breakdowns() - {_text_of(one.value) for one in case.expect if one.key == "reason"}
-    replaced, ran = _started(sandbox, runs, real=False), _started(sandbox, runs, real=True)
+    replaced = _started(sandbox, runs, real=False)
+    ran = _started(sandbox, runs, real=True)
     passed = Outcome(case, State.PASSED, engine=executors, notes=tuple(notes), replaced=replaced, ran=ran)
     if not differences and not broken:
         return passed
@@ -206,7 +207,8 @@ def _executors(index: JobIndex, sandbox: Sandbox, runs: dict[str, dict[str, Any]
     for job in sandbox.jobs:
         wanted = {planned.name: planned.executor for planned in index.instances(job.spec.name)}
         for instance in runs.get(job.spec.name, {}).get("instances", ()):
-            name, executor = instance["name"], instance["executor"]
+            name = instance["name"]
+            executor = instance["executor"]
             if sandbox.is_real(job.spec.name, name) and instance["attempts"] and instance["items"] is None:
                 used[executor] = None
                 name = instance["item_of"] or name

@@ -37,7 +37,8 @@ def _in_environment(case: Case, environment: Environment) -> Case:
     values = case.with_
     if values.environment not in ("", environment.name):
         return replace(case, skip=case.skip or f"it is for `--environment {values.environment}`")
-    variables, secrets = {**environment.variables, **values.variables}, {**environment.secrets, **values.secrets}
+    variables = {**environment.variables, **values.variables}
+    secrets = {**environment.secrets, **values.secrets}
     return replace(case, with_=replace(values, variables=variables, secrets=secrets))
 
 
@@ -72,7 +73,8 @@ class Runner:
         self._environment = environment
         self._clients = clients
         self._at_a_time = at_a_time
-        self._keep, self._plain = keep, plain
+        self._keep = keep
+        self._plain = plain
         self.kept: PrivateAgent | None = None  # a private agent that keeps running, because a test has failed
 
     def run(self, cases: Sequence[Case]) -> Generator[Outcome, None, None]:
@@ -113,7 +115,8 @@ class Runner:
 
             yield ready
             if engine is not None and engine.kept:
-                agent.keeps, self.kept = True, agent
+                agent.keeps = True
+                self.kept = agent
 
     def _executors(self, cases: Sequence[Case]) -> tuple[list[str], str]:
         """Return the executors that a private agent needs, and what stands in for others."""

@@ -35,7 +35,8 @@ class NotPossible(PrimeError):
 
 def jobs_of(index: JobIndex, case: Case) -> list[IndexedJob]:
     """Return the jobs that a test runs, its own first. Raises SpecError if one has errors."""
-    start, found = (index.project, case.job), [(index.project, case.job)]
+    start = (index.project, case.job)
+    found = [(index.project, case.job)]
 
     def own(keys: Iterable[JobKey]) -> list[JobKey]:
         return [key for key in keys if key[0] == index.project and key[1] in index.names]
@@ -97,7 +98,8 @@ class Sandbox:
             if refused.status != HTTPStatus.BAD_REQUEST:
                 raise
             made = self.client.post(["tests"], sent)  # agents of 0.4.0 refuse these keys
-        self.name, self.folder = made["project"], made["dir"] or ""
+        self.name = made["project"]
+        self.folder = made["dir"] or ""
         return self
 
     def __exit__(self, *_error: object) -> None:
@@ -115,7 +117,8 @@ class Sandbox:
 
         Raises Refused, and NotPossible if the test needs something that it cannot have.
         """
-        values, expected = self._case.with_, self._case.expect
+        values = self._case.with_
+        expected = self._case.expect
         reads = any(one.address is not None and one.address.name.startswith(FILE) for one in expected)
         if (values.files or reads) and not (self.folder and Path(self.folder).is_dir()):
             raise NotPossible(NO_FOLDER)
@@ -123,7 +126,8 @@ class Sandbox:
             file = Path(self.folder, name)
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text(self._text(text))
-        folder, project = self._project(), ["projects", self.name]
+        folder = self._project()
+        project = ["projects", self.name]
         self.client.put(project, project_body(folder))
         if folder.plugin_files:
             plugins = [{"path": file, "yaml": text} for file, text in folder.plugin_files]
@@ -141,7 +145,8 @@ class Sandbox:
 
     def submit(self) -> dict[str, Any]:
         """Start the run or the pipeline of the test, and return the response."""
-        case, values = self._case, self._case.with_
+        case = self._case
+        values = self._case.with_
         kind = "runs" if case.scope is Scope.JOB else "pipelines"
         body: dict[str, Any] = {
             "scheduled_at": case.at.isoformat(),

@@ -62,7 +62,8 @@ class ShortCollections:
         if phase != "stop" or info["generation"] != OLDEST:
             return
         if self._includes_all:
-            self._blocks, self._includes_all = sys.getallocatedblocks(), False
+            self._blocks = sys.getallocatedblocks()
+            self._includes_all = False
             gc.freeze()
         elif self._has_doubled():
             self._includes_all = True
@@ -73,7 +74,8 @@ class ShortCollections:
     def _has_doubled(self) -> bool:
         if self._clock() < self._compare_s:
             return False
-        self._compare_s, blocks = self._clock() + COMPARE_S, sys.getallocatedblocks()
+        self._compare_s = self._clock() + COMPARE_S
+        blocks = sys.getallocatedblocks()
         self._blocks = self._blocks or blocks
         return blocks > 2 * self._blocks
 
@@ -81,7 +83,8 @@ class ShortCollections:
 @contextmanager
 def short_collections(clock: Callable[[], float] = time.monotonic) -> Iterator[None]:
     """Use `ShortCollections` during the block."""
-    thresholds, callback = gc.get_threshold(), ShortCollections(clock)
+    thresholds = gc.get_threshold()
+    callback = ShortCollections(clock)
     gc.set_threshold(*thresholds[:OLDEST], FULL_EVERY)
     gc.callbacks.append(callback)
     try:

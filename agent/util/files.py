@@ -13,7 +13,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-_OWNER, _USER, _GROUP, _MASK, _OTHERS = 0x01, 0x02, 0x04, 0x10, 0x20  # tags of linux/posix_acl.h
+# tags of linux/posix_acl.h
+_OWNER = 0x01
+_USER = 0x02
+_GROUP = 0x04
+_MASK = 0x10
+_OTHERS = 0x20
 _RWX: Final = 7
 
 

@@ -79,9 +79,11 @@ class _Entry:
 
 def _read(text: str) -> _Entry | None:
     """Return an entry, None if the text is not one."""
-    hosts, port = text.strip(), None
+    hosts = text.strip()
+    port = None
     if found := _WITH_PORT.fullmatch(hosts):
-        hosts, port = found[1], int(found[2])
+        hosts = found[1]
+        port = int(found[2])
         if not 0 < port <= PORT_MAX:
             return None
     with suppress(ValueError):

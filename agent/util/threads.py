@@ -45,7 +45,8 @@ class Threads:
                 result.set_result(value)
 
         def run() -> None:
-            value, failed = None, None
+            value = None
+            failed = None
             try:
                 value = work()
             except BaseException as error:

@@ -23,7 +23,8 @@ class Longest:
         period = int(now_s / PERIOD_S)
         if period != self._period:
             self._before_s = self._this_s if period == self._period + 1 else 0.0
-            self._period, self._this_s = period, 0.0
+            self._period = period
+            self._this_s = 0.0
         self._this_s = max(self._this_s, duration_s)
         return max(self._this_s, self._before_s)
 

@@ -41,7 +41,8 @@ class AttemptFolder:
         with _PARENTS:
             self.directory.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             self.directory.mkdir(mode=0o700, exist_ok=True)
-        into, out = self.directory / "in", self.directory / "out"
+        into = self.directory / "in"
+        out = self.directory / "out"
         for folder, mode in ((self.directory, 0o700 if closed else 0o755), (into, 0o755), (out, 0o777)):
             folder.mkdir(exist_ok=True)
             folder.chmod(mode)  # independent of the agent's umask
@@ -65,7 +66,8 @@ class AttemptFolder:
 
         assets: the paths that `fill` has written. The plugin may have got new ones since the job was applied.
         """
-        into, unpacker = self.directory / "in", Unpacker(archive)
+        into = self.directory / "in"
+        unpacker = Unpacker(archive)
         for message in files_problems({entry: unpacker.listing}, assets):
             raise ArchiveError(f"files: {message}")
         for name in sorted(unpacker.listing.folders):
@@ -137,7 +139,8 @@ def _tar_parts(name: str, path: PurePosixPath, folder: int | None = None) -> Ite
                 yield from _tar_parts(inner, path / inner, found)
         else:
             entry = tarfile.TarInfo(str(path))
-            entry.size, entry.mode = status.st_size, status.st_mode & 0o777
+            entry.size = status.st_size
+            entry.mode = status.st_mode & 0o777
             yield entry.tobuf(tarfile.GNU_FORMAT)
             with os.fdopen(found, "rb", closefd=False) as file:
                 while piece := file.read(PIECE_BYTES):

@@ -37,8 +37,10 @@ class AttemptRecords:
             clock_ms: returns the time for ends without one, in milliseconds since the epoch.
             boot_id: identifies the boot that start deadlines belong to.
         """
-        self._journal, self._journaled = journal, journaled
-        self._clock_ms, self._boot_id = clock_ms, boot_id
+        self._journal = journal
+        self._journaled = journaled
+        self._clock_ms = clock_ms
+        self._boot_id = boot_id
 
     async def intend(self, attempt: LocalAttempt, compiled: str | None, not_after_s: float) -> JournalEntry:
         """Record that an attempt is about to start, at `not_after_s` (CLOCK_BOOTTIME) at the latest."""
@@ -115,7 +117,9 @@ class AttemptRecords:
 
         Work that ended by itself before a stop reached it keeps its own result.
         """
-        started, reason, message = attempt.started, outcome.reason, attempt.without_secrets(outcome.message)
+        started = attempt.started
+        reason = outcome.reason
+        message = attempt.without_secrets(outcome.message)
         stop_sent = attempt.stopping or attempt.fenced
         attempt.interrupted = stop_sent if outcome.stopped is None else outcome.stopped
         if attempt.interrupted and attempt.fenced:

@@ -86,10 +86,19 @@ class AttemptRunner:
         kept: KeptFolders,
         renderer: Renderer,
     ) -> None:
-        self.replica, self._records, self._workspaces, self._kept = replica, records, workspaces, kept
-        self._executors, self._preparer, self._reporter = executors, preparer, reporter
-        self._logs, self._settings, self._lease, self._keyring = logs, settings, lease, renderer.keyring
-        self._states, self._questions = RunStates(replica, renderer), Questions(replica, renderer)
+        self.replica = replica
+        self._records = records
+        self._workspaces = workspaces
+        self._kept = kept
+        self._executors = executors
+        self._preparer = preparer
+        self._reporter = reporter
+        self._logs = logs
+        self._settings = settings
+        self._lease = lease
+        self._keyring = renderer.keyring
+        self._states = RunStates(replica, renderer)
+        self._questions = Questions(replica, renderer)
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)
         self._ignores_case = ignores_case(settings.attempts.parent)
         self.starts = 0
@@ -316,7 +325,8 @@ class AttemptRunner:
 
     async def _fetch_blobs(self, attempt: LocalAttempt) -> None:
         """Fetch the blobs with which an attempt is rendered, unless they are here. Raises BlobError, NoInput."""
-        network, run = self._reporter.network, self.replica.table.rows.runs.get(attempt.run_id)
+        network = self._reporter.network
+        run = self.replica.table.rows.runs.get(attempt.run_id)
         if network is None or run is None:
             return
         await network.fetch_whole("bundle", run.bundle, read=True)
@@ -360,9 +370,11 @@ class AttemptRunner:
             refuse_twin("steps", attempt.instance, (instance.plan.name for instance in run.instances))
             refuse_twin("namespaces", f"{run.project}/{run.namespace}", table.rows.kept)
         attempt.capability = attempt.capability or new_capability(attempt, self._keyring)
-        attempt.sealed, attempt.masks = self._preparer.secrets(table, run), table.rows.limits.mask_secrets
+        attempt.sealed = self._preparer.secrets(table, run)
+        attempt.masks = table.rows.limits.mask_secrets
         attempt.policy = policy_of(table.rows, run.project, run.namespace)
-        executor, access = self._executors.get(attempt.executor), table.rows.access
+        executor = self._executors.get(attempt.executor)
+        access = table.rows.access
         if attempt.user and executor is not None and (why := await user_refusal(executor, attempt.user, access)):
             where = f"the executor {attempt.executor} of the agent {self._settings.agent_id}"
             raise Blocked(f"the policy of its namespace has the user {attempt.user}, which {where} cannot use: {why}")

@@ -45,7 +45,8 @@ class UserChecks:
     """The checker of the policy's users. labels: those that keep work away which this agent would have to block."""
 
     def __init__(self, replica: Replica, executors: Mapping[str, Executor]) -> None:
-        self._replica, self._executors = replica, executors
+        self._replica = replica
+        self._executors = executors
         self.labels: dict[str, str] = {}
 
     async def run_forever(self, changed: Callable[[], None]) -> None:
@@ -66,10 +67,12 @@ class UserChecks:
         """Check all users of a policy. Return whether `labels` has changed."""
         policies = (access.namespaces or {}).values()
         used = {(kind, policy.run_as) for policy in policies if policy.run_as for kind in policy.executors}
-        before, labels = self.labels, dict[str, str]()
+        before = self.labels
+        labels = dict[str, str]()
         for kind, user in sorted(used):
             if kind in self._executors and len(labels) < LABELS_MAX:
-                label, why = refusal_label(kind, user), await user_refusal(self._executors[kind], user, access)
+                label = refusal_label(kind, user)
+                why = await user_refusal(self._executors[kind], user, access)
                 if why:
                     labels[label] = why
                 if why and why != before.get(label):

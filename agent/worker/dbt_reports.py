@@ -41,7 +41,8 @@ def read_report(
         return None, {}
     if not lines:
         return None, {}
-    masker, outputs = Masker(secrets()), parse_outputs(b'{"%s":%s}' % (RESULTS.encode(), lines[0]))
+    masker = Masker(secrets())
+    outputs = parse_outputs(b'{"%s":%s}' % (RESULTS.encode(), lines[0]))
     nodes = [_masked(msgspec.json.decode(line, type=Node), masker) for line in lines[1:]]
     return dbt_report.encode(nodes), outputs if outputs[RESULTS] else {}
 
@@ -62,7 +63,8 @@ async def store_report(report: bytes, outputs: bytes, values: Values, run: Run, 
         for offset in range(0, len(report), PIECE_BYTES):
             yield report[offset : offset + PIECE_BYTES]
 
-    salt, origin = randomness.token_hex(8), (run.project, run.namespace, run.job, run.id, run.scheduled_at_ms)
+    salt = randomness.token_hex(8)
+    origin = (run.project, run.namespace, run.job, run.id, run.scheduled_at_ms)
     held = await values.local.put(
         Held(dbt_report.value_id(run.id, salt), *origin, now_ms, len(report), spare=True), pieces()
     )

@@ -99,8 +99,13 @@ class Inputs:
     """The reader of the inputs of one attempt."""
 
     def __init__(self, replica: Replica, blobs: BlobStore, network: Network | None, run: Run, bundle: Bundle) -> None:
-        self._replica, self._blobs, self._network, self._run, self._bundle = replica, blobs, network, run, bundle
-        self._size, self._sources = 0, list[Source]()
+        self._replica = replica
+        self._blobs = blobs
+        self._network = network
+        self._run = run
+        self._bundle = bundle
+        self._size = 0
+        self._sources = list[Source]()
         self._shown = 0  # the bytes of JSON beside the files of values
         self._exact = False  # what is being read is for an argument of a function
 
@@ -127,7 +132,8 @@ class Inputs:
 
     async def _of_run(self, wanted: Wanted, name: str) -> _Result:
         """Return the entries for the steps of the attempt's own run, and for its item."""
-        run, self._exact = self._run, True
+        run = self._run
+        self._exact = True
         found: _Result = {"steps": {one: await self._of_step(run, self._step(one), "this run") for one in wanted.steps}}
         own = run.instance(name)
         if wanted.item and own is not None and own.plan.item_of:
@@ -159,11 +165,13 @@ class Inputs:
         return {"outputs": {}, "value": str(len(self._sources) - 1)}
 
     async def _ticks(self, name: str) -> list[_Result]:
-        run, table = self._run, self._replica.table
+        run = self._run
+        table = self._replica.table
         if (given := self._bundle.given.get(INPUT + name)) is not None:
             return [_given(run, result) for result in given]
         key = job_names.meant(table, job_names.known_as(table, f"{run.project}/{name}", run.created_at_ms))
-        job, plans = key.partition("/")[2], (gate.plan for gate in run.gates if gate.plan.kind is not GateKind.PAST)
+        job = key.partition("/")[2]
+        plans = (gate.plan for gate in run.gates if gate.plan.kind is not GateKind.PAST)
         gate = next((plan for plan in plans if job_names.meant(table, f"{plan.project}/{plan.job}") == key), None)
         lenient = gate is not None and gate.rule is not TriggerRule.ALL_SUCCESS
         if gate is not None and gate.kind is GateKind.RUN:
@@ -183,14 +191,16 @@ class Inputs:
 
         A manual run has no gate. That of a replay can have fewer or more ticks, or those of another timetable.
         """
-        table, at_ms = self._replica.table, self._run.scheduled_at_ms
+        table = self._replica.table
+        at_ms = self._run.scheduled_at_ms
         keys = upstream_keys(table, self._bundle, self._run.created_at_ms)
         reader = await Readers(table, self._windows).of_bundle(
             self._bundle, {n: k for n, k in keys.items() if k == key}
         )
         if key not in reader.links:  # a run with its own file can lack the dependency
             reader = replace(reader, links={key: Link(timeline_of(table, *key), await self._windows(key))})
-        is_scheduled, of_gate = gate is not None and not gate.replay, () if gate is None else gate.ticks_ms
+        is_scheduled = gate is not None and not gate.replay
+        of_gate = () if gate is None else gate.ticks_ms
         ticks: Sequence[int] = ()
         if self._bundle.job.behavior.wait_for_window or not is_scheduled:
             ticks = value_ticks(reader, await asyncio.to_thread(direct_read, reader, key, at_ms, TICKS_MAX))
@@ -203,7 +213,9 @@ class Inputs:
 
     async def _windows(self, key: JobKey) -> DataWindows | None:
         """Return the windows of an upstream job, None if it has no ticks."""
-        rows, (project, name), timeline = self._replica.table.rows, key, timeline_of(self._replica.table, *key)
+        rows = self._replica.table.rows
+        project, name = key
+        timeline = timeline_of(self._replica.table, *key)
         row = rows.jobs.get(project, {}).get(name)
         if row is None or not timeline.parts:
             return None
@@ -309,7 +321,8 @@ class Inputs:
                 raw = _raw_outputs(body_of(blob)[: header.tree])
                 self._size += header.tree
                 return {"outputs": raw}
-        entry, size = self._as_file(source), len(blob) if header.gone else header.tree
+        entry = self._as_file(source)
+        size = len(blob) if header.gone else header.tree
         if source.run != self._run.id and self._shown + size <= BYTES_MAX:  # for code that reads INPUTS_FILE itself
             self._shown += size
             entry["outputs"], _why = await asyncio.to_thread(explained_outputs, blob)

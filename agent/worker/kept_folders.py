@@ -66,8 +66,12 @@ class KeptFolders:
         root: Path | None,
     ) -> None:
         """Create a keeper. root: the keep directory; None = this agent has none."""
-        self._replica, self._renderer, self._network, self._executors = replica, renderer, network, executors
-        self._agent_id, self._root = agent_id, root
+        self._replica = replica
+        self._renderer = renderer
+        self._network = network
+        self._executors = executors
+        self._agent_id = agent_id
+        self._root = root
         self._errors: dict[str, str] = {}  # by key, why its folder could not be made
         self._of_tests: dict[str, Path] = {}
         self._archives = lru_cache(1024)(self._read_archives)
@@ -79,7 +83,8 @@ class KeptFolders:
     async def run_forever(self) -> None:
         """Make the folders that work waits for, and keep `labels` true. Ends when cancelled."""
         while True:
-            seen, self._errors = self._concerns(), {}
+            seen = self._concerns()
+            self._errors = {}
             await asyncio.gather(*map(self._make, seen[0]))
             await self._refresh()
             with suppress(TimeoutError):
@@ -95,7 +100,8 @@ class KeptFolders:
 
     def _first_uses(self) -> list[str]:
         """Return the keys without a row for which work waits that this agent could run."""
-        table, found = self._replica.table, set[str]()
+        table = self._replica.table
+        found = set[str]()
         if (me := table.rows.agents.get(self._agent_id)) is None or self._root is None:
             return []
         for need, queues in table.waiting.needs.items():
@@ -115,7 +121,8 @@ class KeptFolders:
 
     async def _make(self, key: str) -> None:
         """Write a mark and have it recorded. Of several agents that try this for a first use, one wins."""
-        files, rows = self._files(key), self._replica.table.rows
+        files = self._files(key)
+        rows = self._replica.table.rows
         if files is None:
             self._errors[key] = "it is ephemeral and has no --keep-dir"
             return
@@ -167,7 +174,8 @@ class KeptFolders:
         if not (key := _key_of(attempt, run)) or KEEP not in spec.environment:
             return spec
         if isinstance(self._executors.get(attempt.executor), Keeping):
-            row, files = await self._row_for_pod(key), Path(self._name(key), "files")
+            row = await self._row_for_pod(key)
+            files = Path(self._name(key), "files")
         elif found := await self._found(key):
             row, files = found
             if attempt.executor != "process":
@@ -181,7 +189,8 @@ class KeptFolders:
 
     async def _found(self, key: str) -> tuple[KeptFolder, Path] | None:
         """Return the row and the folder, if this agent sees the recorded mark now."""
-        row, files = self._replica.table.rows.kept.get(key), self._files(key)
+        row = self._replica.table.rows.kept.get(key)
+        files = self._files(key)
         if row is None or files is None or not row.written:
             return None
         return (row, files) if await asyncio.to_thread(_read_mark, files) == row.mark else None
@@ -237,7 +246,8 @@ class KeptFolders:
 
 def _key_of(attempt: LocalAttempt, run: Run) -> str:
     """Return `project/namespace` if an attempt needs the kept folder, else "". A job cannot choose another one."""
-    instance, key = run.instance(attempt.instance), f"{run.project}/{run.namespace}"
+    instance = run.instance(attempt.instance)
+    key = f"{run.project}/{run.namespace}"
     return key if instance is not None and uses_folder(key, instance.plan.constraints) else ""
 
 

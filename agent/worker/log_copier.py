@@ -84,10 +84,12 @@ async def with_masks(lines: AsyncIterator[LogLine], values: Sequence[str]) -> As
 
     The same lines always give the same records, so `unseen` can count those.
     """
-    maskers, time_ns = {stream: Masker(values) for stream in Stream}, 0
+    maskers = {stream: Masker(values) for stream in Stream}
+    time_ns = 0
     until_s = loop_time() + SLICE_S
     async for line in lines:
-        data, time_ns = line.data if line.partial else line.data + b"\n", max(time_ns, line.time_ns)
+        data = line.data if line.partial else line.data + b"\n"
+        time_ns = max(time_ns, line.time_ns)
         output = b""
         for piece in maskers[line.stream].feed_in_steps(data):
             output += piece

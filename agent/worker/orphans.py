@@ -62,10 +62,16 @@ class OrphanCleaner:
             local_names: returns the names of the attempts that have their own task.
             changed: called when an orphan has ended.
         """
-        self._replica, self._journal, self._journaled = replica, journal, journaled
-        self._executors, self._preparer, self._cleanup = executors, preparer, cleanup
-        self._settings, self._lease = settings, lease
-        self._local_names, self._changed = local_names, changed
+        self._replica = replica
+        self._journal = journal
+        self._journaled = journaled
+        self._executors = executors
+        self._preparer = preparer
+        self._cleanup = cleanup
+        self._settings = settings
+        self._lease = lease
+        self._local_names = local_names
+        self._changed = changed
         self.ended_epoch = 0  # all work of this epoch and earlier ones has ended
         self.closing: set[str] = set()  # names of attempts that are no longer wanted and not yet proven ended
 
@@ -96,7 +102,8 @@ class OrphanCleaner:
 
         Either their job has chosen that, or they cannot be fenced.
         """
-        table, names = self._replica.table, set()
+        table = self._replica.table
+        names = set()
         for run_id, name in table.assigned.get(self._settings.agent_id, ()):
             run = table.rows.runs[run_id]
             instance = run.instance(name)

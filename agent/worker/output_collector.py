@@ -115,7 +115,8 @@ def collect(
             notes.append(f"out/{name} {refused}: its outputs were ignored")
         except OSError as error:
             notes.append(f"out/{name} cannot be read ({error.strerror}): its outputs were ignored")
-    report, dropped = None, bool(notes)
+    report = None
+    dropped = bool(notes)
     try:
         report, more = read_report(partial(_opened, root, directory, VALUE), secrets) if values else (None, {})
         values |= more
@@ -151,7 +152,8 @@ def read_value(
         if (file := opened()) is None:
             return None
         with file:
-            head, size = file.read(HEAD_BYTES), file.seek(0, os.SEEK_END)
+            head = file.read(HEAD_BYTES)
+            size = file.seek(0, os.SEEK_END)
     except (OSError, ValueError):  # a function leaves a regular file that every user can read
         return None
     if not head.startswith(MAGIC):  # any task may have a file of this name

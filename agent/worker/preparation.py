@@ -155,7 +155,8 @@ class Preparer:
         """
         if run.bundle in self._without_inputs:  # spares most attempts a thread
             return None
-        bundle, name = await asyncio.to_thread(self._renderer.bundle, run.bundle), _in_job(run, attempt)
+        bundle = await asyncio.to_thread(self._renderer.bundle, run.bundle)
+        name = _in_job(run, attempt)
         if not has_inputs(bundle.job):
             self._without_inputs.append(run.bundle)
             return None
@@ -262,11 +263,13 @@ class Preparer:
 
     def recall_masked(self, attempt: LocalAttempt, note: str) -> None:
         """Set the values to mask for an attempt that another process has prepared."""
-        attempt.masked_note, attempt.masked = note, values_in(note, self._renderer.keyring, attempt.name)
+        attempt.masked = values_in(note, self._renderer.keyring, attempt.name)
+        attempt.masked_note = note
 
     async def currently_masked(self, attempt: LocalAttempt, table: Table, run: Run) -> tuple[str, ...]:
         """Return the values to mask if the attempt began now. Raises SecretError, PluginError, StoreError."""
-        sealed, outputs = self.secrets(table, run), outputs_of_run(run)
+        sealed = self.secrets(table, run)
+        outputs = outputs_of_run(run)
         read_by = self._renderer.secrets_read_by
         secrets = await self._renderer.in_thread(run.project, read_by, run, attempt.instance, sealed, outputs)
         return self._to_mask(attempt, secrets)
@@ -328,7 +331,8 @@ class Preparer:
         hidden = compiled.secrets if attempt.policy is None else config  # other teams can read a process's arguments
         start = launch(bundle, name, config, attempt.executor, hidden) if results is None else NOTHING
         attempt.unused_image = _unused_image(bundle, name, compiled.environment, attempt.executor)
-        limit, request = bundle.job.metadata.resource.limit, bundle.job.metadata.resource.request
+        limit = bundle.job.metadata.resource.limit
+        request = bundle.job.metadata.resource.request
         memory, requested = _memory(attempt, size_bytes(limit.memory), size_bytes(request.memory))
         environment = self.environment(attempt, run, bundle, config)
         environment |= _deadline(run, attempt) if STORE in config else {}
@@ -437,7 +441,8 @@ def _memory(attempt: LocalAttempt, limit: int | None, request: int | None) -> tu
 
 def _within_policy(attempt: LocalAttempt, run: Run, pod: PodOptions) -> PodOptions:
     """Return a job's Kubernetes options under the attempt's policy, which may be newer than the run. Raises Blocked."""
-    policy, scope = attempt.policy, scope_of(run.project, run.namespace)
+    policy = attempt.policy
+    scope = scope_of(run.project, run.namespace)
     if policy is None or attempt.executor == GIVEN:
         return pod
     if why := policy.refusal(scope, attempt.executor, pod.namespace, pod.service_account, pod.template):

@@ -35,7 +35,8 @@ class Questions:
     """The questions of one worker's attempts."""
 
     def __init__(self, replica: Replica, renderer: Renderer) -> None:
-        self._replica, self._renderer = replica, renderer
+        self._replica = replica
+        self._renderer = renderer
 
     async def run_approval(self, attempt: LocalAttempt) -> EndNote:
         """Ask for the approval of a step, or end as was decided. It can be repeated. Raises ValueError, BlobError."""
@@ -59,7 +60,8 @@ class Questions:
         Raises ValueError, BlobError.
         """
         job = (await self._renderer.in_thread(run.project, self._renderer.bundle, run.bundle)).job
-        instance, table = run.instance(attempt.instance), self._replica.table
+        instance = run.instance(attempt.instance)
+        table = self._replica.table
         task = None if instance is None else tasks_of(job).get(instance.plan.in_job)
         if task is None or step_kind(task.config).kind is not Kind.DAG_TASK:
             return note
@@ -78,7 +80,8 @@ class Questions:
         return replace(note, reason=Reason.APPROVAL, exit_code=None, outputs=outputs, question=question)
 
     async def _question(self, attempt: LocalAttempt, step: str) -> Question:
-        table, renderer = self._replica.table, self._renderer
+        table = self._replica.table
+        renderer = self._renderer
         run = table.rows.runs[attempt.run_id]
         bundle = await renderer.in_thread(run.project, renderer.bundle, run.bundle)
         approval = tasks_of(bundle.job)[step].approval

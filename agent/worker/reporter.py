@@ -64,8 +64,12 @@ class Reporter:
         agent_id: str,
         values: Values,
     ) -> None:
-        self._replica, self.blobs, self.network, self._on_report = replica, blobs, network, on_report
-        self._agent_id, self.values = agent_id, values
+        self._replica = replica
+        self.blobs = blobs
+        self.network = network
+        self._on_report = on_report
+        self._agent_id = agent_id
+        self.values = values
 
     def report_start_later(self, attempt: LocalAttempt, journal: Callable[[LocalAttempt], Awaitable[None]]) -> None:
         """Start a task that journals and reports the start after a short delay.
@@ -115,7 +119,8 @@ class Reporter:
 
     async def _propose_until_applied(self, report: Report, outputs: bytes | None) -> None:
         """Propose a report until it is applied. Repeated reports have no effect. Other agents receive it at once."""
-        wait_s, replicated_s = REPORT_WAIT_S, float("-inf")
+        wait_s = REPORT_WAIT_S
+        replicated_s = float("-inf")
         announced: Report | None = None
         while True:
             try:
@@ -132,7 +137,8 @@ class Reporter:
             except BlobError as error:
                 if not is_full(error):
                     log.warning("outputs cannot be stored", extra={"run": report.run_id, "error": str(error)})
-                    report, outputs = _with_outputs(report, None, f"its outputs could not be stored: {error}"), None
+                    report = _with_outputs(report, None, f"its outputs could not be stored: {error}")
+                    outputs = None
                     continue
                 log.warning("the disk is full; outputs are waiting", extra={"run": report.run_id})
             else:

@@ -40,7 +40,8 @@ class RunStates:
     """The states of one worker's runs. Methods raise ValueError with the reason why an attempt fails, and BlobError."""
 
     def __init__(self, replica: Replica, renderer: Renderer) -> None:
-        self._replica, self._renderer = replica, renderer
+        self._replica = replica
+        self._renderer = renderer
         self._read = lru_cache(maxsize=32)(self._read_loaded)
 
     async def run_hook(self, attempt: LocalAttempt) -> bytes:
@@ -67,13 +68,16 @@ class RunStates:
         state.changed((await self._loaded(run)).value, changes)
 
     async def _load(self, run: Run) -> _Versioned:
-        job, row = await asyncio.to_thread(self._job, run.bundle), self._stored(run)
+        job = await asyncio.to_thread(self._job, run.bundle)
+        row = self._stored(run)
         return _Versioned(state.present(job, state.decoded(row.value)), row.version)
 
     async def _save(self, attempt: LocalAttempt, run: Run) -> _Versioned:
-        loaded, before = await self._loaded(run), frozenset(_plan(run, attempt).after)
+        loaded = await self._loaded(run)
+        before = frozenset(_plan(run, attempt).after)
         digests = [one.outputs for one in run.instances if one.plan.name in before and one.outputs is not None]
-        value, row = await asyncio.to_thread(self._merged, loaded.value, digests), self._unmoved(run, loaded)
+        value = await asyncio.to_thread(self._merged, loaded.value, digests)
+        row = self._unmoved(run, loaded)
         if row.version == loaded.version and state.encoded(value) == state.encoded(loaded.value):
             return loaded
         whole = state.encoded(state.decoded(row.value) | value)  # another version of the job may have more keys

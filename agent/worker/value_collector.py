@@ -61,7 +61,8 @@ class LargeValue:
 
     def _piece(self, offset: int, size: int) -> bytes:
         """Return a piece that has no secret, nor the beginning of one. Raises ValueGone, OSError."""
-        size, overlap = min(size, self.size - offset), max(map(len, self.secrets), default=0)
+        size = min(size, self.size - offset)
+        overlap = max(map(len, self.secrets), default=0)
         try:
             file = self.opened()
         except OutputsRefused:

@@ -194,7 +194,8 @@ class Worker:
         if changed is None or stops != self._stops:
             changed = {key[0] for key in assigned} | {attempt.run_id for attempt in self.attempts.values()}
         changed |= self._left
-        self._stops, self._left = stops, set()
+        self._stops = stops
+        self._left = set()
         if not changed:
             return
         removed = {name for name, attempt in self.attempts.items() if attempt.run_id in changed}
@@ -244,7 +245,8 @@ class Worker:
         name = attempt_name(self.replica.table, run.id, instance.plan.name, row.number)
         plan = instance.plan
         attempt = LocalAttempt(name, run.id, plan.name, row.number, row.epoch, plan.executor)
-        attempt.outlives_loss, attempt.adopted = instance.outlives_loss, bool(row.earlier)
+        attempt.outlives_loss = instance.outlives_loss
+        attempt.adopted = bool(row.earlier)
         self.attempts[name] = attempt
         attempt.task = group.create_task(self._run(attempt), name=name)
         return attempt

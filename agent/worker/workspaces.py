@@ -41,11 +41,15 @@ class Workspaces:
         has_work: Callable[[str], bool],
     ) -> None:
         """Create a keeper. has_work: returns whether an attempt of a run may be running on this agent."""
-        self._replica, self.disk, self._executors = replica, disk, executors
-        self._agent_id, self._has_work = agent_id, has_work
+        self._replica = replica
+        self.disk = disk
+        self._executors = executors
+        self._agent_id = agent_id
+        self._has_work = has_work
         self._runs: dict[str, str] = {}  # by workspace, the last run that has used it
         self._discarded: dict[str, float] = {}  # by workspace, when to try its removal
-        self._opening, self._sweeping = asyncio.Lock(), asyncio.Lock()
+        self._opening = asyncio.Lock()
+        self._sweeping = asyncio.Lock()
         self._opened = asyncio.Event()
 
     async def open(self, attempt: LocalAttempt, run: Run) -> None:
@@ -53,10 +57,12 @@ class Workspaces:
 
         Raises WorkspaceLost, OSError.
         """
-        workspace, instance = run.workspace, run.instance(attempt.instance)
+        workspace = run.workspace
+        instance = run.instance(attempt.instance)
         if workspace is None or instance is None or instance.plan.sensor is not None:
             return
-        name, attempt.workspace = workspace.name, None
+        name = workspace.name
+        attempt.workspace = None
         async with self._opening:
             is_here = workspace.agent == self._agent_id and not workspace.gone
             if is_here and await asyncio.to_thread(self.disk.has_other_user, name, attempt.user):
@@ -74,7 +80,8 @@ class Workspaces:
 
     async def close(self, attempt: LocalAttempt, run: Run) -> None:
         """Make durable what an attempt has written, if later instances may need it. Raises WorkspaceLost."""
-        workspace, instance = run.workspace, run.instance(attempt.instance)
+        workspace = run.workspace
+        instance = run.instance(attempt.instance)
         if workspace is None or workspace.agent != self._agent_id or instance is None or not instance.plan.needs_files:
             return
         try:
@@ -120,7 +127,8 @@ class Workspaces:
 
     async def _due_ms(self, name: str) -> float:
         """Return when a workspace can be deleted, as far as its last run is concerned."""
-        replica, run_id = self._replica, self._runs[name]
+        replica = self._replica
+        run_id = self._runs[name]
         run = replica.table.rows.runs.get(run_id)
         if run is not None:
             return math.inf if _name_of(run) == name else 0

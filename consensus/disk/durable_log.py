@@ -90,10 +90,15 @@ class DurableLog(Closeable):
         clock: Callable[[], float],
     ) -> None:
         """Use `DurableLog.open` instead."""
-        self._wal, self._directory, self._vote, self._incoming, self._clock = wal, directory, vote, incoming, clock
+        self._wal = wal
+        self._directory = directory
+        self._vote = vote
+        self._incoming = incoming
+        self._clock = clock
         self._files = ExitStack()  # closed in `close`
         self._closed = False
-        self._publishing, self._receiving = Lock(), Lock()
+        self._publishing = Lock()
+        self._receiving = Lock()
         self._held = False  # a complete incoming snapshot waits to be installed or dropped
         self._owed: list[bytes] = []  # records that found the disk full; they are written before the next ones
         self.identity = identity
@@ -242,7 +247,8 @@ class DurableLog(Closeable):
         self._owed = []
         self._positions.extend(entries, last - len(entries) + 1)
         if moved:
-            self._noted, self._noted_at = commit, self._clock()
+            self._noted_at = self._clock()
+            self._noted = commit
 
     def install_snapshot(
         self, meta: SnapshotMeta, hard_state: HardState | None = None, chunks: Iterable[bytes] | None = None
@@ -432,7 +438,8 @@ class DurableLog(Closeable):
         except SnapshotTemporarilyUnavailable:
             return first
         low = max(first, newest - trailing_entries + 1)
-        size, keep = 0, newest + 1
+        size = 0
+        keep = newest + 1
         for entry in reversed(storage.entries(low, newest + 1, NO_LIMIT)) if low <= newest else ():
             size += entry_bytes(entry)
             if size > trailing_bytes:

@@ -20,7 +20,9 @@ class SnapshotFiles:
 
     def __init__(self, disk: LogDisk, directory: Path, log_id: bytes, found: Iterable[SnapshotReport]) -> None:
         """found: the snapshots in the directory, in the order of their indexes. Damaged ones are ignored."""
-        self._disk, self._directory, self._log_id = disk, directory, log_id
+        self._disk = disk
+        self._directory = directory
+        self._log_id = log_id
         self._snapshots = [snapshot for snapshot in found if snapshot.problem is None]
 
     @property

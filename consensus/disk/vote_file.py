@@ -103,7 +103,10 @@ class SlotFile:
 
     def __init__(self, disk: LogDisk, path: Path, magic: bytes, log_id: bytes, slot: tuple[int, bytes]) -> None:
         """Use `create` or `open` instead."""
-        self._disk, self._path, self._magic, self._log_id = disk, path, magic, log_id
+        self._disk = disk
+        self._path = path
+        self._magic = magic
+        self._log_id = log_id
         self._sequence, self._value = slot
         self._file = disk.open(path)
 
@@ -194,7 +197,8 @@ class VoteFile:
                 f"term {term}, vote {vote} after term {self.term}, vote {self.vote}: a vote cannot be undone"
             )
         self._slots.write(_VOTE.pack(term, vote))
-        self.term, self.vote = term, vote
+        self.term = term
+        self.vote = vote
         return True
 
     def close(self) -> None:

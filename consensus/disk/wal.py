@@ -90,7 +90,9 @@ class Wal(Closeable):
         self._segment_bytes = segment_bytes
         self._clock = clock
         self._closed = False
-        self._spare_lock, self._snapshot_lock, self._mark_lock = threading.Lock(), threading.Lock(), threading.Lock()
+        self._spare_lock = threading.Lock()
+        self._snapshot_lock = threading.Lock()
+        self._mark_lock = threading.Lock()
         self._spare_bytes = 0  # size of the next segment, if it is known to be ready
         self._segments: list[_Segment] = []
         self.recovery = Recovery()
@@ -238,9 +240,11 @@ class Wal(Closeable):
                 continue
             upto = min(segment.last, to_index)
             buffer = self._read_file(segment.path, segment.end)
-            index, end = segment.first - 1, form.SEGMENT_HEADER_BYTES
+            index = segment.first - 1
+            end = form.SEGMENT_HEADER_BYTES
             for record in form.walk(buffer, form.decode_segment_header(buffer)):
-                index, end = record.index, record.end
+                index = record.index
+                end = record.end
                 if index > upto:
                     break
                 if index >= from_index:

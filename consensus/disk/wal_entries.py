@@ -32,12 +32,17 @@ import msgspec
 from consensus.disk.wal_format import NewerVersion, NotOurs
 from consensus.messages import Entry, EntryKind, SnapshotMeta
 
-_ENTRY_BYTE, _NOTING_BYTE = 0x94, 0x95  # msgpack: arrays of four and of five items
+# msgpack: arrays of four and of five items
+_ENTRY_BYTE = 0x94
+_NOTING_BYTE = 0x95
 
 _MARKER: Final = struct.Struct("<BQQ")
 _INSTALLED: Final = struct.Struct("<BQ")
 _COMMIT: Final = struct.Struct("<BQ")
-_MARKER_BYTE, _INSTALLED_BYTE, _COMMIT_BYTE = 1, 2, 3  # never changed: they are on disks
+# never changed: they are on disks
+_MARKER_BYTE = 1
+_INSTALLED_BYTE = 2
+_COMMIT_BYTE = 3
 
 
 class Noting(msgspec.Struct, array_like=True, frozen=True, gc=False):

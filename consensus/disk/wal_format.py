@@ -129,13 +129,18 @@ def record_at(buffer: bytes, offset: int, salt: int) -> Record | None:
 
 def walk(buffer: bytes, header: SegmentHeader) -> Iterator[Record]:
     """Yield the records of a segment in order, up to the first one that does not continue the chain."""
-    salt, chain, index, offset = salt_of(header.log_id), header.chain, header.first_index, SEGMENT_HEADER_BYTES
+    salt = salt_of(header.log_id)
+    chain = header.chain
+    index = header.first_index
+    offset = SEGMENT_HEADER_BYTES
     while True:
         record = record_at(buffer, offset, salt)
         if record is None or record.previous != chain or record.index != index:
             return
         yield record
-        chain, index, offset = record.crc, index + 1, record.end
+        chain = record.crc
+        index = index + 1
+        offset = record.end
 
 
 def find_witness(buffer: bytes, offset: int, index: int, salt: int) -> int | None:
@@ -197,10 +202,12 @@ def decode_snapshot_header(data: bytes) -> tuple[bytes, int]:
 def encode_snapshot(log_id: bytes, index: int, chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield a snapshot's file, piece by piece; `chunks` are its payload."""
     header = encode_snapshot_header(log_id, index)
-    crc, size = crc32c(header), 0
+    crc = crc32c(header)
+    size = 0
     yield header
     for chunk in chunks:
-        crc, size = crc32c(chunk, crc), size + len(chunk)
+        crc = crc32c(chunk, crc)
+        size = size + len(chunk)
         yield chunk
     yield encode_snapshot_trailer(size, crc)
 

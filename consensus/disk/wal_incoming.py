@@ -39,7 +39,10 @@ class Incoming:
 
     def __init__(self, disk: LogDisk, directory: Path, log_id: bytes, sync_bytes: int = SYNC_BYTES) -> None:
         """Begin without a snapshot. sync_bytes: how much a restart may have to request again."""
-        self._disk, self._directory, self._log_id, self._sync_bytes = disk, directory, log_id, sync_bytes
+        self._disk = disk
+        self._directory = directory
+        self._log_id = log_id
+        self._sync_bytes = sync_bytes
         self.path = directory / INCOMING_NAME
         self.head: SnapshotHead | None = None
         self.received = 0  # bytes of state, without a gap
@@ -116,7 +119,8 @@ class Incoming:
             if not self._disk.failed:
                 self.drop()
             raise
-        self.head, self._payload_checksum = head, crc32c(prefix)
+        self._payload_checksum = crc32c(prefix)
+        self.head = head
 
     def _complete(self, file: int, data: bytes) -> None:
         """Handle the last piece, which is in the file. It counts once the part after it is stored too."""
@@ -166,10 +170,12 @@ class Incoming:
     def _read_state(self, file: int, size: int) -> tuple[int, int]:
         """Return the CRC-32C of the first `size` bytes of the state in the file, and of the payload up to there."""
         assert self.head is not None
-        state, payload = 0, crc32c(encode_prefix(self.head.meta))
+        state = 0
+        payload = crc32c(encode_prefix(self.head.meta))
         for at in range(0, size, CHUNK_BYTES):
             chunk = self._disk.pread(file, min(CHUNK_BYTES, size - at), self._start + at)
-            state, payload = crc32c(chunk, state), crc32c(chunk, payload)
+            state = crc32c(chunk, state)
+            payload = crc32c(chunk, payload)
         return state, payload
 
     # -- the end -------------------------------------------------------------------------------------------------------

@@ -53,7 +53,8 @@ def recover(
     """
     newest = max((snapshot.index for snapshot in snapshots if snapshot.problem is None), default=0)
     damaged = {snapshot.index for snapshot in snapshots if snapshot.problem is not None}
-    head, place = None, Position(0, 0, 0)
+    head = None
+    place = Position(0, 0, 0)
     if newest:
         with SnapshotReader(disk, directory / snapshot_name(newest)) as reader:
             head = reader.head

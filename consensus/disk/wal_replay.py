@@ -32,7 +32,8 @@ class Positions:
 
     def find(self, index: int) -> Position:
         """Return the position of one entry, and its term. Raises Compacted, Unavailable."""
-        positions, last = self._positions, self.last
+        positions = self._positions
+        last = self.last
         if index > last:
             raise Unavailable(f"entry {index} is past the log's end at {last}")
         at = bisect_right(positions, index, key=itemgetter(0)) - 1
@@ -76,7 +77,10 @@ class ReplayError(Exception):
 
     def __init__(self, seq: int, problem: str, *, snapshot: bool = False, too_new: bool = False) -> None:
         super().__init__(problem)
-        self.seq, self.problem, self.snapshot, self.too_new = seq, problem, snapshot, too_new
+        self.seq = seq
+        self.problem = problem
+        self.snapshot = snapshot
+        self.too_new = too_new
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +117,8 @@ class _Reading:
     """The state of a replay."""
 
     def __init__(self, snapshot: Position, damaged: Collection[int]) -> None:
-        self._snapshot, self._damaged = snapshot, damaged
+        self._snapshot = snapshot
+        self._damaged = damaged
         self._term = snapshot.term  # of the last entry
         self._next_seq = snapshot.seq + 1
         self.entries: list[Entry] = []
@@ -136,7 +141,9 @@ class _Reading:
             raise ReplayError(record.marker, "the snapshot that replaced the log is missing", snapshot=True)
 
     def _read_entry(self, seq: int, entry: Entry) -> None:
-        index, term, positions = entry.index, entry.term, self.positions
+        index = entry.index
+        term = entry.term
+        positions = self.positions
         if index == positions.last + 1 and seq == self._next_seq and term == self._term:
             positions.last = index  # the usual case
         else:

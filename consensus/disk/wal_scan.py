@@ -196,14 +196,17 @@ def read_segment(disk: LogDisk, path: Path, mark: form.Mark | None) -> SegmentRe
     except form.NewerVersion as error:
         raise LogTooNew(f"{path}: {error}. Start the version that wrote the file, or a later one.") from error
     end = durable_end = form.SEGMENT_HEADER_BYTES
-    last, chain = header.first_index - 1, header.chain
+    last = header.first_index - 1
+    chain = header.chain
     for record in form.walk(buffer, header):
         if record.kind != form.Kind.ENTRY:
             raise LogTooNew(
                 f"{path}: record {record.index} is of kind {record.kind}, which a later release wrote. Use that "
                 "release."
             )
-        end, last, chain = record.end, record.index, record.crc
+        end = record.end
+        last = record.index
+        chain = record.crc
         if mark is not None and record.index <= mark.index:
             durable_end = end
     nonzero_end = len(buffer.rstrip(b"\0"))
@@ -238,10 +241,13 @@ def read_snapshot(disk: LogDisk, path: Path, log_id: bytes) -> SnapshotReport:
             return SnapshotReport(path, named, max(payload, 0), str(error))
         except form.NewerVersion as error:
             raise LogTooNew(f"{path}: {error}. Start the version that wrote the file, or a later one.") from error
-        crc, at, end = 0, 0, size - form.SNAPSHOT_TRAILER_BYTES
+        crc = 0
+        at = 0
+        end = size - form.SNAPSHOT_TRAILER_BYTES
         while at < end:
             chunk = disk.pread(file, min(_READ_BYTES, end - at), at)
-            crc, at = crc32c(chunk, crc), at + len(chunk)
+            crc = crc32c(chunk, crc)
+            at = at + len(chunk)
         trailer = disk.pread(file, form.SNAPSHOT_TRAILER_BYTES, max(end, 0))
     finally:
         disk.close(file)

@@ -73,10 +73,12 @@ def seal(disk: LogDisk, path: Path, header: bytes, size: int, checksum: int) -> 
     end = len(header) + size
     file = disk.open(path)
     try:
-        whole, payload = crc32c(header), 0
+        whole = crc32c(header)
+        payload = 0
         for at in range(len(header), end, CHUNK_BYTES):
             chunk = disk.pread(file, min(CHUNK_BYTES, end - at), at)
-            whole, payload = crc32c(chunk, whole), crc32c(chunk, payload)
+            whole = crc32c(chunk, whole)
+            payload = crc32c(chunk, payload)
         if payload != checksum:
             raise LogDamaged(
                 path, len(header), f"the disk returned other data than the {size} bytes that were received"
@@ -101,7 +103,8 @@ class Payload:
         yield encode_prefix(self.head.meta)
         size = checksum = 0
         for chunk in self._chunks:
-            size, checksum = size + len(chunk), crc32c(chunk, checksum)
+            size = size + len(chunk)
+            checksum = crc32c(chunk, checksum)
             yield chunk
         yield encode_suffix(checksum)
         self.head = SnapshotHead(self.head.meta, size, checksum)
@@ -115,7 +118,8 @@ class SnapshotReader(Closeable):
 
     def __init__(self, disk: LogDisk, path: Path) -> None:
         """Open the file of a snapshot that was found sound. Raises LogDamaged, LogTooNew, LogFailed."""
-        self._disk, self._path = disk, path
+        self._disk = disk
+        self._path = path
         self._file: int | None = disk.open(path, write=False)
         try:
             self.head, self._start = self._read_head(self._file)

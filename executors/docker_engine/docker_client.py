@@ -248,7 +248,8 @@ class DockerClient:
         return str(response["Id"])
 
     def _host_config(self, spec: AttemptSpec, network: str, pids_limit: int) -> dict[str, Any]:
-        memory, cores = spec.resources.memory_bytes, spec.resources.cpu_cores
+        memory = spec.resources.memory_bytes
+        cores = spec.resources.cpu_cores
         limits: dict[str, Any] = {}
         if memory is not None:
             limits |= {"mem_limit": memory, "memswap_limit": memory}  # equal: no additional swap

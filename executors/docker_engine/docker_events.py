@@ -19,7 +19,9 @@ if TYPE_CHECKING:
     from executors.docker_engine.docker_client import DockerClient
 
 SILENCE_S = 30.0  # then a silent stream is reopened: this detects dead connections and checks what is running
-PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 2.0  # between tries to reach an engine that is away
+# between tries to reach an engine that is away
+PAUSE_S_MIN = 0.1
+PAUSE_S_MAX = 2.0
 
 _FILTERS = {"type": ["container"], "label": [NAME_LABEL], "event": ["die", "oom", "destroy"]}
 T = TypeVar("T")

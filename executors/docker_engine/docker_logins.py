@@ -79,7 +79,8 @@ def _ask_helper(program: str, registry: str) -> dict[str, str]:
         raise RegistryAway(f"the credential helper {program} has failed with exit code {code}: {message}")
     try:
         response = json.loads(output)
-        user, secret = response["Username"], response["Secret"]
+        user = response["Username"]
+        secret = response["Secret"]
     except (ValueError, KeyError, TypeError):
         raise RegistryAway(f"the credential helper {program} has not printed JSON with Username and Secret") from None
     if not (user or secret):

@@ -19,7 +19,9 @@ LIMITS_LABEL = "io.prime.limits"
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # the engine's, if an image has none
 
 RECORD_SIZE_MAX = 16 * 1024  # an engine splits a line into records of this many bytes
-CORES_MIN, MEMORY_BYTES_MIN = 0.01, 6 * 1024 * 1024  # smallest limits of a container that an engine accepts
+# smallest limits of a container that an engine accepts
+CORES_MIN = 0.01
+MEMORY_BYTES_MIN = 6 * 1024 * 1024
 FRAME_SIZE_MAX = 16 * 1024 * 1024  # of one frame of the log stream; a longer one is not a log stream
 REMOVED = "the container was removed by another program"
 
@@ -46,7 +48,8 @@ class Image:
 
 def parse_image(data: Mapping[str, Any]) -> Image:
     """Parse an image. data: the response to `GET /images/{name}/json`."""
-    digests, config = data.get("RepoDigests") or [], data.get("Config") or {}
+    digests = data.get("RepoDigests") or []
+    config = data.get("Config") or {}
     environment = dict(item.partition("=")[::2] for item in config.get("Env") or ())
     return Image(
         id=data["Id"],
@@ -101,7 +104,9 @@ def parse_host(info: Mapping[str, Any]) -> Host:
 
 def accepted_limits(requested: Resources, host: Host) -> tuple[Resources, str]:
     """Return the limits nearest to `requested` that the engine accepts, and a note on the differences."""
-    cores, memory, notes = requested.cpu_cores, requested.memory_bytes, []
+    cores = requested.cpu_cores
+    memory = requested.memory_bytes
+    notes = []
     if cores is not None and not host.limits_cores:
         cores = None
         notes.append("cores are not limited: the kernel of the engine's host cannot")
@@ -179,7 +184,8 @@ class Container:
 
 def parse_container(data: Mapping[str, Any]) -> Container:
     """Parse a container. data: the response to `GET /containers/{id}/json`."""
-    state, config = data["State"], data["Config"]
+    state = data["State"]
+    config = data["Config"]
     labels = config.get("Labels") or {}
     facts = {"image": config["Image"], "image_id": data["Image"], "container_id": data["Id"]}
     if labels.get(DIGEST_LABEL):
@@ -213,11 +219,14 @@ def outcome_of(container: Container) -> Outcome | None:
     if container.status != "exited":  # removing, dead: removed while it ran, so its exit code means nothing
         return Outcome(None, "executor_error", REMOVED, started_ms, finished_ms, container.facts)
     code = container.exit_code
-    reason, message = None, ""
+    reason = None
+    message = ""
     if code != 0:
-        reason, message = "exit_code", describe_code(code)
+        reason = "exit_code"
+        message = describe_code(code)
         if container.oom_killed:
-            reason, message = "oom", f"{message}: out of memory, limit {container.memory_bytes} bytes"
+            reason = "oom"
+            message = f"{message}: out of memory, limit {container.memory_bytes} bytes"
         if container.error:
             message = f"{message}; the engine reports: {container.error}"
     return Outcome(code, reason, message, started_ms, finished_ms, container.facts)
@@ -263,6 +272,7 @@ class Frames:
             return LogLine(time_ns, stream, data[:-1])
         # Without a newline this is one of three: a full record of a line that continues; the last record of a long
         # line, from which the `local` driver drops the newline; the task's last output, which has no newline.
-        full, was_cut = len(data) >= RECORD_SIZE_MAX, self._cut[stream]
+        full = len(data) >= RECORD_SIZE_MAX
+        was_cut = self._cut[stream]
         self._cut[stream] = full
         return LogLine(time_ns, stream, data, partial=full or not was_cut)

@@ -42,7 +42,8 @@ class AttemptSocket:
 
     def __init__(self, state: Path, poll: select.epoll) -> None:
         """Listen. Raises OSError."""
-        self._path, self._poll = state / SOCKET, poll
+        self._path = state / SOCKET
+        self._poll = poll
         self._peers: dict[int, socket.socket] = {}
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         try:

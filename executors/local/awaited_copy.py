@@ -33,7 +33,8 @@ class AwaitedCopy:
     """
 
     def __init__(self, server: ForkServer, order: Order) -> None:
-        self._server, self._order = server, order
+        self._server = server
+        self._order = order
         self.line = server.request(order.limit_us)
         self.shell_fd, self._go = os.pipe()
         self.shell = replace(order, command=[*_SHELL, *order.command])

@@ -158,7 +158,8 @@ class Cgroup:
     def __init__(self, parent: CgroupParent, name: str, memory_bytes: int) -> None:
         """Create it with its limit. Raises OSError: then there is none."""
         self.directory = Path(parent.directory, PREFIX + name)
-        self._version, self._memory_bytes = parent.version, memory_bytes
+        self._version = parent.version
+        self._memory_bytes = memory_bytes
         self.directory.mkdir(exist_ok=True)
         try:
             self.set_limit()

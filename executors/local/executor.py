@@ -58,7 +58,10 @@ class LocalExecutor(ABC):
         folders = f"{self._environment.get('PATH', '')}:{_DEFAULT_PATH}".split(":")
         self._environment["PATH"] = ":".join(dict.fromkeys(filter(None, folders)))
         self._tools = python.variables(user) if python is not None else {}
-        self._root, self._user, self._python, self._nice = root, user, python, nice
+        self._root = root
+        self._user = user
+        self._python = python
+        self._nice = nice
         self._states = root.with_name(f"{root.name}-state")
 
     def state(self, name: str) -> Path:
@@ -138,7 +141,8 @@ class LocalExecutor(ABC):
 
     def _record_lost(self, record: Record, message: str) -> End:
         """Record the end of an attempt whose processes are gone, unless it is recorded already."""
-        name, state = record.name, self.state(record.name)
+        name = record.name
+        state = self.state(record.name)
         end = load(End, state, name)  # another call may have recorded it
         if end is None:
             ended_at_ms = max(record.started_at_ms, time.time_ns() // 10**6)  # the clock may have been set back

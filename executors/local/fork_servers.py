@@ -107,7 +107,9 @@ class ForkServer:
         self._requests, self._its_end = socket.socketpair(type=socket.SOCK_SEQPACKET)
         self._requests.setblocking(False)
         self._thread: threading.Thread | None = None
-        self.used_s, self.why_ended, self.again_s = time.monotonic(), "", math.inf
+        self.used_s = time.monotonic()
+        self.why_ended = ""
+        self.again_s = math.inf
 
     def start(self, order: Order, imports: Sequence[str]) -> None:
         """Start it with the files and the command of its first attempt, before that begins. A failure ends it."""
@@ -147,7 +149,8 @@ class ForkServer:
         """Let it end. Its copies continue, and attempts that wait for one start cold. The first call counts."""
         with self._lock:
             if not self.why_ended:
-                self.why_ended, self.again_s = why, time.monotonic() + pause_s
+                self.why_ended = why
+                self.again_s = time.monotonic() + pause_s
                 self._requests.shutdown(socket.SHUT_RDWR)
 
     @property
@@ -194,7 +197,8 @@ class ForkServer:
 
     def _watch(self, process: int, output: int) -> bytes:
         """Return the end of the server's output when it has ended, or must end."""
-        poll, last = select.poll(), b""
+        poll = select.poll()
+        last = b""
         for fd in (process, output, self._requests.fileno()):
             poll.register(fd, select.POLLIN)
         while (left_s := self.used_s + IDLE_S - time.monotonic()) > 0:
@@ -222,7 +226,8 @@ class Pool:
     """
 
     def __init__(self, places: int, attempts: int) -> None:
-        self._places, self._attempts = places, attempts
+        self._places = places
+        self._attempts = attempts
         self._servers: dict[str, ForkServer] = {}  # also those that have failed, for their pause
         self._wanted_s: dict[int, list[float]] = {}  # the times of attempts without a server, by the hash of its key
 
@@ -262,7 +267,9 @@ class ForkServers:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._of_dags, self._main, self._whole = Pool(SERVERS_MAX, 1), Pool(MAIN_MAX, 2), Pool(WHOLE_MAX, WHOLE_AT)
+        self._of_dags = Pool(SERVERS_MAX, 1)
+        self._main = Pool(MAIN_MAX, 2)
+        self._whole = Pool(WHOLE_MAX, WHOLE_AT)
         self._started: list[ForkServer] = []  # all that are not gone
         self._is_closed = False
 

@@ -22,7 +22,9 @@ from typing import Final, Protocol
 from executors.local.cgroups import Cgroup
 from executors.procfs import descendants_of, read_file
 
-_CHECK_MIN_S, _CHECK_MAX_S = 0.1, 1.0  # between checks: short while the use grows, longer while it does not
+# between checks: short while the use grows, longer while it does not
+_CHECK_MIN_S = 0.1
+_CHECK_MAX_S = 1.0
 _SLOWER: Final = 1.5
 _GROWTH: Final = 0.01  # of the limit: less growth between two checks does not count
 _LOAD_MAX: Final = 0.05  # part of a processor that the checks of one attempt may use
@@ -63,8 +65,10 @@ class CgroupLimit:
 
     def __init__(self, cgroup: Cgroup, watched: WatchedLimit) -> None:
         """cgroup: the task has to enter it before it runs its program. watched: the same limit, for after a removal."""
-        self._cgroup, self.cgroup = cgroup, str(cgroup.directory)
-        self._watched, self._was_removed = watched, False
+        self._cgroup = cgroup
+        self.cgroup = str(cgroup.directory)
+        self._watched = watched
+        self._was_removed = False
         self.check_s = _CHECK_MAX_S
 
     def exceeded(self) -> int | None:
@@ -93,7 +97,8 @@ class WatchedLimit:
     cgroup = ""
 
     def __init__(self, roots: Callable[[], Iterable[int]], memory_bytes: int) -> None:
-        self._roots, self._memory_bytes = roots, memory_bytes
+        self._roots = roots
+        self._memory_bytes = memory_bytes
         self._used_bytes = 0
         self._pause_s = self.check_s = _CHECK_MIN_S
 

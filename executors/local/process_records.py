@@ -121,7 +121,8 @@ def as_executor_errors(name: str) -> Iterator[None]:
 
 def _read(path: str) -> bytes:
     """Return the content of a file. A Path costs three times as much, and each attempt has several reads."""
-    fd, data = os.open(path, os.O_RDONLY | os.O_CLOEXEC), b""
+    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    data = b""
     try:
         while piece := os.read(fd, _READ_BYTES):
             data += piece

@@ -55,7 +55,8 @@ def archive() -> bytes:
     with zipfile.ZipFile(packed, "w") as files:
         files.writestr(zipfile.ZipInfo("__main__.py"), _MAIN)
         for name, path in modules_of("executors"):
-            inner, loader = path.removeprefix(f"{_ROOT}/"), SourceFileLoader(name, path)
+            inner = path.removeprefix(f"{_ROOT}/")
+            loader = SourceFileLoader(name, path)
             files.writestr(zipfile.ZipInfo(inner), loader.get_data(path))
             if name in sys.modules:  # compiling would double the time of a program's start
                 files.writestr(zipfile.ZipInfo(f"{inner}c"), _UNCHECKED + marshal.dumps(loader.get_code(name)))

@@ -71,7 +71,9 @@ class SupervisedAttempt:
     def __init__(self, order: Order, reaper: Reaper, servers: ForkServers) -> None:
         self.name = order.name
         self.marks = Marks(order.directory, order.limit_us, supervisor=os.getpid())
-        self._order, self._reaper, self._servers = order, reaper, servers
+        self._order = order
+        self._reaper = reaper
+        self._servers = servers
         self._state = Path(order.state)
         self._task = 0  # pid; also the number of the session and the process group that it leads
         self._task_fd = -1  # a handle on that process
@@ -152,7 +154,8 @@ class SupervisedAttempt:
         self._cgroup = self._limit_memory()
         self._write_record()
         if (self._state / STOP).exists():
-            message, refused = "a stop was requested before the start", True
+            message = "a stop was requested before the start"
+            refused = True
         else:
             message, refused = self._start_task(self._output.task_fds)
         if not message:
@@ -184,7 +187,8 @@ class SupervisedAttempt:
             lower_thread(order.nice)
             self._lower_at_s = time.monotonic() + SESSION_WAIT_S  # short tasks leave the host's turns to long ones
         if order.warm is not None and (copy := self._request_copy()) is not None:
-            order, output = copy.shell, (*output, copy.shell_fd)
+            order = copy.shell
+            output = (*output, copy.shell_fd)
         try:
             try:
                 self._task = start_task(order, output, self._cgroup)
@@ -258,7 +262,8 @@ class SupervisedAttempt:
                 copy.start_cold()
             else:
                 self._poll.register(copy.line, select.EPOLLIN)
-                self._begun, self._facts = copy, {"start": "warm"}
+                self._begun = copy
+                self._facts = {"start": "warm"}
                 unused.pop_all()
 
     def _replace_shell(self, copy: AwaitedCopy) -> None:
@@ -383,7 +388,8 @@ class SupervisedAttempt:
         if self._stop_at is not None:
             self._stop_at = min(self._stop_at, stop_at)
             return
-        self._stop_at, self._stopped = stop_at, runs
+        self._stop_at = stop_at
+        self._stopped = runs
         group = 0
         if runs:  # after the task is reaped, its pid may belong to another process
             group = self._task

@@ -89,7 +89,9 @@ def receive_order(report: socket.socket) -> Order | None:
         fields = json.loads(body)
         if (found := fields.pop("format", 1)) != FORMAT:
             raise UnknownOrder(f"the order has the format {found}, and this supervisor reads {FORMAT}")
-        user, cgroups, warm = fields.pop("user"), fields.pop("cgroups", None), fields.pop("warm", None)
+        user = fields.pop("user")
+        cgroups = fields.pop("cgroups", None)
+        warm = fields.pop("warm", None)
         return Order(
             **fields,
             user=User(**user) if user is not None else None,

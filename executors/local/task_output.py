@@ -59,7 +59,8 @@ class _Pipe:
 
     def read(self) -> bytes:
         """Return all that the pipe holds, or a large piece if its writer is fast; empty = nothing."""
-        pieces, left = [], _LARGE_BYTES
+        pieces = []
+        left = _LARGE_BYTES
         with contextlib.suppress(BlockingIOError):
             while left > 0:  # a single read ends at a write that was kept apart
                 pieces.append(os.read(self.read_fd, _LARGE_BYTES if self.is_large else _READ_BYTES))

@@ -114,7 +114,8 @@ class PlainExecutor(LocalExecutor):
 
     async def _launch(self, spec: AttemptSpec) -> _Keeper | None:
         """Start a keeper and send its order, unless the attempt has or had one. Raises OSError, ValueError."""
-        state, order = self.state(spec.name), replace(self._order(spec, None), warm=spec.warm).encode()
+        state = self.state(spec.name)
+        order = replace(self._order(spec, None), warm=spec.warm).encode()
         state.mkdir(mode=0o700, parents=True, exist_ok=True)
         ours, theirs = socket.socketpair()
         with theirs, contextlib.ExitStack() as unless_started:
@@ -242,7 +243,8 @@ def create(config: Mapping[str, str]) -> PlainExecutor:
     if config["run_as"]:
         raise ExecutorError(f"--run-as: {NO_USERS}")
     python = PythonCache(Path(config["python_cache"]).absolute(), int(config["python_cache_bytes"]))
-    environment, nice = json.loads(config["environment"]), int(config["nice"])
+    environment = json.loads(config["environment"])
+    nice = int(config["nice"])
     executor = PlainExecutor(Path(config["attempts_root"]), environment, python, nice)
     executor.refuse_supervised()
     return executor

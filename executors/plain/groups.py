@@ -21,11 +21,13 @@ def groups_below(group: int) -> set[int]:
         table = subprocess.run(_PS, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PS_S, check=True).stdout
     except (OSError, subprocess.SubprocessError):  # small images have no ps
         return {group}
-    children, group_of = defaultdict[int, list[int]](list), {}
+    children = defaultdict[int, list[int]](list)
+    group_of = {}
     for pid, parent, its_group in (map(int, line.split()) for line in table.splitlines()):
         children[parent].append(pid)
         group_of[pid] = its_group
-    found, pids = {group}, [pid for pid in group_of if group_of[pid] == group]
+    found = {group}
+    pids = [pid for pid in group_of if group_of[pid] == group]
     while pids:
         found.add(group_of[pid := pids.pop()])
         pids += children.pop(pid, ())

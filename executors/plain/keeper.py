@@ -44,9 +44,12 @@ class Keeper:
 
     def __init__(self, order: Order, agent: socket.socket, lease: bytes, sentinel: int) -> None:
         """Record the start. Raises OSError: then there is none. sentinel: the pipe to its standard input."""
-        self._order, self._agent, self._state = order, agent, Path(order.state)
+        self._order = order
+        self._agent = agent
+        self._state = Path(order.state)
         _, self._until_s, self._grace_s = MESSAGE.unpack(lease)
-        self._sentinel, self._received = sentinel, b""
+        self._sentinel = sentinel
+        self._received = b""
         self._signals = _signal_pipe()
         self._streams: dict[int, Stream] = {}
         self._watched = {agent.fileno(), self._signals}
@@ -137,7 +140,8 @@ class Keeper:
             if is_stop:
                 self._stop(task, grace_s, None)
             else:
-                self._until_s, self._grace_s = until_s, grace_s
+                self._until_s = until_s
+                self._grace_s = grace_s
 
     def _stop(self, task: subprocess.Popen[bytes], grace_s: float, cause: tuple[str, str] | None) -> None:
         """Send SIGTERM, and SIGKILL after the grace. Of several stops, the first cause and the earliest time count."""
@@ -146,7 +150,8 @@ class Keeper:
             groups = groups_below(task.pid)
             if task.poll() is not None:  # it keeps its result
                 return
-            self._cause, self._groups = cause, signal_groups(groups, signal.SIGTERM)
+            self._groups = signal_groups(groups, signal.SIGTERM)
+            self._cause = cause
         self._kill_at_s = kill_at_s
 
     def finish(self, status: int) -> None:
@@ -194,7 +199,8 @@ def _signal_pipe() -> int:
 def main() -> None:
     """Run the attempt of the agent's order. Standard output is the attempt's lock, which the agent has taken."""
     agent = socket.socket(fileno=0)
-    order, lease = receive_order(agent), agent.recv(MESSAGE.size, socket.MSG_WAITALL)
+    order = receive_order(agent)
+    lease = agent.recv(MESSAGE.size, socket.MSG_WAITALL)
     if order is None or len(lease) < MESSAGE.size:
         return
     # The sentinel kills the task if this process dies, and holds the lock until then.

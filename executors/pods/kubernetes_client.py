@@ -66,7 +66,8 @@ class Refused(ExecutorError):
 
     def __init__(self, message: str, status: int, why: str) -> None:
         super().__init__(message)
-        self.status, self.why = status, why
+        self.status = status
+        self.why = why
 
 
 class Streaming:
@@ -110,7 +111,8 @@ class KubernetesClient:
     def __init__(self, context: str, *, timeout_s: float, connections: int) -> None:
         self._file = os.environ.get("KUBECONFIG")
         self._in_pod = bool(os.environ.get("KUBERNETES_SERVICE_HOST")) and not (self._file or context)
-        self._context, self._connections = context, connections
+        self._context = context
+        self._connections = connections
         settings = self._load()
         self.url = str(settings.host)
         self.denied = False  # set by each request that raises Denied; the caller resets it
@@ -187,7 +189,8 @@ class KubernetesClient:
         Raises EngineUnreachable, Busy, Denied, Unsettled, Refused; StartRefused after `not_after_s` (CLOCK_BOOTTIME).
         """
         for may_renew in (True, False):
-            api, headers = self._api, {"Accept": "application/json, */*", "Content-Type": content}
+            api = self._api
+            headers = {"Accept": "application/json, */*", "Content-Type": content}
             with _reaching(operation, self.url):
                 request = api.param_serialize(
                     method,
@@ -348,10 +351,8 @@ class KubernetesClient:
         """Return the log of the sidecar for outputs, once that has ended."""
         limit = str(2 * RETURNED_BYTES_MAX)  # more than base64 needs
         query: Query = (("container", RETURNER), ("follow", "true"), ("limitBytes", limit))
-        operation, path = (
-            f"reading the outputs of pod {pod.object_name}",
-            f"{_pods(pod.namespace, pod.object_name)}/log",
-        )
+        operation = f"reading the outputs of pod {pod.object_name}"
+        path = f"{_pods(pod.namespace, pod.object_name)}/log"
         response = self._send(operation, "GET", path, query, None, "text/plain", self._timeout)
         with _reaching(operation, self.url):
             return response.data

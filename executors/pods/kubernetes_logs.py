@@ -33,7 +33,9 @@ READ_S: Final = 5.0  # at least, between two reads of a running pod without a st
 READS_PER_S: Final = 10  # of all such pods together
 SILENT_S: Final = 30.0  # between checks of a silent stream, and the time limit of any other read
 LATE_S: Final = 5.0  # how long a stream may lag behind such a check
-AGAIN_S, AGAIN_S_MAX = 1.0, 30.0  # after a read that has failed or ended early; doubled after each
+# after a read that has failed or ended early; doubled after each
+AGAIN_S = 1.0
+AGAIN_S_MAX = 30.0
 LAST_TRIES: Final = 6  # to read the log of an ended pod
 CATCH_UP_S: Final = 20.0  # how long a stop waits for a read
 
@@ -60,7 +62,8 @@ class _Copy:
 
     async def back_off(self, at_least_s: float = 0.0) -> None:
         """Wait before the next try, or until the pod has changed."""
-        self.pod, self.again_s = None, min(max(AGAIN_S, 2 * self.again_s), AGAIN_S_MAX)
+        self.again_s = min(max(AGAIN_S, 2 * self.again_s), AGAIN_S_MAX)
+        self.pod = None
         await pause(self.wake_up, max(self.again_s, at_least_s))
 
     def gives_up(self, pod: Pod, error: ExecutorError) -> bool:
@@ -85,7 +88,10 @@ class PodLogs:
         find: Callable[[str], Awaitable[Pod | None]],
         checks: ThreadPoolExecutor,
     ) -> None:
-        self._client, self._watch, self._find, self._checks = client, watch, find, checks
+        self._client = client
+        self._watch = watch
+        self._find = find
+        self._checks = checks
         self._pool = ThreadPoolExecutor(LOG_THREADS, thread_name_prefix="kubernetes-logs")
         self._followed = asyncio.Semaphore(STREAMS_MAX)
         self._reads = asyncio.Semaphore(READS_MAX)
@@ -196,8 +202,10 @@ class PodLogs:
         """Read the log once to its end, if the pod has one. Raises Unsettled if the read ends early."""
         if not pod.running and pod.end is None:
             return
-        loop, position = asyncio.get_running_loop(), copy.position
-        lines, reader = Lines(), Reader(position)
+        loop = asyncio.get_running_loop()
+        position = copy.position
+        lines = Lines()
+        reader = Reader(position)
         async with self._place(pod, copy, may_stream=may_stream) as streams:
             open_log = partial(self._client.logs, pod, position.filter_ns, SILENT_S, follow=streams)
             stream = await loop.run_in_executor(self._pool, open_log)
@@ -208,7 +216,8 @@ class PodLogs:
             try:
                 while chunk := await self._next(stream, is_idle):
                     for line in reader.take(lines.feed(chunk)):
-                        copy.complete, copy.again_s = False, 0.0
+                        copy.complete = False
+                        copy.again_s = 0.0
                         yield line
                 rest = lines.end()
                 if not may_stream or streams:  # else the container may continue its unfinished line

@@ -22,7 +22,9 @@ from executors.pods.kubernetes_keep import confine_keep
 from prime._contract import VALUE_ROOM
 
 KIND_LABEL: Final = "io.prime.pod"
-ATTEMPT, TOMBSTONE = "attempt", "tombstone"  # values of KIND_LABEL
+# values of KIND_LABEL
+ATTEMPT = "attempt"
+TOMBSTONE = "tombstone"
 AWAITED_ANNOTATION: Final = "io.prime.secret"  # annotation: the name of the Secret that the Pod waits for
 MASKED_ANNOTATION: Final = "io.prime.masked"  # `AttemptSpec.masked_note`; empty = it was too long
 TEMPLATE_LABEL: Final = "io.prime.template"  # the name of the template that the job has chosen
@@ -122,7 +124,8 @@ def merge_template(template: Mapping[str, Any], manifest: Mapping[str, Any]) -> 
     """Merge `manifest` with additional fields of the template. If both have a value, `manifest` wins."""
     result = {**template, **manifest}
     for key in template.keys() & manifest.keys():
-        below, above = template[key], manifest[key]
+        below = template[key]
+        above = manifest[key]
         if isinstance(above, Mapping):
             result[key] = merge_template(below or {}, above)
         elif key in _KEYS:
@@ -318,7 +321,8 @@ def _helper(pod_spec: Mapping[str, Any], name: str, image: str, script: str) -> 
 
     If the Pod must not run as root and names no user, it runs as `nobody`, because its image's own user is root.
     """
-    task, general = pod_spec["containers"][0], pod_spec.get("securityContext", {})
+    task = pod_spec["containers"][0]
+    general = pod_spec.get("securityContext", {})
     user = {"runAsUser": NOBODY_UID} if general.get("runAsNonRoot") and "runAsUser" not in general else {}
     return {
         "securityContext": {**user, **task.get("securityContext", {})},

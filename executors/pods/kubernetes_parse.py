@@ -171,8 +171,11 @@ class Pod:
 
 def parse_pod(data: Mapping[str, Any]) -> Pod:
     """Parse a Pod. data: as the API server returns it."""
-    meta, spec, status = data["metadata"], data["spec"], data.get("status") or {}
-    notes, labels = meta.get("annotations") or {}, meta.get("labels") or {}
+    meta = data["metadata"]
+    spec = data["spec"]
+    status = data.get("status") or {}
+    notes = meta.get("annotations") or {}
+    labels = meta.get("labels") or {}
     task: Mapping[str, Any] = next(
         (container for container in status.get("containerStatuses") or () if container["name"] == CONTAINER), {}
     )
@@ -298,7 +301,8 @@ def outcome_of(pod: Pod) -> Outcome | None:
 
 
 def _of_run(pod: Pod, end: ContainerEnd) -> Outcome:
-    code, text = end.exit_code, describe_code(end.exit_code)
+    code = end.exit_code
+    text = describe_code(end.exit_code)
     at_end = (end.started_ms, end.finished_ms, pod.facts)
     # A node's clock may be fast: what the API server knew before the request to delete had ended by then.
     ended_ms = min(filter(None, (end.finished_ms, pod.reported_ms)), default=0)
@@ -420,12 +424,14 @@ class Lines:
 
     def end(self) -> list[LogLine]:
         """Return the last output, if it has no newline."""
-        rest, self._rest = bytes(self._rest), bytearray()
+        rest = bytes(self._rest)
+        self._rest = bytearray()
         return [replace(record, partial=True) for record in self._cut(rest, whole=True)] if rest else []
 
     def _cut(self, line: bytes, *, whole: bool) -> list[LogLine]:
         """Return the records of a line. If it is not whole yet, keep its end."""
-        time_ns, data = self._time_ns, line
+        time_ns = self._time_ns
+        data = line
         if time_ns is None:
             stamp, _, data = line.partition(b" ")
             try:
@@ -440,5 +446,6 @@ class Lines:
         if whole:
             self._time_ns = None
             return [*records, LogLine(time_ns, Stream.STDOUT, data)]
-        self._time_ns, self._rest = time_ns, bytearray(data)
+        self._time_ns = time_ns
+        self._rest = bytearray(data)
         return records

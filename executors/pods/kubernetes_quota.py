@@ -54,7 +54,8 @@ class _Line:
 
     def try_soon(self) -> None:
         """Begin again with the shortest interval."""
-        self.try_at_s, self.pause_s = min(self.try_at_s, time.monotonic() + TRY_S_MIN), TRY_S_MIN
+        self.try_at_s = min(self.try_at_s, time.monotonic() + TRY_S_MIN)
+        self.pause_s = TRY_S_MIN
 
 
 class QuotaQueue:
@@ -83,7 +84,9 @@ class QuotaQueue:
                     yield
                 except NoRoom as error:
                     line = self._lines.setdefault(key, _Line(namespace, manifest))
-                    line.manifest, line.refusal, line.full_until_s = manifest, str(error), time.monotonic() + FULL_S
+                    line.manifest = manifest
+                    line.refusal = str(error)
+                    line.full_until_s = time.monotonic() + FULL_S
                 else:
                     return
         if not line.names:
@@ -124,7 +127,9 @@ class QuotaQueue:
                 _log.info("room in a quota cannot be checked", extra={"namespace": line.namespace, "error": str(error)})
                 del self._lines[key]
             else:
-                line.full_until_s, line.try_at_s, line.pause_s = 0.0, time.monotonic(), TRY_S_MIN
+                line.full_until_s = 0.0
+                line.try_at_s = time.monotonic()
+                line.pause_s = TRY_S_MIN
                 self._left_until_s[line.namespace] = time.monotonic() + START_S
                 return line.names.popleft()
 

@@ -20,7 +20,9 @@ from executors.pods.kubernetes_quota import QuotaQueue
 LASTS_S: Final = 30  # then the server ends the stream, and reopening it detects a dead connection
 LOOK_S: Final = 60.0  # between checks of a pod while its watch fails
 SILENCE_S: Final = 900.0  # between checks of a pod of which a working watch reports nothing
-PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0  # between tries to reach an API server that is away
+# between tries to reach an API server that is away
+PAUSE_S_MIN = 0.1
+PAUSE_S_MAX = 5.0
 
 _log = logging.getLogger(__name__)
 
@@ -47,7 +49,8 @@ class PodWatch:
     """
 
     def __init__(self, client: KubernetesClient, namespaces: Sequence[str], quotas: QuotaQueue) -> None:
-        self._client, self._quotas = client, quotas
+        self._client = client
+        self._quotas = quotas
         self._failing: set[str] = set()  # namespaces whose watch is not open
         self._loop = asyncio.get_running_loop()
         self._waiters = Waiters()
@@ -87,7 +90,8 @@ class PodWatch:
     # ---- in the threads
 
     def _follow(self, namespace: str) -> None:
-        version, pause_s = "", PAUSE_S_MIN
+        version = ""
+        pause_s = PAUSE_S_MIN
         while not self._closing.is_set() and not self._loop.is_closed():
             try:
                 if not version:

@@ -157,7 +157,8 @@ def supersedes(update: Update, other: Update) -> bool:
     Only the member itself raises its incarnation, to refute or to change its metadata. Within one incarnation the worse
     state wins. The metadata break the tie between two lives of a member with the same incarnation.
     """
-    ours, theirs = (update.incarnation, update.state), (other.incarnation, other.state)
+    ours = (update.incarnation, update.state)
+    theirs = (other.incarnation, other.state)
     if ours != theirs:
         return ours > theirs
     return update.metadata != other.metadata and _encoder.encode(update.metadata) > _encoder.encode(other.metadata)

@@ -177,7 +177,9 @@ class Gossip:
 
     def _output(self) -> Output:
         output = Output(self._out, self.swim.events, self._new_rumors)
-        self._out, self.swim.events, self._new_rumors = [], [], []
+        self._out = []
+        self.swim.events = []
+        self._new_rumors = []
         return output
 
     # -- outputs -------------------------------------------------------------------------------------------------------
@@ -210,15 +212,18 @@ class Gossip:
             ),
             RumorPage(self._next_rumor, next_rumor, [(key, *rumors[key]) for key in keys]),
         )
-        self._next_member, self._next_rumor = next_member or 0, next_rumor or b""
+        self._next_member = next_member or 0
+        self._next_rumor = next_rumor or b""
         self._send(to, request, now_ms)
 
     def _answer_sync(self, to: int, request: SyncRequest, now_ms: int) -> None:
         """Send the second of three messages: what the other side lacks, and what this side lacks."""
-        member_page, rumor_page = request.members, request.rumors
+        member_page = request.members
+        rumor_page = request.rumors
         their_members = {member: (incarnation, int(state)) for member, incarnation, state in member_page.marks}
         their_rumors = {key: (epoch, seq) for key, epoch, seq in rumor_page.marks}
-        members, rumors = self._member_versions(), self._rumors.versions()
+        members = self._member_versions()
+        rumors = self._rumors.versions()
         member_ids = newer(members, their_members, member_page.first, member_page.until)
         rumor_keys = newer(rumors, their_rumors, rumor_page.first, rumor_page.until)
         updates, next_member, room = fitting(
@@ -238,7 +243,8 @@ class Gossip:
 
         If the other side had more than fitted, begin the next exchange at once.
         """
-        members, rumors = self._member_versions(), self._rumors.versions()
+        members = self._member_versions()
+        rumors = self._rumors.versions()
         ids = [member for member in answer.members if member in members]
         keys = [key for key in answer.rumors if key in rumors]
         updates, _, room = fitting(ids, lambda member: self._outgoing(member, now_ms), self._config.sync_bytes)
@@ -246,7 +252,8 @@ class Gossip:
         if updates or requested:
             self._out.append((to, encode(Message(SyncRest(), updates, requested))))
         if useful and (answer.next_member is not None or answer.next_rumor is not None):
-            self._next_member, self._next_rumor = answer.next_member or 0, answer.next_rumor or b""
+            self._next_member = answer.next_member or 0
+            self._next_rumor = answer.next_rumor or b""
             self._request_sync(to, now_ms)
 
     def _member_versions(self) -> dict[int, Version]:

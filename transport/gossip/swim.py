@@ -114,7 +114,8 @@ class Swim:
 
     def tick(self, now_ms: int) -> list[Sending]:
         """Handle the passage of time. Returns what to send."""
-        paused_ms, self._last_ms = now_ms - self._last_ms, now_ms
+        paused_ms = now_ms - self._last_ms
+        self._last_ms = now_ms
         if paused_ms > self._config.probe_ms:
             self.detector.cancel_probes()
             self.detector.adjust_health(1)

@@ -64,7 +64,8 @@ async def _whole_dag(request: web.Request, dag: Dag, fields: tuple[str, ...] = (
 async def _list_dags(request: web.Request, asked: inputs.DagsQuery) -> Item:
     async with request.app[LISTS].place(caller(request).principal):
         found = await context_of(request).service.dags.all(request.match_info["project"], reach(request))
-    dags, has_tags = {dag.id: dag for dag in found}, all if asked.tags_match_mode == "all" else any
+    dags = {dag.id: dag for dag in found}
+    has_tags = all if asked.tags_match_mode == "all" else any
     items = await _passing(
         (_dag_view(request, dags[dag_id]) for dag_id in sorted(dags)),
         among("is_paused", [asked.paused.lower() == "true"] if asked.paused else ()),
@@ -82,7 +83,8 @@ async def _show_dag(request: web.Request, asked: inputs.OneQuery) -> Item:
 
 
 async def _pause(request: web.Request, sent: inputs.PauseBody) -> Item:
-    dag, schedules = await _dag(request), context_of(request).service.schedules
+    dag = await _dag(request)
+    schedules = context_of(request).service.schedules
     if not sent.is_paused:
         await schedules.enable(dag.project, [dag.name], caller(request))
     elif not schedules.is_paused(dag.project, dag.name):  # else it keeps its reason
@@ -103,7 +105,9 @@ async def _whole_run(request: web.Request, item: Item, fields: tuple[str, ...] =
 
 
 async def _trigger(request: web.Request, sent: inputs.TriggerBody) -> Item:
-    dag, start, end = await _dag(request), sent.data_interval_start, sent.data_interval_end
+    dag = await _dag(request)
+    start = sent.data_interval_start
+    end = sent.data_interval_end
     if sent.logical_date and sent.execution_date not in (None, sent.logical_date):
         raise Refusal("invalid", "logical_date and execution_date differ; send only one of them", 400)
     is_reversed = start is not None and end is not None and start > end
@@ -123,7 +127,9 @@ async def _trigger(request: web.Request, sent: inputs.TriggerBody) -> Item:
 
 
 async def _list_runs(request: web.Request, asked: inputs.DagRunsQuery) -> Item:
-    dag, version, bounds = await _dag(request), _version(request), list(selection.bounds(asked))
+    dag = await _dag(request)
+    version = _version(request)
+    bounds = list(selection.bounds(asked))
     first = max((at for key, how, at in bounds if key == "logical_date" and how.startswith("g")), default=None)
     last = min((at for key, how, at in bounds if key == "logical_date" and how.startswith("l")), default=None)
     async with request.app[LISTS].place(caller(request).principal):
@@ -160,7 +166,9 @@ async def _show_run(request: web.Request, asked: inputs.OneQuery) -> Item:
 
 
 async def _list_task_instances(request: web.Request, asked: inputs.TaskInstancesQuery) -> Item:
-    dag, version, queries = await _dag(request), _version(request), context_of(request).service.queries
+    dag = await _dag(request)
+    version = _version(request)
+    queries = context_of(request).service.queries
     found = await _find_run(request, dag)
     run = await queries.run(found.summary.run_id)
     tasks = list(task_instances(run, (await queries.bundle(run)).job)) if run.bundle else []
@@ -183,7 +191,8 @@ async def _worked(request: web.Request, instance: Instance, earlier: dict[str, R
     """Return the instance that has the attempts, if a repair has kept its result. earlier: the runs read so far."""
     if instance.kept is None:
         return instance
-    run_id, queries = instance.kept.run_id, context_of(request).service.queries
+    run_id = instance.kept.run_id
+    queries = context_of(request).service.queries
     if run_id not in earlier:
         earlier[run_id] = await queries.run(run_id) if await queries.may_read(run_id, caller(request).rights) else None
     run = earlier[run_id]
@@ -228,7 +237,8 @@ def _of_version(version: int) -> tuple[Route, ...]:
     api = f"{_ROOT}/api/v{version}"
     dag = replace(_DAGS, path=f"{api}/dags/{{job}}", scope=Within.JOB)
     runs = replace(dag, path=f"{dag.path}/dagRuns")
-    run, health = f"{runs.path}/{{dag_run}}", f"{api}/health" if version == 1 else f"{api}/monitor/health"
+    run = f"{runs.path}/{{dag_run}}"
+    health = f"{api}/health" if version == 1 else f"{api}/monitor/health"
     pause = replace(dag, method="PATCH", role=Role.OPERATOR, query_of_write=inputs.PauseQuery)
     start = replace(runs, method="POST", role=Role.OPERATOR, body_optional=True)
     routes = (

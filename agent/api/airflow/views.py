@@ -82,7 +82,8 @@ def next_run(dates: Dates | None) -> Item:
 
 def dag_run(one: Dag, run: DagRun, version: int) -> Item:
     """Return a run, without `conf` and `note`."""
-    summary, identity = run.summary, run.identity
+    summary = run.summary
+    identity = run.identity
     return {
         **_of_run(one, run, version),
         **_period(summary.started_at_ms, summary.finished_at_ms),
@@ -101,7 +102,8 @@ def dag_run(one: Dag, run: DagRun, version: int) -> Item:
 
 def task_instance(one: Dag, run: DagRun, task: TaskInstance, worked: Instance, version: int) -> Item:
     """Return a task instance. worked: the instance with its attempts, which a repair has left in an earlier run."""
-    plan, firsts = task.instance.plan, tries(worked)
+    plan = task.instance.plan
+    firsts = tries(worked)
     last = worked.last if firsts else None
     return {
         **_of_run(one, run, version),

@@ -83,8 +83,10 @@ def _applied(plan: AccessPlan) -> AccessAppliedView:
 
 
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> AccessAnswer:
-    context, who = context_of(request), caller(request)
-    grants, namespaces = [str(grant) for grant in who.rights.grants], context.service.access.policies(who.rights)
+    context = context_of(request)
+    who = caller(request)
+    grants = [str(grant) for grant in who.rights.grants]
+    namespaces = context.service.access.policies(who.rights)
     return AccessAnswer(name=who.name, grants=grants, namespaces=namespaces, meta=views.meta(context))
 
 

@@ -56,7 +56,8 @@ async def _list(request: web.Request, query: ApprovalsQuery) -> ApprovalsAnswer:
 
 
 async def _decide(request: web.Request, sent: DecisionBody) -> AcceptedAnswer:
-    info, who = request.match_info, caller(request).stating(sent.reason)
+    info = request.match_info
+    who = caller(request).stating(sent.reason)
     done = await context_of(request).service.approvals.decide(
         info["run"], info["instance"], who, options=sent.options, params=sent.params, attempt=sent.attempt
     )

@@ -78,7 +78,8 @@ async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAn
     context = context_of(request)
     newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
     found = await context.service.overviews.of(sent.project, newest, reach(request))
-    finder, rows = context.service.data_days, (*(trouble.row for trouble in found.troubles), *found.next)
+    finder = context.service.data_days
+    rows = (*(trouble.row for trouble in found.troubles), *found.next)
     awaited = (trouble.awaited.key for trouble in found.troubles if trouble.awaited is not None)
     days = await finder.of_jobs([*(row.key for row in rows), *awaited])
     data = await finder.of_runs([*(run for run, _median_ms in found.running), *(one.run for one in found.failures)])
@@ -146,7 +147,8 @@ def _active(run: Run, median_ms: int | None, data: DataDays | None) -> b.ActiveR
 def _next(row: JobRow, days: JobWindows) -> b.NextTickView:
     assert row.schedule is not None
     assert row.schedule.next_ms is not None
-    at, data = moment(row.schedule.next_ms), days.of(row.key, row.schedule.next_ms)
+    at = moment(row.schedule.next_ms)
+    data = days.of(row.key, row.schedule.next_ms)
     return b.NextTickView(project=row.project, namespace=row.job.namespace, job=row.name, at=at, data=data)
 
 
@@ -168,7 +170,8 @@ def _failed(failed: FailedJob, data: DataDays | None) -> b.FailedJobView:
 
 
 async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
-    info, context = request.match_info, context_of(request)
+    info = request.match_info
+    context = context_of(request)
     grid = await context.service.job_grids.of(
         info["project"],
         info["job"],
@@ -202,7 +205,8 @@ async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
 
 
 async def _job_code(request: web.Request, sent: b.CodeQuery) -> JobCode:
-    service, project = context_of(request).service, request.match_info["project"]
+    service = context_of(request).service
+    project = request.match_info["project"]
     catalog = service.catalog
     blob = await catalog.job_blob(catalog.job(project, request.match_info["job"]))
     return await code_of(service.context, catalog.archives, blob, catalog.plugins(project), sent.file)

@@ -35,7 +35,8 @@ def job_file(sent: s.JobSpecFile) -> JobFile:
 
 
 async def _list_projects(request: web.Request, _parameters: s.ReadQuery) -> c.ProjectsView:
-    who, rows = caller(request), sorted(context_of(request).service.catalog.projects().items())
+    who = caller(request)
+    rows = sorted(context_of(request).service.catalog.projects().items())
     return c.ProjectsView(projects=[_project(request, name, row) for name, row in rows if _is_visible(who, name, row)])
 
 
@@ -47,7 +48,8 @@ def _is_visible(who: Caller, name: str, row: Project) -> bool:
 
 def _project(request: web.Request, name: str, row: Project) -> c.ProjectView:
     """Return a project with the namespaces that a caller may read."""
-    who, environment = caller(request), environment_of(context_of(request).service.context, name)
+    who = caller(request)
+    environment = environment_of(context_of(request).service.context, name)
     namespaces = {key: settings for key, settings in row.namespaces.items() if who.rights.sees(name, key)}
     return views.project(name, msgspec.structs.replace(row, namespaces=namespaces), environment)
 
@@ -72,7 +74,8 @@ async def _put_project(request: web.Request, sent: c.ProjectBody) -> s.AppliedVi
 
 
 async def _put_namespace(request: web.Request, sent: c.NamespaceSettingsBody) -> s.AppliedView:
-    service, project = context_of(request).service, request.match_info["project"]
+    service = context_of(request).service
+    project = request.match_info["project"]
     refuse_first(service.context, project, sent.environment)
     namespaces = _namespaces({request.match_info["namespace"]: sent})
     done = await service.catalog.put_project(
@@ -129,8 +132,10 @@ async def _list_jobs(request: web.Request, _parameters: s.ReadQuery) -> c.JobsVi
 
 
 async def _jobs(request: web.Request, namespace: str | None, only: Container[JobKey] | None = None) -> c.JobsView:
-    project, service = request.match_info["project"], context_of(request).service
-    rights, jobs = caller(request).rights, service.catalog.jobs(project, namespace)
+    project = request.match_info["project"]
+    service = context_of(request).service
+    rights = caller(request).rights
+    jobs = service.catalog.jobs(project, namespace)
     if not rights.allows_project(Role.VIEWER, project):
         visible = set(rights.namespaces(Role.VIEWER, project))
         jobs = {name: row for name, row in jobs.items() if row.namespace in visible}
@@ -143,7 +148,8 @@ async def _jobs(request: web.Request, namespace: str | None, only: Container[Job
 async def _show_job(request: web.Request, _parameters: s.ReadQuery) -> c.JobDetailView:
     service = context_of(request).service
     catalog = service.catalog
-    project, name = request.match_info["project"], request.match_info["job"]
+    project = request.match_info["project"]
+    name = request.match_info["job"]
     row = catalog.job(project, name)
     blob = await catalog.job_blob(row)
     names = await catalog.config_names(project, blob)
@@ -178,13 +184,15 @@ async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView
 
 
 async def _find_unchanged(request: web.Request, sent: c.UnchangedBody) -> c.UnchangedView:
-    info, context = request.match_info, context_of(request).service.context
+    info = request.match_info
+    context = context_of(request).service.context
     found = await unchanged_jobs(context, info["project"], info["namespace"], sent.digests, sent.plugins)
     return c.UnchangedView(jobs=found)
 
 
 async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
-    info, files = request.match_info, await asyncio.to_thread(list, map(job_file, sent.specs))
+    info = request.match_info
+    files = await asyncio.to_thread(list, map(job_file, sent.specs))
     plans = await context_of(request).service.job_plans.plan(
         info["project"],
         info["namespace"],
@@ -199,20 +207,23 @@ async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
 
 
 async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -> DependencyPlanView:
-    service, project = context_of(request).service, request.match_info["project"]
+    service = context_of(request).service
+    project = request.match_info["project"]
     plan = await service.job_plans.dependencies(project, sent.drafts, sent.deleted, reach(request))
     revised = await plan_revisions(service.catalog, project, sent.drafts, reach(request))
     return DependencyPlanView(plan.dependencies, plan.warnings + revised.warnings, revised.revisions, revised.restates)
 
 
 async def _delete_job(request: web.Request) -> s.AppliedView:
-    info, catalog = request.match_info, context_of(request).service.catalog
+    info = request.match_info
+    catalog = context_of(request).service.catalog
     done = await catalog.delete_job(info["project"], info["namespace"], info["job"], caller(request))
     return views.applied(done)
 
 
 async def _list_secrets(request: web.Request, _parameters: s.ReadQuery) -> c.SecretsView:
-    catalog, project = context_of(request).service.catalog, request.match_info["project"]
+    catalog = context_of(request).service.catalog
+    project = request.match_info["project"]
     rights = caller(request).rights
     return c.SecretsView(
         secrets=[
@@ -238,7 +249,8 @@ async def _put_secret(request: web.Request, sent: c.SecretBody) -> s.AppliedView
 
 
 async def _delete_secret(request: web.Request, parameters: c.SecretQuery) -> s.AppliedView:
-    info, catalog = request.match_info, context_of(request).service.catalog
+    info = request.match_info
+    catalog = context_of(request).service.catalog
     done = await catalog.delete_secret(info["project"], parameters.namespace, info["name"], caller(request))
     return views.applied(done)
 

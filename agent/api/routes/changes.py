@@ -45,7 +45,8 @@ class _Mark:
 
 async def _own(replica: Replica, runs: dict[str, b.RunChangeView], own: Reach) -> dict[str, b.RunChangeView]:
     """Return the runs within a reach. Only the history has the namespace of a finished run."""
-    ids, ended = set[str](), dict[str, list[str]]()
+    ids = set[str]()
+    ended = dict[str, list[str]]()
     for run_id, view in runs.items():
         run = replica.run(run_id)
         if own.has(view.project, "" if run is None else run.namespace):
@@ -62,11 +63,13 @@ async def _difference(
     replica: Replica, old: _Mark, new: _Mark, project: str | None, own: Reach
 ) -> b.ChangeEvent | None:
     """Return what has changed between two marks, None if nothing has."""
-    table, index = new.table, new.table.rows.index
+    table = new.table
+    index = new.table.rows.index
     ids = table.run_changes.since(old.runs) if old.table is table else None
     if ids is None:
         return b.ChangeEvent(index=index, what=list(ALL), runs=[], all_runs=False)
-    rows, runs = table.rows, dict[str, b.RunChangeView]()
+    rows = table.rows
+    runs = dict[str, b.RunChangeView]()
     for run_id in dict.fromkeys(run_id for run_id in ids if not run_id.startswith(REPLAY)):
         row = rows.runs.get(run_id) or rows.finished.get(run_id)
         if row is not None and project in (None, row.project):

@@ -40,7 +40,8 @@ async def _cluster(request: web.Request, _parameters: s.ReadQuery) -> c.ClusterA
     contacts = {contact.node: contact for contact in leader_view.contacts} if leader_view is not None else {}
     last_index = leader_view.last if leader_view is not None else rows.index
     has_leader = views.leader(context) is not None
-    agents, pinned = [], count_by_agent(replica.table)
+    agents = []
+    pinned = count_by_agent(replica.table)
     for agent in rows.agents.values():
         contact = contacts.get(agent.node)
         match = contact.match if contact is not None else rows.index if agent.id == context.agent_id else 0
@@ -81,7 +82,8 @@ async def _cluster(request: web.Request, _parameters: s.ReadQuery) -> c.ClusterA
 
 
 def _clock(replica: Replica) -> c.ClockView:
-    now_ms, jump = replica.clock_ms(), replica.clock.jump
+    now_ms = replica.clock_ms()
+    jump = replica.clock.jump
     return c.ClockView(
         time=timestamp(now_ms),
         hosts_time=timestamp(now_ms if jump is None else now_ms + jump.ahead_ms),
@@ -133,7 +135,8 @@ def _state(agent: Agent, contact: Contact | None, *, known: bool) -> str:
 
 async def _archived(request: web.Request) -> c.ArchivedView:
     """Ask an agent how far it has archived its output."""
-    context, name = context_of(request), request.match_info["agent"]
+    context = context_of(request)
+    name = request.match_info["agent"]
     row = context.service.agents.agent(name)
     if row.lost or name in await silent_ms(context):
         raise Refusal("agent_away", f"agent {name} does not respond, so the state of its archive is unknown", 409)
@@ -154,7 +157,8 @@ async def _hand_over(request: web.Request) -> c.HandOverView:
 
 
 async def _drain(request: web.Request, sent: c.DrainBody) -> s.AppliedView:
-    agents, name = context_of(request).service.agents, request.match_info["agent"]
+    agents = context_of(request).service.agents
+    name = request.match_info["agent"]
     return views.applied(await agents.drain(name, caller(request), on=sent.on))
 
 
@@ -169,7 +173,8 @@ async def _declare_lost(request: web.Request, sent: c.LostBody) -> s.AppliedView
 
 
 async def _remove(request: web.Request) -> s.AppliedView:
-    agents, name = context_of(request).service.agents, request.match_info["agent"]
+    agents = context_of(request).service.agents
+    name = request.match_info["agent"]
     return views.applied(await agents.remove(name, caller(request)))
 
 

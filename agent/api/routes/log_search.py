@@ -23,7 +23,8 @@ class LogSearch:
     """
 
     def __init__(self, text: str, limit: int, around: int | None) -> None:
-        self._text, self._around = text.lower(), around
+        self._text = text.lower()
+        self._around = around
         self.total = 0
         self.matches = deque[LogLine](maxlen=limit)
         self.before = deque[LogLine](maxlen=CONTEXT_LINES)

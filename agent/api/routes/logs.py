@@ -74,7 +74,8 @@ class _Output:
     def selection(self) -> OutputSelection:
         """The selection as sent to another agent."""
         tail = -1 if self.tail is None else self.tail
-        stream, after = self.query.stream or "", str(self.after or "")
+        stream = self.query.stream or ""
+        after = str(self.after or "")
         return OutputSelection(self.run.id, self.name, self.number, self.since_ns, stream, tail, after)
 
     @property
@@ -125,7 +126,8 @@ def _attempt_number(attempt: int | None, last_id: str, instance: Instance, *, mo
         instance: the instance with the output.
         more_comes: whether the instance may get another attempt, for which the response waits.
     """
-    mark, ended = LogCursor.parse(last_id), _END_ID.fullmatch(last_id)
+    mark = LogCursor.parse(last_id)
+    ended = _END_ID.fullmatch(last_id)
     if ended is None or attempt not in {None, int(ended[1])}:
         return attempt or (mark.attempt if mark is not None else 0)
     if attempt is not None:
@@ -202,12 +204,16 @@ def _batches(output: _Output) -> AsyncGenerator[list[Marked], None]:
 
 
 def _read(output: _Output) -> AsyncGenerator[list[Marked], None]:
-    context, follow, source = output.context, output.query.follow, output.source
+    context = output.context
+    follow = output.query.follow
+    source = output.source
     assert source is not None
     if source.agent is not None:
         return context.remote_logs.batches(source.agent, output.selection, follow=follow, first=source.first)
     assert source.directory is not None
-    run, name, number = output.run.id, output.name, output.number
+    run = output.run.id
+    name = output.name
+    number = output.number
 
     def ended() -> bool:
         whole = source.whole or not follow
@@ -226,13 +232,15 @@ def _read(output: _Output) -> AsyncGenerator[list[Marked], None]:
 
 async def _until(output: _Output) -> AsyncGenerator[list[Marked], None]:
     """Yield the records up to the place that `before` and `skip` give, or all."""
-    before, skip = output.query.before, output.query.skip
+    before = output.query.before
+    skip = output.query.skip
     before_ns = math.inf if before is None else _time_ns(before)
     end_ns = before_ns if skip is None else before_ns + 1
     held = deque[Marked]()  # the last lines of the time `before`
     async with aclosing(_read(output)) as batches:
         async for batch in batches:
-            found, is_last = [], False
+            found = []
+            is_last = False
             for each in batch:
                 record = each[1]
                 if isinstance(record, Gap) or record.time_ns < before_ns:
@@ -329,7 +337,8 @@ def _line(record: LogLine) -> LogLineEvent:
 
 async def _search(request: web.Request, sent: LogSearchQuery) -> LogSearchAnswer:
     """Search the whole output of an attempt, wherever it is."""
-    context, name = context_of(request), request.match_info["instance"]
+    context = context_of(request)
+    name = request.match_info["instance"]
     run = await context.service.queries.run(request.match_info["run"])
     _instance, attempt = context.service.queries.find_attempt(run, name, sent.attempt)
     if attempt is None:

@@ -38,9 +38,11 @@ class EventsAnswer(s.View, frozen=True):
 
 async def _list(request: web.Request, parameters: EventsQuery) -> EventsAnswer:
     service = context_of(request).service
-    run_id, own = parameters.run, reach(request)
+    run_id = parameters.run
+    own = reach(request)
     if run_id is not None:
-        is_replay, rights = run_id.startswith(ids.REPLAY), caller(request).rights
+        is_replay = run_id.startswith(ids.REPLAY)
+        rights = caller(request).rights
         run_id = service.replays.find(run_id, own).id if is_replay else await service.queries.resolve(run_id, rights)
     events = [views.event(event) for event in service.notifications.undelivered(parameters.limit, run_id, own)]
     waiting, given_up = service.notifications.counts(own)

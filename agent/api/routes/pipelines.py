@@ -27,7 +27,8 @@ from agent.util.timestamps import milliseconds
 
 
 async def _view(pipeline: Pipeline, request: web.Request) -> p.PipelineView:
-    state, runs = pipeline.state, await views.runs(context_of(request), pipeline.runs, provisional=True)
+    state = pipeline.state
+    runs = await views.runs(context_of(request), pipeline.runs, provisional=True)
     return p.PipelineView(id=pipeline.id, state=state, runs=runs, forgotten=list(pipeline.forgotten))
 
 
@@ -105,7 +106,8 @@ async def _graph(request: web.Request, parameters: p.GraphQuery) -> GraphAnswer:
         depth=parameters.depth,
         reach=reach(request),
     )
-    board, then = await service.board.read(), None
+    board = await service.board.read()
+    then = None
     if parameters.at is not None:
         keys = [key for node in graph.nodes if (key := _job_key(node.id)) in board]
         then = await service.board.at(keys, milliseconds(parameters.at))
@@ -119,7 +121,9 @@ def _with_states(nodes: list[NodeView], board: Board, then: Mapping[JobKey, Rece
         key = _job_key(node.id)
         row = board.get(key)
         if row is not None:
-            state, newest, latest = row.state.value, row.newest_id, row.runs[-1].id if row.runs else None
+            state = row.state.value
+            newest = row.newest_id
+            latest = row.runs[-1].id if row.runs else None
             if then is not None:
                 run = then.get(key)
                 state, newest, latest = (

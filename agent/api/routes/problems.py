@@ -97,7 +97,8 @@ def read_logs(app: web.Application, context: ApiContext) -> None:
 async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     context = context_of(request)
     newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
-    table, scope = context.service.context.replica.table, Scope(sent.project, sent.namespace, sent.job)
+    table = context.service.context.replica.table
+    scope = Scope(sent.project, sent.namespace, sent.job)
     if (choice := sent.choice(sent.project)) is not None:
         scope = Scope(job=sent.job, keys=frozenset(choice.keys(table, reach(request))))
     days = DaySpan.of(sent.first, sent.last)
@@ -107,15 +108,18 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     notes = await paced(upstream_notes(table, scope, reach(request)))
     if needs_agents(table):
         notes += await paced(absence_notes(table, await silent_ms(context), scope, reach(request)))
-    within, asking = reach(request), (table.rows.runs[run_id] for run_id in table.asking)
+    within = reach(request)
+    asking = (table.rows.runs[run_id] for run_id in table.asking)
     jobs = (f"{run.project}/{run.job}" for run in asking if within.has(run.project, run.namespace))
     report = msgspec.structs.replace(report, notes=notes, asking_runs=sum(scope.has(table, key) for key in jobs))
     if not sent.problem:
         events, index = await context.service.failed_events.of([scope], caller(request), newest)
         events = [one for one in events if days is None or days.first <= moment(one.received_ms).date() <= days.last]
-        shown, index = await context.service.failed_events.views(events[: sent.limit]), min(index, report.index)
+        shown = await context.service.failed_events.views(events[: sent.limit])
+        index = min(index, report.index)
         report = msgspec.structs.replace(report, index=index, failed_events=shown, failed_event_count=len(events))
-        lists, readable = await paced(ending_lists(table, context.service.context.now_ms())), reach(request)
+        lists = await paced(ending_lists(table, context.service.context.now_ms()))
+        readable = reach(request)
         ending = [one for key, one in lists.items() if scope.has(table, key) and readable.has_job(table, key)]
         report = msgspec.structs.replace(
             report, ending_schedules=ending[: sent.limit], ending_schedule_count=len(ending)

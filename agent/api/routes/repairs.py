@@ -114,7 +114,8 @@ async def _alike(ticks: Sequence[PlannedTick]) -> list[list[PlannedTick]]:
 
 
 async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
-    ticks, left_out = plan.ticks, plan.left_out
+    ticks = plan.ticks
+    left_out = plan.left_out
     return r.RepairPlanView(
         total=len(ticks),
         left_out_total=len(left_out),
@@ -141,7 +142,9 @@ async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
 
 async def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
     """Convert a repair. Its state is that of all its replays, and the numbers are of the caller's jobs."""
-    seen, own, first = context_of(request).service.replays.parts, reach(request), whole[0]
+    seen = context_of(request).service.replays.parts
+    own = reach(request)
+    first = whole[0]
     days = await context_of(request).service.data_days.of_jobs(seen.running_jobs(first))
     state = next(state for state in _STATES if any(part.state is state for part in whole))
     parts = [part for replay in whole if (part := seen.own(replay, own)) is not None]
@@ -170,7 +173,8 @@ async def _plan(request: web.Request, sent: r.RepairBody) -> r.RepairPlanAnswer:
 
 async def _start(request: web.Request, sent: r.RepairBody) -> r.StartedRepairAnswer:
     done = await context_of(request).service.repairs.start(_repair_request(request, sent), caller(request))
-    repair, plan = await _view(request, done.parts) if done.parts else None, await _plan_view(done.plan)
+    repair = await _view(request, done.parts) if done.parts else None
+    plan = await _plan_view(done.plan)
     return r.StartedRepairAnswer(plan=plan, repair=repair, index=done.index, duplicate=done.duplicate)
 
 

@@ -35,13 +35,15 @@ def _replays(request: web.Request) -> Replays:
 
 async def _view(request: web.Request, whole: Replay) -> r.ReplayView:
     """Convert the part of a replay that the caller may read, with what it waits for."""
-    replays, own = _replays(request), reach(request)
+    replays = _replays(request)
+    own = reach(request)
     keys = {f"{job.project}/{job.job}" for job in whole.plan.jobs} | replays.parts.running_jobs(whole)
     days = await context_of(request).service.data_days.of_jobs(keys)
     row = replays.parts.own(whole, own)
     if row is None:  # an earlier request with the same key has created it, with grants that the caller has lost
         raise Refusal("unknown_replay", f"there is no replay {whole.id!r}", 404)
-    plan, explanation = row.plan, replays.parts.explain(whole, own, days)
+    plan = row.plan
+    explanation = replays.parts.explain(whole, own, days)
     jobs = [_job(job, progress, days) for job, progress in zip(plan.jobs, row.progress, strict=True)]
     return r.ReplayView(
         id=row.id,
@@ -146,7 +148,8 @@ async def _plan(request: web.Request, sent: r.ReplayBody) -> r.PlanAnswer:
 
 
 async def _list(request: web.Request, parameters: r.ReplaysQuery) -> r.ReplaysAnswer:
-    replays, own = _replays(request), reach(request)
+    replays = _replays(request)
+    own = reach(request)
     rows = replays.list(parameters.project, parameters.job, parameters.state, parameters.limit, own)
     return r.ReplaysAnswer(replays=[await _view(request, row) for row in rows], meta=views.meta(context_of(request)))
 
@@ -156,8 +159,10 @@ def _find(request: web.Request) -> Replay:
 
 
 async def _detail(request: web.Request, row: Replay) -> r.ReplayAnswer:
-    replays, own = _replays(request), reach(request)
-    events, whole = context_of(request).service.notifications.of(row.id, own), replays.parts.is_whole(row, own)
+    replays = _replays(request)
+    own = reach(request)
+    events = context_of(request).service.notifications.of(row.id, own)
+    whole = replays.parts.is_whole(row, own)
     replay = await _view(request, row)
     reason = (await replays.obstacle(row) if whole else "") or replay.why
     return r.ReplayAnswer(
@@ -169,7 +174,8 @@ async def _detail(request: web.Request, row: Replay) -> r.ReplayAnswer:
 
 
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.ReplayAnswer:
-    row, changed = _find(request), list[str]()
+    row = _find(request)
+    changed = list[str]()
     with suppress(Refusal):  # a resume reports why the jobs cannot be compared
         changed += await _replays(request).changed(row, reach(request))
     return msgspec.structs.replace(await _detail(request, row), changed=changed)

@@ -62,7 +62,8 @@ class RunPlanAnswer(s.View, frozen=True):
 
 
 async def _plan(request: web.Request, sent: RunPlanBody) -> RunPlanAnswer:
-    run_id, who = request.match_info["run"], caller(request)
+    run_id = request.match_info["run"]
+    who = caller(request)
 
     async def act(actions: RunActions) -> Accepted:
         if sent.action == "retry":

@@ -40,7 +40,8 @@ async def _list(request: web.Request, parameters: c.SchedulesQuery) -> c.Schedul
 
 
 async def _ticks(request: web.Request, parameters: c.TicksQuery) -> c.TicksAnswer:
-    info, context = request.match_info, context_of(request)
+    info = request.match_info
+    context = context_of(request)
     ticks = await context.service.schedules.ticks(
         info["project"], info["job"], parameters.limit, parameters.next, reach(request)
     )
@@ -61,8 +62,12 @@ async def _ticks(request: web.Request, parameters: c.TicksQuery) -> c.TicksAnswe
 
 
 async def _of_day(request: web.Request, days: JobWindows, day: date) -> list[c.DayTickView]:
-    service, project, job = context_of(request).service, request.match_info["project"], request.match_info["job"]
-    key, table, now_ms = f"{project}/{job}", service.context.replica.table, service.context.now_ms()
+    service = context_of(request).service
+    project = request.match_info["project"]
+    job = request.match_info["job"]
+    key = f"{project}/{job}"
+    table = service.context.replica.table
+    now_ms = service.context.now_ms()
     found = []
     async for tick_ms in in_slices(days.ticks_of_day(key, day)):
         run_id = last_run(table, project, job, tick_ms)[0]
@@ -84,7 +89,8 @@ async def _enable(request: web.Request, sent: c.EnableBody) -> s.AppliedView:
 
 async def _disable(request: web.Request, sent: c.DisableBody) -> s.AppliedView:
     schedules = context_of(request).service.schedules
-    project, who = request.match_info["project"], caller(request)
+    project = request.match_info["project"]
+    who = caller(request)
     accepted = await schedules.disable(project, sent.jobs, sent.reason, who, external=sent.external)
     return views.applied(accepted)
 

@@ -30,13 +30,15 @@ class StateValueAnswer(StateValueView, frozen=True, kw_only=True):
 
 
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> StateValueAnswer:
-    context, info = context_of(request), request.match_info
+    context = context_of(request)
+    info = request.match_info
     found = await context.service.states.of_job(info["project"], info["job"])
     return StateValueAnswer(**msgspec.structs.asdict(found), meta=views.meta(context))
 
 
 async def _set(request: web.Request, sent: StateValueBody) -> StateValueAnswer:
-    info, who = request.match_info, caller(request).stating(sent.reason)
+    info = request.match_info
+    who = caller(request).stating(sent.reason)
     await context_of(request).service.states.set_job(info["project"], info["job"], sent.value, sent.version, who)
     return await _show(request, s.ReadQuery())
 

@@ -26,12 +26,15 @@ PAGE: Final = 100  # jobs and days of a replay's grid
 
 
 async def _record(request: web.Request, parameters: c.RecordQuery) -> c.RecordAnswer:
-    context, project, job = context_of(request), request.match_info["project"], request.match_info["job"]
+    context = context_of(request)
+    project = request.match_info["project"]
+    job = request.match_info["job"]
     since_ms, until_ms = (None if at is None else milliseconds(at) for at in (parameters.since, parameters.until))
     await context.service.stale.catch_up()
     ranges, more = context.service.schedules.record(project, job, since_ms, until_ms, parameters.limit)
     rows = context.service.context.replica.table.rows
-    record, terms = rows.records[f"{project}/{job}"], rows.schedules[f"{project}/{job}"].terms
+    record = rows.records[f"{project}/{job}"]
+    terms = rows.schedules[f"{project}/{job}"].terms
     ended = [_timetable(period.timetable, period.after, period.until_ms) for period in record.periods]
     days = await context.service.data_days.of_jobs([f"{project}/{job}"])
     asking = asking_ticks(context.service.context.replica.table, project, job)

@@ -112,7 +112,9 @@ class InputsAnswer(s.View, frozen=True):
 
 async def _outputs(request: web.Request, asked: OutputsQuery) -> OutputsAnswer:
     context = context_of(request)
-    queries, found, size = context.service.queries, list[OutputsView](), 0
+    queries = context.service.queries
+    found = list[OutputsView]()
+    size = 0
     described: dict[int, tuple[Header, int]] = {}
     for one in queries.outputs(await queries.run(request.match_info["run"]), asked.instance, asked.attempt):
         blob = await queries.read_outputs(one.blob)
@@ -178,7 +180,8 @@ async def _inputs(request: web.Request, asked: InputsQuery) -> InputsAnswer:
     context = context_of(request)
     service = context.service
     run = await service.queries.run(request.match_info["run"])
-    bundle, network = await service.queries.bundle(run), context.worker.reporter.network
+    bundle = await service.queries.bundle(run)
+    network = context.worker.reporter.network
     try:
         wanted = None if asked.values is None else msgspec.json.decode(asked.values, type=Wanted)
     except msgspec.DecodeError as error:

@@ -51,7 +51,8 @@ async def _admit(request: web.Request, delivery: Delivery) -> Sender:
     sender, even behind the same proxy, and cannot make the agent remember names.
     """
     context = context_of(request)
-    webhooks, replica = context.service.webhooks, context.service.context.replica
+    webhooks = context.service.webhooks
+    replica = context.service.context.replica
     if isinstance(found := await webhooks.sender_of(delivery), str):
         _pace(request, context.access.wrong_proofs, host_of(delivery.address), "wrong proofs from this address")
     else:

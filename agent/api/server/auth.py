@@ -214,7 +214,8 @@ def _bearer(request: web.Request) -> str:
     text = text.strip()
     if scheme.lower() == "basic" and request.path.startswith(AIRFLOW):
         with suppress(ValueError):
-            scheme, text = "bearer", base64.b64decode(text, validate=True).partition(b":")[2].decode()
+            text = base64.b64decode(text, validate=True).partition(b":")[2].decode()
+            scheme = "bearer"
     if len(headers) > 1 or scheme.lower() != "bearer" or not text:
         raise Refusal("bad_token", "expected exactly one header `Authorization: Bearer TOKEN`", 401)
     return text

@@ -70,7 +70,8 @@ class Listening(socket.socket):
     def __init__(self, of: socket.socket, limiter: ConnectionLimiter, *, explains: bool) -> None:
         """Take over the socket `of`. explains: whether refused clients get a response; only possible without TLS."""
         super().__init__(of.family, of.type, of.proto, fileno=of.detach())
-        self._limiter, self._explains = limiter, explains
+        self._limiter = limiter
+        self._explains = explains
 
     def accept(self) -> tuple[socket.socket, Any]:
         """Accept a connection. A refused one raises ConnectionAbortedError, as if the client had disconnected."""

@@ -125,7 +125,8 @@ def _page(page: _File, request: web.Request) -> bytes:
 
 
 async def _serve(request: web.Request) -> web.Response:
-    files, name = request.app[FILES], request.match_info["path"]
+    files = request.app[FILES]
+    name = request.match_info["path"]
     file = files.get(name)
     if file is None:
         if name.partition("/")[0] not in SCREENS:

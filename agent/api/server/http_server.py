@@ -85,7 +85,8 @@ class _Connection(web.RequestHandler):
 
     def begin(self, body: StreamReader) -> None:
         """Note that a request head is complete. The body has a time limit of its own."""
-        self.at_work, self._body = True, body
+        self.at_work = True
+        self._body = body
         self._stop_waiting()
 
     def connection_lost(self, exc: BaseException | None) -> None:

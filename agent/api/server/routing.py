@@ -161,7 +161,8 @@ def role_of(request: web.Request) -> Role | None:
 
 async def read_query(request: web.Request, kind: type[Request]) -> Request:
     """Return the query parameters, for a read as soon as this agent is as fresh as they demand. Raises Refusal."""
-    parameters, began_s = _query(request, kind), loop_time()
+    parameters = _query(request, kind)
+    began_s = loop_time()
     if isinstance(parameters, ReadQuery):
         await _await_freshness(context_of(request).service.context.replica, parameters)
     if isinstance(parameters, WaitQuery):  # that wait counts towards the timeout of a long poll
@@ -302,7 +303,8 @@ async def receive(request: web.Request, bytes_max: int) -> bytes:
     too_large = Refusal("too_large", f"the body is too large; the limit is {_size(bytes_max)}", 413)
     if request.content_length is not None and request.content_length > bytes_max:
         raise too_large
-    data, began_s = bytearray(), loop_time()
+    data = bytearray()
+    began_s = loop_time()
     try:
         async with asyncio.timeout(BODY_WAIT_S):
             async for piece in request.content.iter_any():

@@ -49,7 +49,8 @@ def check_role(rights: Rights, role: Role) -> None:
 
 async def check_scope(request: web.Request, who: Caller, role: Role, scope: Within, sent: Request) -> None:
     """Raise Refusal unless a caller has a role where a request needs it. sent: its body, or else its query."""
-    rights, service = who.rights, context_of(request).service
+    rights = who.rights
+    service = context_of(request).service
     if rights.everywhere(role):
         return
     if scope in OF_PROJECT:
@@ -63,7 +64,8 @@ async def check_scope(request: web.Request, who: Caller, role: Role, scope: With
 
 
 def _check_in_project(service: Service, who: Caller, role: Role, scope: Within, named: _Named) -> None:
-    rights, (project, namespace, jobs) = who.rights, named
+    rights = who.rights
+    project, namespace, jobs = named
     if rights.allows_project(role, project):
         return
     if tested_project(project):

@@ -76,7 +76,8 @@ class StreamLimiter:
 
     def __init__(self, places_max: int, limit: str) -> None:
         """Create a limiter. limit: its label in `prime_http_limited_total`."""
-        self._shares, self._limit = Shares(places_max), limit
+        self._shares = Shares(places_max)
+        self._limit = limit
         self._places: dict[asyncio.Task[Any], _Place] = {}
         self._closing = False
 

@@ -14,16 +14,20 @@ _KEYS_MIN: Final = 64  # more than any type of the API has
 
 def as_json(value: object) -> str:
     """Return a response as JSON. While it is too long, its longest lists and texts lose their ends."""
-    text, most = _encoded(value), 256
+    text = _encoded(value)
+    most = 256
     while len(text.encode()) > BYTES_MAX and most:
-        text, most = _encoded(_shortened(value, most)), most * 3 // 4
+        text = _encoded(_shortened(value, most))
+        most = most * 3 // 4
     fits = len(text.encode()) <= BYTES_MAX
     return text if fits else _encoded({"omitted": "the whole result, which is too large; use the command line"})
 
 
 def log_end(head: str, pieces: Iterable[bytes]) -> str:
     """Return a first line and the end of a log."""
-    room, end, is_cut = BYTES_MAX - len(head.encode()) - 100, b"", False
+    room = BYTES_MAX - len(head.encode()) - 100
+    end = b""
+    is_cut = False
     for piece in pieces:
         is_cut |= len(end) + len(piece) > room
         end = (end + piece)[-room:]

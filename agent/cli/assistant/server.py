@@ -24,8 +24,10 @@ if TYPE_CHECKING:
 
 def serve(client: api.Client, project: str, *, allow_runs: bool) -> None:
     """Serve standard input and output until the assistant closes them."""
-    server, tools = MCPServer("prime", version=__version__, log_level="WARNING"), Tools(client, project)
-    context, one_at_a_time = click.get_current_context(), threading.Lock()
+    server = MCPServer("prime", version=__version__, log_level="WARNING")
+    tools = Tools(client, project)
+    context = click.get_current_context()
+    one_at_a_time = threading.Lock()
 
     def as_command(tool: Tool) -> Tool:
         """Return a tool that gives the assistant the error of a command. The library calls it in a thread."""

@@ -32,7 +32,8 @@ class Tools:
     """The tools for one cluster. Like a command, each prints its error and exits. project: "" = all."""
 
     def __init__(self, client: api.Client, project: str) -> None:
-        self._client, self._project = client, project or None
+        self._client = client
+        self._project = project or None
         self.reading: list[Tool] = [
             *(self.problems, self.repair_plan, self.job_list, self.job_show, self.table_list, self.table_show),
             *(self.run_list, self.run_show, self.run_explain, self.run_logs, self.approval_list),
@@ -98,7 +99,8 @@ class Tools:
 
     def job_run(self, job: str, request_id: str, params: dict[str, Any] | None = None, day: date | None = None) -> str:
         """Start a manual run, for a day of data if one is given. The same request_id never starts a second run."""
-        client, (project, name) = self._client, self._job(job)
+        client = self._client
+        project, name = self._job(job)
         if environment_name():
             refuse_run(settings_of(client, project))
         body: Any = {"params": params or {}}

@@ -63,7 +63,8 @@ def _policy_lines(one: api.NamespacePolicyView) -> dict[str, object]:
     def limit(most: int | None) -> str:
         return ", no limit" if most is None else f" of {most}"
 
-    has_pods, ready = "kubernetes" in one["executors"], count(one["instances_ready"], "instance")
+    has_pods = "kubernetes" in one["executors"]
+    ready = count(one["instances_ready"], "instance")
     return {
         "executors": names(one["executors"]),
         "user": one["run_as"] or None,
@@ -124,7 +125,8 @@ def _show_result(response: api.AccessAppliedView, *, dry_run: bool) -> None:
 
 
 def _show_changes(response: api.AccessAppliedView, *, dry_run: bool) -> None:
-    changes, affected = response["changes"], response["affected"]
+    changes = response["changes"]
+    affected = response["affected"]
     for change in changes:
         click.echo(f"{change['effect']} {change['kind']} {change['name']}")
         for detail in change["details"]:

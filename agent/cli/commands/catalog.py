@@ -139,7 +139,8 @@ def add_plugin(name: str, new_name: str | None) -> None:
     """
     from agent.cli.project.plugin_files import copy_shipped
 
-    folder, new_name = open_folder(), name if new_name is None else new_name
+    folder = open_folder()
+    new_name = name if new_name is None else new_name
     files = [folder.shown(folder.name(path)) for path in copy_shipped(folder, name, new_name)]
     lines = [*(f"created {file}" for file in files), "after your changes, run `prime plugin apply`"]
     formatting.output({"plugin": new_name, "files": files}, "\n".join(lines))
@@ -265,7 +266,8 @@ def secrets_in(file: IO[bytes]) -> dict[str, str]:
 
 def _read_file(file: IO[bytes]) -> tuple[dict[str, str], dict[str, str]]:
     """Return the secrets in a file, and the keys of those that Airflow has exported as Variables."""
-    text, name = _text(file.read()), str(getattr(file, "name", "<stdin>"))
+    text = _text(file.read())
+    name = str(getattr(file, "name", "<stdin>"))
     is_export = name.lower().endswith((".json", ".yaml", ".yml")) or text.lstrip().startswith(("{", "["))
     return _read_export(text, name) if is_export else (_read_env(text, name), {})
 
@@ -311,7 +313,8 @@ def _read_env(text: str, file: str) -> dict[str, str]:
     values: dict[str, str] = {}
     problems: list[str] = []
     for binding in parse_stream(StringIO(text)):
-        name, value = binding.key, binding.value
+        name = binding.key
+        value = binding.value
         if binding.error or (name is not None and value is None):
             problem = "expected NAME=VALUE, with closed quotes"
         elif name is None:

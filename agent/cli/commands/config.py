@@ -190,7 +190,8 @@ def _show_findings(settings: LoadedSettings, of_checks: list[tuple[str, Finding]
         fail("the agent would start, but no user could log in", RUN_FAILED)
     if errors:
         fail(f"an agent would start, but {count(len(errors), 'secret')} cannot be read", RUN_FAILED)
-    source, warned = settings.file or "the environment", f"the settings are valid; {count(len(warnings), 'warning')}"
+    source = settings.file or "the environment"
+    warned = f"the settings are valid; {count(len(warnings), 'warning')}"
     if strict and warnings:
         fail(f"{source}: {warned}", RUN_FAILED)
     fails_here = any(one.level is Level.WARNING for _area, one in of_checks)

@@ -51,7 +51,8 @@ def note_period(period: Mapping[str, object]) -> None:
 
     Commands read the same two dates in different ways, so each names its result.
     """
-    first, last = period.get("from"), period.get("to")
+    first = period.get("from")
+    last = period.get("to")
     if first and last:
         formatting.note(f"day of data: {first}" if first == last else f"days of data: {first} to {last}")
     elif first or last:

@@ -408,7 +408,8 @@ def _option(urls: list[str], context: str, root: Path) -> str:
 
 def _job_to_try(applier: Applier) -> str:
     """Return the name of an applied job, "" if there is none. It prefers one without warnings, then with a schedule."""
-    warned, scheduled = applier.warned, set()
+    warned = applier.warned
+    scheduled = set()
     if warned:
         with suppress(ClientError):
             jobs = applier.client.get(("projects", applier.project, "jobs"))["jobs"]

@@ -82,7 +82,8 @@ def wait_for_hand_over(client: api.Client, agent: str, limit_s: float, *, force:
 
     Exits with the code of a refusal after `limit_s` seconds. force: only warn of what is missing.
     """
-    end_s, notes = time.monotonic() + limit_s, formatting.WaitNotes()
+    end_s = time.monotonic() + limit_s
+    notes = formatting.WaitNotes()
     while True:
         try:
             state = client.post(("cluster", "agents", agent, "hand-over"))
@@ -142,7 +143,8 @@ def wait_until_archived(client: api.Client, agent: str, limit_s: float, *, lose:
 
     Exits with the code of a refusal if output would be lost after `limit_s` seconds. lose: accept the loss.
     """
-    end_s, notes = time.monotonic() + limit_s, formatting.WaitNotes()
+    end_s = time.monotonic() + limit_s
+    notes = formatting.WaitNotes()
     while True:
         try:
             state = client.get(("cluster", "agents", agent, "archive"))

@@ -62,11 +62,9 @@ class SourceRun:
         """Return its params as texts of --param: those that the job still has, and that the user has not given."""
         from agent.jobspec.files.params import as_given
 
-        declared, values, own = (
-            local_job.find(self.detail["run"]["job"])[2].params,
-            self.detail["params"],
-            params_of(but),
-        )
+        declared = local_job.find(self.detail["run"]["job"])[2].params
+        values = self.detail["params"]
+        own = params_of(but)
         if values is None and declared.keys() - own.keys():
             fail(f"the params of the run {self.id} are not available; give each with --param", REFUSED)
         given = {name: as_given(declared[name], one) for name, one in (values or {}).items() if name in declared}
@@ -117,10 +115,8 @@ class SourceRun:
         from agent.jobspec.python_calls import step_kind
         from agent.jobspec.template_lookups import TaskOutputs
 
-        config, known = (
-            spec_of(bundle.job, instance).config,
-            {one["name"]: one for one in self.detail["run"]["instances"]},
-        )
+        config = spec_of(bundle.job, instance).config
+        known = {one["name"]: one for one in self.detail["run"]["instances"]}
         if step_kind(config).values is not None and not any(".tasks" in text for text in config.values()):
             return {}
         found = {}
@@ -142,7 +138,8 @@ class SourceRun:
         from agent.jobspec.python_calls import step_kind
         from agent.worker.wanted import jobs_read, wanted_by
 
-        wanted, task = wanted_by(bundle.job, instance), tasks_of(bundle.job).get(instance)
+        wanted = wanted_by(bundle.job, instance)
+        task = tasks_of(bundle.job).get(instance)
         steps = () if wanted is None else (*wanted.steps, *filter(None, [wanted.item]))
         if not steps and not jobs_read(bundle.job, wanted):
             return {}, []

@@ -23,7 +23,8 @@ _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(T[\d:.]+Z| \d\d:\d\d)?")
 
 def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     """Print a plan. It shows the days of the data, and the times of ticks that have none."""
-    ticks, left_out = [*plan["ticks"]], [tick for tick in all_left_out(plan) if not tick["under_way"]]
+    ticks = [*plan["ticks"]]
+    left_out = [tick for tick in all_left_out(plan) if not tick["under_way"]]
     for more in plan.get("more_ticks", ()):
         ticks += [*[more["first"]] * (more["count"] - 1), more["last"]]
     _table("JOB", "WHAT", ticks, list(map(_what, ticks)))

@@ -71,7 +71,8 @@ def start(
 ) -> None:
     """Plan and start a repair or backfill. body: its selection. The other arguments are those of `goal_options`."""
     body |= {"stale": stale, "older": older, "parallel": parallel}
-    shown, kind = None, "backfill" if "backfill" in body else "repair"
+    shown = None
+    kind = "backfill" if "backfill" in body else "repair"
     wait_for_dev(client)
     if dry_run or not yes:
         planned = _plan(client, body)
@@ -83,7 +84,8 @@ def start(
             return
         shown = _confirmed(planned["plan"], kind)
     response = submit_once(lambda key: _start(client, with_reason(body, reason), key), request_id, kind)
-    plan, started = response["plan"], response["repair"]
+    plan = response["plan"]
+    started = response["repair"]
     if plan != shown and not response["duplicate"] and not formatting.wants_document():
         if shown is not None:
             formatting.note("the plan has changed meanwhile:")

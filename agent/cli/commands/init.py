@@ -148,7 +148,8 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
     elif os.path.lexists(folder / PROJECT_FILE):
         fail(f"{folder / PROJECT_FILE} exists already; choose another folder", USAGE)
     else:
-        name, jobs = _NOT_IN_NAME.sub("-", folder.resolve().name).strip("-_.") or "first", "jobs"
+        name = _NOT_IN_NAME.sub("-", folder.resolve().name).strip("-_.") or "first"
+        jobs = "jobs"
         files = _first_files(folder, name, owner, freeze, more=bool(tasks))
     for task in tasks:
         own = job_files(task, name, owner)
@@ -218,7 +219,8 @@ def _deploying_files(folder: Path, new: dict[str, str], ci: str, package: str, *
 
     has_tests = any(file.endswith(".test.yaml") for file in new) or any((folder / "jobs").rglob("*.test.yaml"))
     if "optimus.yaml" in new:
-        has_dags, environment = "airflow:" in new["optimus.yaml"], "production"
+        has_dags = "airflow:" in new["optimus.yaml"]
+        environment = "production"
     elif image:
         found = open_folder(folder)
         assert found.project is not None

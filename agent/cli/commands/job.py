@@ -171,7 +171,8 @@ def run(
     from agent.cli.commands import pipeline as pipelines
 
     if name is not None and file is None and Path(name).suffix in SPECS and Path(name).is_file():
-        file, name = Path(name), None
+        file = Path(name)
+        name = None
     if (name is None) == (file is None):
         fail("expected either the name of a job or a spec with --file", USAGE)
     body: Any = {"params": params_of(param), **data_of(since, until, asset)}

@@ -129,13 +129,15 @@ def exec_(
     take_dev_environment()
     interval = interval_of(since, until)
     if source is not None:
-        interval, param = interval or source.interval, (*source.params(but=param), *param)
+        interval = interval or source.interval
+        param = (*source.params(but=param), *param)
         instance, item = source.chosen(instance, item)
     folder, job, bundle = local_run(name, interval, asset, config, param, keeps_imports=True)
     bundle = starting_from(bundle, source.state() if source is not None else {}, state)
     moment = source.at if source is not None else local_time(bundle, at, day).replace(microsecond=0)
     instance, number = _numbered(bundle, instance, item) if source is None else (instance, None)
-    instance, environment = instance_of(folder, bundle, instance), environment_of(folder)
+    instance = instance_of(folder, bundle, instance)
+    environment = environment_of(folder)
     is_dag = step_kind(spec_of(bundle.job, instance).config).of_dag
     earlier = _earlier_outputs(folder, bundle, outputs)
     if source is None:
@@ -195,7 +197,8 @@ def _show(blob: bytes) -> None:
     from agent.jobspec.task_outputs import decode_outputs
     from agent.util.value_file import header_of, size_of
 
-    header, outputs = header_of(blob), decode_outputs(blob)
+    header = header_of(blob)
+    outputs = decode_outputs(blob)
     if header is not None and not header.gone and (header.tagged or not outputs):
         shape = f", {' x '.join(map(str, header.about.shape))}" if header.about.shape else ""
         click.echo(plain(f"value: {header.about.type}{shape}, {size_of(header, blob)} bytes {header.url}".rstrip()))
@@ -263,7 +266,8 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
     from agent.worker.wanted import jobs_read, wanted_by
     from prime._contract import INPUTS_FILE
 
-    known, wanted = bundle.job.inputs or (), jobs_read(bundle.job, wanted_by(bundle.job, compiled.instance))
+    known = bundle.job.inputs or ()
+    wanted = jobs_read(bundle.job, wanted_by(bundle.job, compiled.instance))
     if file is None and not (wanted and compiled.instance in tasks_of(bundle.job)):
         return compiled
     kind = dict[str, dict[str, object] | list[dict[str, object]]]
@@ -320,7 +324,8 @@ def _numbered(bundle: Bundle, name: str | None, item: str | None) -> tuple[str |
     """Return the step and the number of an item with a name such as `fetch.1`, and any other name as it is."""
     from agent.jobspec.instances import has_items, tasks_of
 
-    tasks, found = tasks_of(bundle.job), re.fullmatch(r"(.+)\.([0-9]{1,9})", name or "")
+    tasks = tasks_of(bundle.job)
+    found = re.fullmatch(r"(.+)\.([0-9]{1,9})", name or "")
     if found is None or name in tasks or found[1] not in tasks or not has_items(bundle.job, found[1]):
         return name, None
     if item is not None:

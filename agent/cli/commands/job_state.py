@@ -35,7 +35,8 @@ def job_state(
         fail("use either --set or --reset", USAGE)
     if (reset or changes is not None) != bool(reason.strip()):
         fail("a change needs --set or --reset, and --reason for the audit log", USAGE)
-    given, project = _object("--set", changes), project_name(project)
+    given = _object("--set", changes)
+    project = project_name(project)
     found = client.get(("projects", project, "jobs", name, "state"), consistent=True)
     if reason.strip():
         value = {} if reset else found["value"] | given

@@ -69,7 +69,8 @@ def _change(text: str) -> tuple[str, int]:
         if value not in SWITCH:
             fail(f"{text!r}: expected on or off", USAGE)
         return name, SWITCH[value]
-    is_time, is_size = name.endswith("_keep"), name == "bytes_max"
+    is_time = name.endswith("_keep")
+    is_size = name == "bytes_max"
     expected = "a time such as 720h" if is_time else "a size such as 512Mi" if is_size else "a whole number"
     try:
         if is_time:

@@ -133,7 +133,8 @@ def _with_browser(client: api.Client, issuer: api.IssuerView, port: int, *, past
     if "code" not in response:
         said = ": ".join(response[key] for key in ("error", "error_description") if key in response)
         fail(f"the provider refused the sign-in: {said!r}", REFUSED)
-    code, iss = response["code"], response.get("iss", "")
+    code = response["code"]
+    iss = response.get("iss", "")
     return client.post(("login", "code"), {**sent, "code": code, "iss": iss, "verifier": challenge["verifier"]})
 
 

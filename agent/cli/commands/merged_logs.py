@@ -64,7 +64,8 @@ def _lines(
                 yield _Line(time, instance, "stdout", GAP.encode())
             if event.name != "line":
                 continue
-            time, stream = event.data["time"], event.data["stream"]
+            time = event.data["time"]
+            stream = event.data["stream"]
             pieces = unfinished[stream]
             pieces.append(line_bytes(event.data))
             if not event.data["partial"] or sum(map(len, pieces)) >= LINE_MAX:

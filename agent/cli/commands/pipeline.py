@@ -82,13 +82,17 @@ def _follow(
 
     The runs that a run waited for are shown before it, also if the agent reports all of them at once.
     """
-    screen, threads, current = Screen(err=err), dict[str, threading.Thread](), started
+    screen = Screen(err=err)
+    threads = dict[str, threading.Thread]()
+    current = started
     followers: list[Follower] = []
     names = _names(started)
     screen.widen(head for run in started["runs"] for head in heads(run, names[run["id"]]))
 
     def begin(run: api.RunView) -> threading.Thread:
-        run_id, name, query = run["id"], names[run["id"]], selection or {}
+        run_id = run["id"]
+        name = names[run["id"]]
+        query = selection or {}
         follower = Follower(client.copy(), run_id, screen, query, times=times, pipeline=started["id"], name=name)
         followers.append(follower)
         causes = [threads[word] for gate in run["gates"] for word in gate["what"].split() if word in threads]
@@ -228,7 +232,8 @@ def show_gates(gates: list[api.GateExplanationView]) -> None:
         project, _slash, name = job.partition("/")
         times.sort(key=datetime.fromisoformat)
         between = " ".join(dict.fromkeys((times[0], times[-1])))
-        run, report = f"prime replay create --project {project} {name} {between}", "`prime run import`"
+        run = f"prime replay create --project {project} {name} {between}"
+        report = "`prime run import`"
         formatting.note(f"to run the missing ticks of {name}: {run}; if another scheduler runs them, use {report}")
 
 

@@ -147,7 +147,8 @@ class _Names:
 
     def some(self, entries: Sequence[api.JobTicksView], number: int, roots: Sequence[api.JobTicksView] = ()) -> str:
         """Return the first of a number of names. roots: entries with other ticks, perhaps of the same jobs."""
-        own, first = {*map(self.one, roots)}, map(self.one, entries[:NAMES_MAX])
+        own = {*map(self.one, roots)}
+        first = map(self.one, entries[:NAMES_MAX])
         shown = [f"other ticks of {name}" if name in own else name for name in first]
         return ", ".join(shown) + (f" and {number - len(shown)} more" if number > len(shown) else "")
 
@@ -160,7 +161,8 @@ def _summary(response: api.ProblemsAnswer) -> str:
         events += f"; {count(asking, 'run')} {formatting.ASKING}, see `prime approval list`"
     if not response["open_ticks"]:
         return f"no missing ticks{stale}{events}"
-    ticks, jobs = count(response["open_ticks"], "missing tick"), count(response["open_jobs"], "job")
+    ticks = count(response["open_ticks"], "missing tick")
+    jobs = count(response["open_jobs"], "job")
     return f"{count(response['problem_count'], 'problem')}: {ticks} in {jobs}{stale}{events}"
 
 

@@ -198,7 +198,8 @@ def show_list(client: api.Client, selection: dict[str, Any], *, of_goals: bool) 
     if not response["replays"] and selection["project"]:  # an unknown project is an error, not an empty list
         url: Final = ("projects", selection["project"])
         client.get((*url, "jobs", selection["job"])) if selection["job"] else client.get(url)
-    table, filtered = _show_goals if of_goals else _show_replays, bool(selection["job"] or selection["state"])
+    table = _show_goals if of_goals else _show_replays
+    filtered = bool(selection["job"] or selection["state"])
     formatting.output(response, lambda _: table(response, filtered=filtered))
 
 
@@ -238,7 +239,8 @@ def _show_replays(response: api.ReplaysAnswer, *, filtered: bool) -> None:
 
 def _jobs(replay: api.ReplayView) -> str:
     """Return the first job of a replay and the number of others. Those of a repair need not depend on the first."""
-    first, others = f"{replay['project']}/{replay['job']}", len(replay["jobs"]) - 1
+    first = f"{replay['project']}/{replay['job']}"
+    others = len(replay["jobs"]) - 1
     return f"{first} and {others} {'more' if replay['repair'] else 'downstream'}" if others > 0 else first
 
 
@@ -367,7 +369,8 @@ def _show_id(replay: api.ReplayView) -> None:
 
 def until_ended(client: api.Client, replay: Whole) -> Whole:
     """Wait for the end of a replay or a whole repair, and return it. Shows its progress. Ctrl-C leaves it running."""
-    replay_id, is_repair = replay["id"], "replays" in replay
+    replay_id = replay["id"]
+    is_repair = "replays" in replay
 
     def poll() -> api.ReplayView | api.RepairView:
         if is_repair:

@@ -217,7 +217,8 @@ def logs(
         return
     run = client.get(("runs", run_id))["run"]
     instance, task, members = _with_output(run, instance, attempt, follow=follow)
-    names, attempts = [member["name"] for member in members], [member["attempts"] for member in members]
+    names = [member["name"] for member in members]
+    attempts = [member["attempts"] for member in members]
     if attempt is None and attempts and not any(attempts) and not (follow and run["finished_at"] is None):
         formatting.note(f"{instance or 'the run'} has not started; `prime run explain {run['id']}` shows why")
         return
@@ -542,9 +543,12 @@ def _changes(changes: Iterable[api.ChangeView]) -> list[tuple[Any, ...]]:
     rows: dict[tuple[Any, ...], list[str]] = {}
     for change in changes:
         instance, field = _split_field(change["what"])
-        before, after = change["before"], change["after"]
+        before = change["before"]
+        after = change["after"]
         if field == "took_s":
-            field, before, after = "took", _took(before), _took(after)
+            field = "took"
+            before = _took(before)
+            after = _took(after)
         if field not in ALWAYS_OTHER and before != after:
             rows.setdefault((field, before, after), []).append(instance)
     return [(*row, ", ".join(name or "run" for name in instances)) for row, instances in rows.items()]

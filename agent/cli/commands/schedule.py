@@ -202,7 +202,8 @@ def _show_record(response: api.RecordAnswer) -> None:
 
 
 def _ticks_of(tick: api.TickView | api.TickRangeView) -> str:
-    first, last = formatting.cell(tick["first"]), formatting.cell(tick["last"])
+    first = formatting.cell(tick["first"])
+    last = formatting.cell(tick["last"])
     return first if tick["count"] == 1 else f"{first} to {last} ({tick['count']})"
 
 

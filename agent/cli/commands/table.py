@@ -142,7 +142,8 @@ def _show_list(tables: Sequence[api.TableView], project: str | None) -> None:
 
 
 def _show_table(found: api.TableAnswer, project: str | None) -> None:
-    names, model = _Names([found], project), found["model"]
+    names = _Names([found], project)
+    model = found["model"]
     facts = {
         "table": found["name"],
         **({"description": " ".join(text.split())} if (text := found.get("description")) else {}),
@@ -172,7 +173,8 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
 
 def _show_parts(found: api.TableAnswer, names: _Names) -> None:
     """Print the columns, tests, last builds and lineage of a table. Older agents send none of them."""
-    model, lineage = found["model"], found.get("lineage")
+    model = found["model"]
+    lineage = found.get("lineage")
     columns = ((one["name"], one["type"], " ".join(one["description"].split())) for one in found.get("columns", ()))
     _part(["COLUMN", "TYPE", "DESCRIPTION"], [[cell or None for cell in one] for one in columns])
     if found.get("columns_cut"):

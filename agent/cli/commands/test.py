@@ -118,7 +118,8 @@ def test(
         _show_gaps(gaps)
     formatting.output(as_json(outcomes, took_s, gaps), _summary(outcomes, took_s))
     if runner.kept is not None:
-        url, kept = runner.kept.url, runner.kept.folder
+        url = runner.kept.url
+        kept = runner.kept.folder
         formatting.note(f"the agent of the failed tests goes on: see `prime --host {url} run list`")
         formatting.note(f"to end it: kill {runner.kept.pid} && rm -r {kept}")
     if junit is not None:
@@ -291,7 +292,8 @@ def _show(folder: Folder, outcome: Outcome) -> None:
     """
     from agent.testing.reports import lines_of, not_run
 
-    case, state = outcome.case, str(outcome.state)
+    case = outcome.case
+    state = str(outcome.state)
     head = f"{case.job}: {case.name}"
     took = f"{outcome.took_s:.1f} s" if outcome.took_s else ""
     word = formatting.coloured(WORDS[state].ljust(5), COLOURS[state])

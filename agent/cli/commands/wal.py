@@ -101,8 +101,10 @@ def _problem(error: LogError) -> dict[str, Any]:
 
 
 def _described(report: Report) -> dict[str, Any]:
-    files, log = report.files, report.log
-    identity, vote = report.identity, report.vote
+    files = report.files
+    log = report.log
+    identity = report.identity
+    vote = report.vote
     return {
         "identity": None
         if identity is None

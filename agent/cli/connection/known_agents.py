@@ -32,7 +32,9 @@ class KnownAgents:
 
     def __init__(self, token: str, ca: str, proxies: Mapping[str, Proxy] | None = None) -> None:
         """Begin without any. token, ca, proxies: to ask agents for their cluster."""
-        self._token, self._ca, self._proxies = token, ca, proxies or {}
+        self._token = token
+        self._ca = ca
+        self._proxies = proxies or {}
         self._agents: list[str] = []
         self._seen: set[tuple[str, str]] = set()
 
@@ -76,7 +78,8 @@ class KnownAgents:
 
 def _may_replace(host: str, url: str) -> bool:
     """Return whether a client of `host` may go on with `url`. It must not lose TLS or leave for another loopback."""
-    before, after = urlsplit(host), urlsplit(url)
+    before = urlsplit(host)
+    after = urlsplit(url)
     is_safe = after.scheme == "https" or (before.scheme, after.scheme) == ("http", "http")
     return is_safe and (_is_local(before.hostname) or not _is_local(after.hostname))
 

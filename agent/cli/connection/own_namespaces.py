@@ -19,7 +19,8 @@ def own_namespaces(client: api.Client, project: str) -> Own:
 
     Without any it returns None, so that the agent refuses the first request and names the missing grant.
     """
-    changed, read = set[str](), set[str]()
+    changed = set[str]()
+    read = set[str]()
     for grant in _grants(client):
         role, _at, scope = grant.partition("@")
         granted, _slash, namespace = scope.partition("/")

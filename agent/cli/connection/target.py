@@ -49,7 +49,8 @@ def find(options: Mapping[str, str], host_of_folder: Callable[[], str]) -> Targe
         host_of_folder: returns `host` in optimus.yaml, "" if there is none.
     """
     contexts = context_file.read()
-    chosen, named = options.get(CONTEXT, ""), options.get(HOST, "")
+    chosen = options.get(CONTEXT, "")
+    named = options.get(HOST, "")
     if not chosen and not named:
         named = os.environ.get("PRIME_HOST", "")
     context = None
@@ -70,14 +71,14 @@ def of_environment(options: Mapping[str, str], name: str, text: str) -> Target:
         return target
     contexts = context_file.read()
     if options.get(HOST):
-        source, cure = "--host", "leave it out"
+        source = "--host"
+        cure = "leave it out"
     elif not options.get(CONTEXT) and os.environ.get("PRIME_HOST"):
-        source, cure = "PRIME_HOST", "unset it"
+        source = "PRIME_HOST"
+        cure = "unset it"
     else:
-        source, cure = (
-            f"the context {target.context}",
-            f"use --context {contexts.name_of(contexts.of(hosts)) or DEFAULT}",
-        )
+        source = f"the context {target.context}"
+        cure = f"use --context {contexts.name_of(contexts.of(hosts)) or DEFAULT}"
     raise ConfigError(f"the environment {name} is at {text}, but {source} names {','.join(target.hosts)}; {cure}")
 
 

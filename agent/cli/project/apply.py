@@ -35,7 +35,8 @@ def apply_jobs(client: api.Client, selection: Selection, *, move: bool = False) 
     """
     from agent.cli.project.plugin_files import refuse_unapplied
 
-    folder, jobs = selection.folder, selection.jobs
+    folder = selection.folder
+    jobs = selection.jobs
     assert folder.project is not None
     refuse_unapplied(client, folder.project.name, folder, jobs)
     requests = batches_of(jobs, selection.unchanged)
@@ -165,9 +166,12 @@ def batches_of(jobs: Sequence[FolderJob], unsent: Container[str] = ()) -> list[t
 
 def _batches(jobs: Sequence[FolderJob], unsent: Container[str]) -> list[list[FolderJob]]:
     batches: list[list[FolderJob]] = [[]]
-    size, share, archives = 0, 0.0, set[str]()
+    size = 0
+    share = 0.0
+    archives = set[str]()
     for job in jobs:
-        job_size, shares = 0, {}
+        job_size = 0
+        shares = {}
         if job.file.path not in unsent:
             texts = (job.file.text, *(text for _path, text in job.file.parents))
             job_size = sum(map(len, job.file.assets.values())) + sum(map(len, texts))
@@ -176,9 +180,13 @@ def _batches(jobs: Sequence[FolderJob], unsent: Container[str]) -> list[list[Fol
         is_full = len(batches[-1]) == JOBS_MAX or size + job_size > APPLY_BATCH_BYTES or (added and share + added > 1)
         if batches[-1] and is_full:
             batches.append([])
-            size, share, archives, added = 0, 0.0, set(), sum(shares.values())
+            size = 0
+            share = 0.0
+            archives = set()
+            added = sum(shares.values())
         batches[-1].append(job)
-        size, share = size + job_size, share + added
+        size = size + job_size
+        share = share + added
         archives.update(shares)
     return batches
 
@@ -264,7 +272,8 @@ def removed_job_notes(client: api.Client, selection: Selection, where: Path, app
 
 def unapplied_match_notes(client: api.Client, selection: Selection) -> list[str]:
     """Return a note for each job outside the applied path that does not wait yet for a job that its pattern matches."""
-    folder, notes = selection.folder, []
+    folder = selection.folder
+    notes = []
     assert folder.project is not None
     changed = set(map(selection.name_of, selection.changed)) if selection.below is not None else set()
     paths = {job.file.path for job in selection.jobs}
@@ -289,7 +298,8 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
 
     names: the jobs that the folder has.
     """
-    folder, own = selection.folder, selection.own
+    folder = selection.folder
+    own = selection.own
     assert folder.project is not None
     whole = [
         namespace.name
@@ -303,7 +313,8 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
         if error.code != "unknown_project":
             raise
         return {}  # nothing was applied yet
-    present, missing = set(names), {namespace: list[str]() for namespace in whole}
+    present = set(names)
+    missing = {namespace: list[str]() for namespace in whole}
     for job in jobs:
         if job["name"] not in present and job["namespace"] in missing:
             missing[job["namespace"]].append(job["name"])
@@ -326,7 +337,8 @@ def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch
     before = applied_settings(client, folder, consistent=True)
     refuse_other(before, folder, own, switch=switch)
     show_unexpanded(folder)
-    project, settings = folder.project.name, own_settings(folder, own)
+    project = folder.project.name
+    settings = own_settings(folder, own)
     environment = {"environment": folder.environment} if folder.environment else {}
     if own is None:
         replaces = before is not None and before.get("environment", "") not in ("", folder.environment)

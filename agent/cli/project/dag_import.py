@@ -80,7 +80,8 @@ def _run(client: api.Client, project: str, order: DagImport, secrets: set[str]) 
     keys, assets = order.as_job(secrets)
     job = FolderJob(order.namespace, JobOnDisk(f"{PROJECT_FILE}#import", as_yaml(keys), assets, ()), order.packer)
     url: Final = ("projects", project, "namespaces", order.namespace, "runs")
-    body, key = {"spec": job_body(job), "reason": "import of the DAG files"}, uuid.uuid4().hex
+    body = {"spec": job_body(job), "reason": "import of the DAG files"}
+    key = uuid.uuid4().hex
     accepted = send_jobs(lambda sent: client.post(url, sent, key=key, read_s=APPLY_S), body)
     for text in (f"an agent imports the DAG files of {order.namespace}", *accepted["notes"]):
         formatting.note(f"note: {text}")
@@ -97,7 +98,8 @@ def _run(client: api.Client, project: str, order: DagImport, secrets: set[str]) 
 
 def _ended(client: api.Client, run: api.RunView) -> api.RunView:
     """Wait for the end of a run, which has a deadline. Ctrl-C cancels it."""
-    run_id, is_noted = run["id"], False
+    run_id = run["id"]
+    is_noted = False
     try:
         while run["finished_at"] is None:
             run = client.patient(lambda: client.poll(("runs", run_id, "wait"), _WAIT_S))["run"]

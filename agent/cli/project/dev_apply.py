@@ -68,7 +68,9 @@ class Applier:
 
     def __init__(self, client: api.Client, root: Path, environment: str = "") -> None:
         """environment: its name; "" = `dev`, if the folder has it."""
-        self.client, self.root, self._environment = client, root, environment
+        self.client = client
+        self.root = root
+        self._environment = environment
         self.option = ""
         self.renamed: dict[str, str] = {}
         self.refused: dict[str, tuple[object, _Problems]] = {}
@@ -104,7 +106,9 @@ class Applier:
         if folder.project.name != self.project:
             if self.project:
                 formatting.note(f"note: the project {self.project} stays applied, with its jobs")
-            self._applied, self.warned, self.renamed = _Applied(), {}, {}
+            self._applied = _Applied()
+            self.warned = {}
+            self.renamed = {}
         is_first = not self.project
         folder.keep_imports(is_read=not is_first)  # a restart imports all
         changed = self._settings(folder)
@@ -157,12 +161,15 @@ class Applier:
         except Refused as error:
             self._refuse(folder, PROJECT_FILE, settings, _problems_of(error, PROJECT_FILE))
             return []
-        self._applied.project, self._applied.settings = folder.project.name, settings
+        self._applied.project = folder.project.name
+        self._applied.settings = settings
         return ["the project's settings"]
 
     def _plugins(self, folder: Folder, problems: Sequence[Problem]) -> list[str]:
         """Apply the plugins that have changed, and return their files."""
-        applied, texts, changed = self._applied.plugins, dict(folder.plugin_files), []
+        applied = self._applied.plugins
+        texts = dict(folder.plugin_files)
+        changed = []
         for file in sorted(applied.keys() - texts.keys()):
             del applied[file]
             formatting.note(f"note: {folder.shown(file)} is gone; its plugin stays applied")
@@ -227,7 +234,8 @@ class Applier:
 
     def _find_renames(self, sent: Sequence[FolderJob], names: Collection[str]) -> None:
         """Set `renamed`, and print what is new in it. names: of all jobs in the folder."""
-        known, noted = self._applied.namespaces, self.rename_notes()
+        known = self._applied.namespaces
+        noted = self.rename_notes()
         new = [spec for job in sent if (spec := job.file.parsed.job) is not None and spec.name not in known]
         applied = self._job_names() if new else set()
         ours = applied & {*known, *self.renamed} if known or self.renamed else applied  # at the start, any may be
@@ -258,10 +266,12 @@ class Applier:
 
     def _read(self, folder: Folder, jobs: Iterable[FolderJob], watch: Watch) -> dict[str, _Job]:
         """Return the state of each job by its file. Only jobs that have changed are parsed."""
-        read, watched = {}, set()
+        read = {}
+        watched = set()
         entries: dict[object, tuple[str, ...]] = {}
         for job in jobs:
-            file, texts = job.file, (job.file.text, job.file.parents)
+            file = job.file
+            texts = (job.file.text, job.file.parents)
             entries[texts] = self._entries[texts] if texts in self._entries else entries_of(file)
             for entry in entries[texts]:
                 if (start := folder.packer.start(file.path, entry)) not in watched:

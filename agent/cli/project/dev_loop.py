@@ -44,7 +44,8 @@ class EditLoop:
     """Keeps the agents of `prime dev` up to date with a project folder. listens: whether `run` will be called."""
 
     def __init__(self, applier: Applier, data_dir: Path, *, listens: bool) -> None:
-        self._applier, self._data_dir = applier, data_dir
+        self._applier = applier
+        self._data_dir = data_dir
         self._watch = Watch(data_dir)
         self._failure = ""
         self._listener = socket.socket(socket.AF_UNIX)

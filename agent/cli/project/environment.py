@@ -32,7 +32,8 @@ def take_dev_environment() -> None:
     """Choose the environment `dev` if the folder has it and the user has chosen none. Make any client first."""
     from agent.project.environments import DEV, read_environments
 
-    meta, folder = click.get_current_context().meta, folder_here()
+    meta = click.get_current_context().meta
+    folder = folder_here()
     if ENVIRONMENT not in meta and folder is not None and DEV in read_environments(folder)[0]:
         meta[ENVIRONMENT] = DEV
         formatting.note(f"note: using the environment {DEV}, as `prime dev` does; --environment '' uses none")
@@ -85,7 +86,9 @@ def show_unused(folder: Folder, jobs: Sequence[FolderJob]) -> None:
 def refuse_other(applied: api.ProjectView | None, folder: Folder, own: Own, *, switch: bool) -> None:
     """Exit with the code of a refusal if an apply would change the project's environment and may not (as agents do)."""
     assert folder.project is not None
-    project, theirs, ours = folder.project.name, applied.get("environment", "") if applied else "", folder.environment
+    project = folder.project.name
+    theirs = applied.get("environment", "") if applied else ""
+    ours = folder.environment
     if theirs == ours:
         return
     if own is not None:

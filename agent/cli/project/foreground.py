@@ -34,7 +34,10 @@ from executors.local.python_tools import PythonCache
 from prime._contract import COMMAND, KEPT, OUTPUTS_BYTES_MAX
 
 PROCESS: Final = "process"
-NOT_EXECUTABLE, NOT_FOUND, SIGNALLED = 126, 127, 128  # as in a shell
+# as in a shell
+NOT_EXECUTABLE = 126
+NOT_FOUND = 127
+SIGNALLED = 128
 _OF_TERMINAL: Final = (
     *("HOME", "USER", "LOGNAME", "SHELL", "TMPDIR", "LANG", "LC_*"),
     *("TERM", "TERMINFO", "COLORTERM", "NO_COLOR", "PAGER", "EDITOR", "PYTHONBREAKPOINT"),
@@ -110,7 +113,8 @@ def _closed_folder() -> Iterator[Path]:
 
 def _variables(execution: Execution, config: Mapping[str, str], directory: Path) -> dict[str, str]:
     """Return the variables that an agent would set, and create the workspace that they name."""
-    bundle, name = execution.bundle, execution.compiled.instance
+    bundle = execution.bundle
+    name = execution.compiled.instance
     variables = attempt_environment(bundle, name, execution.scheduled_at, execution.instance, config) | {
         "JOB_DIR": DATA_DIRECTORY if execution.in_container else str(directory),
         "OPTIMUS_HOST": "",
@@ -129,7 +133,8 @@ def _variables(execution: Execution, config: Mapping[str, str], directory: Path)
 
 def _kept_folder(execution: Execution, root: Path) -> Path:
     """Return the folder that lasts between the commands in this project. It is that of no agent."""
-    own, bundle = root.absolute() / ".prime", execution.bundle
+    own = root.absolute() / ".prime"
+    bundle = execution.bundle
     own.mkdir(mode=0o700, exist_ok=True)
     (own / ".gitignore").write_text("*\n")
     folder = own / "exec-keep" / folder_name(f"{bundle.project}/{bundle.namespace}", "")

@@ -56,8 +56,10 @@ def move(root: Path, freeze: Path | None = None) -> Moved | None:
             raise Unreadable(f"--freeze is for DAG files, and {root} has none")
         return None
     setup = read_setup(repository, repository.dag_folders[0])
-    frozen, pools = read_freeze(setup, freeze) if freeze else [], _pools(setup)
-    sent, declared = Sent(setup), read_declared(setup)
+    frozen = read_freeze(setup, freeze) if freeze else []
+    pools = _pools(setup)
+    sent = Sent(setup)
+    declared = read_declared(setup)
     layout = Layout(setup, sent)
     declared.is_one_file &= all(map(sent.below, declared.files))
     mounted = [source for source in layout.mounts.values() if source not in layout.keep]

@@ -59,7 +59,8 @@ class DbtJobs:
 
 def dbt_jobs(root: Path, owner: str) -> DbtJobs:
     """Return the jobs for the dbt projects of a repository. Raises ValueError for a file that cannot be read."""
-    root, found = root.resolve(), DbtJobs()
+    root = root.resolve()
+    found = DbtJobs()
     files = [root / PROJECT_FILE] if (root / PROJECT_FILE).is_file() else sorted(root.glob(f"*/{PROJECT_FILE}"))
     projects = [_Project(root, file.parent, found) for file in files]
     packages = {folder for project in projects for folder in project.local_packages()}
@@ -73,7 +74,10 @@ class _Project:
     """One dbt project in a repository."""
 
     def __init__(self, root: Path, folder: Path, found: DbtJobs) -> None:
-        self.folder, self._root, self._files, self._note = folder, root, found.files, found.notes.append
+        self.folder = folder
+        self._root = root
+        self._files = found.files
+        self._note = found.notes.append
         self._settings = _mapping(folder / PROJECT_FILE)
 
     def _shown(self, path: Path) -> str:
@@ -126,7 +130,8 @@ class _Project:
 
     def _target(self, job: str) -> tuple[Path, Mapping[str, Any]]:
         """Return the repository's file with the profile, and its default target. That of the home folder stays out."""
-        wanted, places = str(self._settings.get("profile")), (self.folder, self._root)
+        wanted = str(self._settings.get("profile"))
+        places = (self.folder, self._root)
         files = [
             file for pattern in (PROFILES, f"*/{PROFILES}") for one in places for file in sorted(one.glob(pattern))
         ]
@@ -182,7 +187,8 @@ class _Project:
     def _variables(self, texts: list[str], job: str) -> list[str]:
         """Return the lines of the config for the variables that the project needs."""
         names = sorted({name for text in texts for name in _VARIABLE.findall(text)} - {*COMPUTED})
-        secret, plain = [*filter(_SECRET.search, names)], [name for name in names if not _SECRET.search(name)]
+        secret = [*filter(_SECRET.search, names)]
+        plain = [name for name in names if not _SECRET.search(name)]
         if plain:
             self._note(f"dbt needs the variables {listed(plain, len(plain))}; set them in {job}")
         if secret:

@@ -53,7 +53,8 @@ def running_source() -> Source:
 
 def source_of(origin: dict[str, object]) -> Source:
     """Return the source for the content of a `direct_url.json` (PEP 610)."""
-    url, vcs = str(origin.get("url", "")), origin.get("vcs_info")
+    url = str(origin.get("url", ""))
+    vcs = origin.get("vcs_info")
     path = Path(unquote(urlsplit(url).path))
     try:
         if isinstance(vcs, dict) and vcs["vcs"] == "git":

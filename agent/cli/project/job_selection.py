@@ -189,9 +189,11 @@ def _unchanged(
     client: api.Client, selection: Selection, *, is_plan: bool
 ) -> Iterator[tuple[str, api.UnchangedJobView]]:
     """Yield the path of each unchanged job, and what the agent reports about it."""
-    folder, jobs = selection.folder, selection.jobs
+    folder = selection.folder
+    jobs = selection.jobs
     assert folder.project is not None
-    project, settings = folder.project.name, applied_settings(client, folder, consistent=not is_plan)
+    project = folder.project.name
+    settings = applied_settings(client, folder, consistent=not is_plan)
     if settings is None or changes_of(settings, folder, selection.own):
         return
     plugins = [text_digest(text) for _path, text in folder.plugin_files] if is_plan else []
@@ -216,7 +218,8 @@ def _refuse_errors(selection: Selection, where: Path) -> None:
     from agent.jobspec.errors import has_errors
     from agent.project.checks.offline_checks import duplicate_names, files_problems, folder_problems, with_models
 
-    folder, changed = selection.folder, selection.changed
+    folder = selection.folder
+    changed = selection.changed
     problems = folder_problems(folder)
     with Progress("parsing jobs", len(changed)) as progress:
         for job in progress.over(changed):

@@ -115,9 +115,11 @@ def _check(client: api.Client, selection: Selection) -> None:
 
 def _planned(client: api.Client, selection: Selection) -> list[api.PlannedJobView]:
     """Return what the agent says about each job that may have changed."""
-    folder, jobs = selection.folder, selection.changed
+    folder = selection.folder
+    jobs = selection.changed
     assert folder.project is not None
-    project, settings = folder.project.name, own_settings(folder, selection.own)
+    project = folder.project.name
+    settings = own_settings(folder, selection.own)
     found: list[api.PlannedJobView] = []
     with Progress("planning jobs", len(jobs)) as progress:
         for _namespace, batch in batches_of(jobs):
@@ -157,7 +159,8 @@ def _between_jobs(
     if not all(job.get("draft") for job in jobs):
         formatting.note("note: this agent is older than the command; the plan has no inferred dependencies")
         return {"dependencies": [], "warnings": [], "revisions": [], "restates": []}
-    drafts, gone = [job["draft"] for job in jobs], [name for names in deleted.values() for name in names]
+    drafts = [job["draft"] for job in jobs]
+    gone = [name for names in deleted.values() for name in names]
     url: Final = ("projects", project, "dependencies", "plan")
     response = client.post(url, {"drafts": drafts, "deleted": gone}, read_s=APPLY_S)
     for text in response["warnings"]:
@@ -212,7 +215,8 @@ def _lines(
     *,
     prune: bool,
 ) -> Iterator[str]:
-    dependencies, revisions = between["dependencies"], {one["job"]: one for one in between["revisions"]}
+    dependencies = between["dependencies"]
+    revisions = {one["job"]: one for one in between["revisions"]}
     yield from lines_of(project, settings)
     for job in jobs:
         if job["effect"] == "unchanged" and not (job["next_tick"] or job.get("window")):

@@ -29,7 +29,8 @@ def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
         fail(f"--as {new_name!r}: expected {INSTANCE_EXPECTED}", USAGE)
     if new_name in BUILTIN:
         fail(f"--as {new_name}: that plugin is built in; choose another name", USAGE)
-    file, programs = folder.root / PLUGINS / f"{FILE_PREFIX}{new_name}.yaml", folder.root / PLUGINS / new_name
+    file = folder.root / PLUGINS / f"{FILE_PREFIX}{new_name}.yaml"
+    programs = folder.root / PLUGINS / new_name
     remedy = "choose another name with --as"
     if new_name in folder.plugins:
         fail(f"the project has a plugin {new_name} already; {remedy}", REFUSED)

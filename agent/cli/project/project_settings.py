@@ -94,7 +94,8 @@ def _changes(key: tuple[str, ...], before: Any, after: Any) -> Iterator[Change]:
             before, after = (HIDDEN if value else value for value in (before, after))
         yield Change(what=".".join(key), before=before, after=after)
         return
-    old, new = before or {}, after or {}
+    old = before or {}
+    new = after or {}
     inner = [change for name in sorted({*old, *new}) for change in _changes((*key, name), old.get(name), new.get(name))]
     if not inner and len(key) == 2:  # a namespace or a preset without values comes or goes
         inner = [Change(what=".".join(key), before=before and {}, after=after and {})]

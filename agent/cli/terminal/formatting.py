@@ -234,7 +234,8 @@ def problems(items: Iterable[api.ProblemView], texts: Mapping[str, str] | None =
 
 def _cause_of(warning: api.ProblemView) -> tuple[str, str]:
     """Return key and text of a warning without the names of its job, DAG, step or tasks."""
-    key, text = warning["key"], re.sub(r" \(in the job \S+\)$", "", warning["message"])
+    key = warning["key"]
+    text = re.sub(r" \(in the job \S+\)$", "", warning["message"])
     if warning["file"].endswith((".py", ".zip")):
         key = "" if text == warning["message"] else key.rpartition(".")[2]  # without that end, the key is a DAG
         text = re.sub(r"^[^:]+: (?=[\w ]+ has no effect;)", "", text)
@@ -369,7 +370,8 @@ def _event_row(event: api.EventView, *, of_many: bool) -> list[object]:
 
 def _instance_rows(instance: api.InstanceView) -> list[list[object]]:
     """Return a row for the instance and one for each attempt."""
-    kind, value = instance["hook_type"] or "task", instance.get("item")
+    kind = instance["hook_type"] or "task"
+    value = instance.get("item")
     if instance.get("item_of"):
         value = value["label"] if isinstance(value, dict) and value.keys() == {"position", "label", "hash"} else value
         kind = f"for {value if isinstance(value, str) else inline_json(value)}"
@@ -398,7 +400,8 @@ def _attempt_row(attempt: api.AttemptView) -> list[object]:
 
 def _remarks(instance: api.InstanceView) -> list[str]:
     """Return what has no column: messages, pods, limits, cold starts and the exact image."""
-    name, remarks = instance["name"], []
+    name = instance["name"]
+    remarks = []
     if instance["message"]:
         remarks.append(f"{name}: {cell(instance['message'])}")
     for attempt in instance["attempts"]:

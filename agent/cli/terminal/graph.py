@@ -24,7 +24,8 @@ def folded(graph: api.GraphAnswer, project: str, patterns: Sequence[str]) -> api
 
     The node has the dependencies of all its jobs, but not those between them.
     """
-    prefix, groups = f"{project}/", dict[str, str]()
+    prefix = f"{project}/"
+    groups = dict[str, str]()
     names = [node["id"] for node in graph["nodes"] if node["kind"] == "job" and node["id"].startswith(prefix)]
     for pattern in patterns:
         found = [name for name in names if matches(prefix + pattern, name)]
@@ -78,7 +79,8 @@ def ascii_tree(graph: api.GraphAnswer) -> str:
 
 def mermaid(graph: api.GraphAnswer) -> str:
     """Return a Mermaid flowchart. Each arrow leads from a job to one that depends on it."""
-    names, labels = _names(graph), _labels(graph)
+    names = _names(graph)
+    labels = _labels(graph)
     lines = ["graph LR"]
     for node in graph["nodes"]:
         text = MARKUP.sub(lambda match: f"#{ord(match[0])};", labels[node["id"]])
@@ -92,7 +94,8 @@ def mermaid(graph: api.GraphAnswer) -> str:
 
 def dot(graph: api.GraphAnswer) -> str:
     """Return a Graphviz digraph. Each arrow leads from a job to one that depends on it."""
-    names, labels = _names(graph), _labels(graph)
+    names = _names(graph)
+    labels = _labels(graph)
     lines = ["digraph jobs {", "  rankdir=LR"]
     for node in graph["nodes"]:
         text = labels[node["id"]].replace("\\", "\\\\").replace('"', '\\"')

@@ -34,7 +34,9 @@ class Progress:
         counts: False = it shows only the time.
         """
         self.done = 0
-        self._what, self._total, self._counts = what, total, counts
+        self._what = what
+        self._total = total
+        self._counts = counts
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._show, name="progress", daemon=True)
 
@@ -53,7 +55,8 @@ class Progress:
             self.done += 1
 
     def _show(self) -> None:
-        began_s, stream = time.monotonic(), sys.stderr
+        began_s = time.monotonic()
+        stream = sys.stderr
         terminal = stream if isinstance(stream, Guarded) and _can_erase(stream) else None
         if self._ended.wait(LOG_S if terminal is None else QUIET_S):
             return
@@ -78,7 +81,8 @@ class TickProgress:
     """Shows how far a replay has come: as a bar with the time that is left on a terminal, else as lines."""
 
     def __init__(self, ended: int, total: int) -> None:
-        self._total, self._began = total, (time.monotonic(), ended)
+        self._total = total
+        self._began = (time.monotonic(), ended)
         self._terminal = sys.stderr if isinstance(sys.stderr, Guarded) and _can_erase(sys.stderr) else None
         self._line = ""
 

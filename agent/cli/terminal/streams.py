@@ -92,7 +92,8 @@ class Guarded:
             self._is_coloured = match[0] not in ("\x1b[m", RESET)
             return match[0]
         if match["end"]:
-            reset, self._is_coloured = RESET if self._is_coloured else "", False
+            reset = RESET if self._is_coloured else ""
+            self._is_coloured = False
             return reset + match[0]
         return _escaped(match)
 

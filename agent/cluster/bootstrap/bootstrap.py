@@ -97,11 +97,14 @@ class Bootstrap:
         join, expect: see `BootstrapProtocol`. membership: the agent's cluster, if any.
         ephemeral_epoch: the epoch in which an ephemeral agent joins; 0 = it is durable.
         """
-        self._me, self._join = me, tuple(join)
+        self._me = me
+        self._join = tuple(join)
         self._join_request = Join(me, version, levels.NEWEST)
         if ephemeral_epoch:
             self._join_request = JoinEphemeral(me, version, levels.NEWEST, ephemeral_epoch)
-        self._calls, self._transport, self._promises = calls, transport, promises
+        self._calls = calls
+        self._transport = transport
+        self._promises = promises
         self._protocol = protocol.BootstrapProtocol(
             me, join, expect if join else 0, promises.record, jitter=random.randrange, membership=membership
         )

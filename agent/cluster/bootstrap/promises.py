@@ -30,7 +30,8 @@ class PromiseFile:
 
     def __init__(self, slots: SlotFile, record: Record) -> None:
         """Private: use `open`."""
-        self._slots, self._record = slots, record
+        self._slots = slots
+        self._record = record
 
     @classmethod
     def open(cls, data_dir: Path, agent: str, *, io: FileSystem = REAL) -> PromiseFile:
@@ -39,7 +40,8 @@ class PromiseFile:
         The caller must know whether the file may be missing: only at the agent's first start. Raises LogDamaged, also
         for the file of another agent, LogTooNew, LogFull, LogFailed.
         """
-        disk, path = LogDisk(io), data_dir / FILE
+        disk = LogDisk(io)
+        path = data_dir / FILE
         owner = hashlib.sha256(agent.encode()).digest()[:16]
         try:
             slots = SlotFile.open(disk, path, MAGIC, owner)

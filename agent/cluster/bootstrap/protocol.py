@@ -115,11 +115,14 @@ class BootstrapProtocol:
 
         Raises ConfigError for a list and N that cannot found, or that differ from those of this agent's promise.
         """
-        self._me, self._addresses, self._expect = me, frozenset(join), expect
+        self._me = me
+        self._addresses = frozenset(join)
+        self._expect = expect
         self._founding_hash = founding_hash(join, expect) if expect and me.address in self._addresses else ""
         self._record = record  # the durable record
         self._next: Record | None = None  # the record that is being stored
-        self._membership, self._jitter = membership, jitter
+        self._membership = membership
+        self._jitter = jitter
         self._responses = Responses()
         self._confirmed: set[Founder] = set()  # other members that have reported to have promised the same set
         self._choice: tuple[FoundingSet | None, int] = (None, 0)  # the set to make, and when
@@ -130,7 +133,8 @@ class BootstrapProtocol:
             self._check()
 
     def _check(self) -> None:
-        least, most = len(self._addresses) // 2 + 1, min(len(self._addresses), FOUNDERS_MAX)
+        least = len(self._addresses) // 2 + 1
+        most = min(len(self._addresses), FOUNDERS_MAX)
         if self._expect and not least <= self._expect <= most:
             raise ConfigError(
                 f"--bootstrap-expect {self._expect}: with {len(self._addresses)} addresses in --join, expected "
@@ -326,7 +330,8 @@ class BootstrapProtocol:
     def _is_valid(self, founders: FoundingSet) -> bool:
         """Whether a set has N different entries of the list, sorted by node."""
         members = founders.founders
-        addresses, ids = {founder.address for founder in members}, {founder.id for founder in members}
+        addresses = {founder.address for founder in members}
+        ids = {founder.id for founder in members}
         nodes = [founder.node for founder in members]
         in_order = nodes == sorted(set(nodes))
         return len(members) == self._expect == len(ids) == len(addresses) and addresses <= self._addresses and in_order

@@ -80,7 +80,8 @@ def try_bundle(
     warnings: list[Problem] = []
     left_out: list[dict[str, Problem]] = []
     tasks: list[Compiled] = []
-    budget, siblings = Budget(STEPS_MAX), Siblings(planned=planned)
+    budget = Budget(STEPS_MAX)
+    siblings = Siblings(planned=planned)
     known_items = 0
     for instance in planned:
         items = None

@@ -45,7 +45,8 @@ class _Scripts:
     """Finds the actions of scripts that print a text of the event, also through a config value or an item."""
 
     def __init__(self, job: JobSpec, assets: Mapping[str, bytes]) -> None:
-        self._job, self._budget = job, Budget(STEPS_MAX)
+        self._job = job
+        self._budget = Budget(STEPS_MAX)
         self._texts = {path: data.decode(errors="replace") for path, data in assets.items() if b"{{" in data}
         self._assets = join(parse_or_empty(text, path, self._budget) for path, text in self._texts.items())
         self._carriers: list[tuple[str, ...]] = [("params", EVENT)] if job.trigger else []
@@ -105,6 +106,7 @@ def _prints(one: Printed, values: Collection[tuple[str, ...]]) -> bool:
 
 def _is_in_quotes(one: Printed) -> bool:
     """Return whether a quoted text of the shell has begun before an action, in its line and its `$(`."""
-    text, at = one.source.text, one.action.position
+    text = one.source.text
+    at = one.action.position
     before = text[max(at - 1000, 0) : at].rpartition("\n")[2].rpartition("{{")[0].rpartition("$(")[2]
     return any(quote in _CLOSED.sub("", before) for quote in "'\"")

@@ -331,15 +331,19 @@ def _check_dependencies(job: JobSpec, positions: Mapping[str, Position], report:
     seen: set[str] = set()
     instances = {*tasks_of(job), *(instance_name(job, hook) for hook in job.hooks)}
     for index, dependency in enumerate(job.dependencies):
-        key, name = "job", dependency.job
+        key = "job"
+        name = dependency.job
         if dependency.http is not None:
-            key, name = "http.name", f"http {dependency.http.name}"
-            http, path = dependency.http, f"dependencies[{index}].http"
+            key = "http.name"
+            name = f"http {dependency.http.name}"
+            http = dependency.http
+            path = f"dependencies[{index}].http"
             _warn_of_unexpanded(path, {"url": http.url}, report)
             _warn_of_unexpanded(f"{path}.headers", http.headers, report)
             _warn_of_unexpanded(f"{path}.params", http.params, report)
         elif dependency.command is not None:
-            key, name = "command.name", f"command {dependency.command.name}"
+            key = "command.name"
+            name = f"command {dependency.command.name}"
             if dependency.command.name in instances:
                 message = f"the task or a hook is called {dependency.command.name} already; choose another name"
                 report(f"dependencies[{index}].{key}", message)
@@ -389,7 +393,8 @@ def _cycle(job: JobSpec, known: Mapping[str, Plugin]) -> list[str]:
     for start in sorted(waits):
         # Depth-first search without recursion. `path` has the names from `start` down, `pending` the remaining ones at
         # each.
-        path, pending = [start], [list(waits[start])]
+        path = [start]
+        pending = [list(waits[start])]
         while path:
             if not pending[-1]:
                 done.add(path.pop())

@@ -79,7 +79,8 @@ def sql_warnings(bundle: Bundle, assets: Mapping[str, bytes], tasks: Iterable[Co
     included = {name for text in texts.values() for name in templates_called(text)}
     idle = idle_checks(instances, texts.keys() - included)
     empty = (path for path in sorted(texts) if _is_empty_check(instances, path, texts[path]))
-    by_key, specs = {instance.key: instance for instance in instances}, tasks_of(job)
+    by_key = {instance.key: instance for instance in instances}
+    specs = tasks_of(job)
     own = ((by_key.get(task_path(specs[task.instance])), task.left_out) for task in tasks)
     late = {path: why for one, left_out in own for path, why in left_out.items() if one and one.runs(path)}
     return [
@@ -124,7 +125,8 @@ class _Quoting:
     """Finds the actions of queries that print a text which is not known when the job is applied."""
 
     def __init__(self, job: JobSpec, texts: Mapping[str, str]) -> None:
-        self._job, self._budget = job, Budget(STEPS_MAX)
+        self._job = job
+        self._budget = Budget(STEPS_MAX)
         self._assets = {path: parse_or_empty(text, path, self._budget) for path, text in texts.items() if "{{" in text}
         self._config: dict[str, str] = {}  # the origin of the text in each config value of the task
         config = [(key, text) for task in tasks_of(job).values() for key, text in task.config.items() if "{{" in text]
@@ -186,6 +188,7 @@ def _is_operand(pipeline: nodes.Pipeline) -> bool:
 
 def _is_in_string(one: Printed) -> bool:
     """Return whether a string of SQL has begun before an action, in its line."""
-    text, at = one.source.text, one.action.position
+    text = one.source.text
+    at = one.action.position
     before = text[max(at - 1000, 0) : at].rpartition("\n")[2].rpartition("{{")[0]
     return _COMMENT.sub("", _ACTION.sub("", before)).count("'") % 2 == 1

@@ -34,7 +34,8 @@ _OVERLAP: Final = "overlap"
 
 def window_warnings(bundle: Bundle, now: datetime, file: str) -> list[Problem]:
     """Return the warnings about the windows of a job's coming ticks. Raises nothing."""
-    job, spec = bundle.job, bundle.preset or bundle.job.task.window
+    job = bundle.job
+    spec = bundle.preset or bundle.job.task.window
     if not job.schedule.interval or intervals.is_incremental(job, spec):
         return []
     messages = _messages(job.schedule, job.version, spec or WindowSpec(), now.date())
@@ -132,11 +133,13 @@ def _other_zone(schedule: ScheduleSpec, version: int, spec: WindowSpec, tick: da
     zone = schedule.location
     if spec.location or zone == "UTC":
         return ""
-    probe, remedy = spec, f"write `location: {zone}` in the window, or `location: UTC` to keep it"
+    probe = spec
+    remedy = f"write `location: {zone}` in the window, or `location: UTC` to keep it"
     if version < 3:  # only the truncation depends on a zone
         probe = WindowSpec(truncate_to=spec.truncate_to)
         remedy = f"with `version: 3`, a window can have `location: {zone}`"
-    in_utc, local = _parsed(3, probe), _parsed(3, replace(probe, location=zone))
+    in_utc = _parsed(3, probe)
+    local = _parsed(3, replace(probe, location=zone))
     if all(in_utc.interval(at) == local.interval(at) for at in (tick, tick + 26 * _WEEK)):
         return ""
     return f"counts in UTC, although the schedule counts in {zone}; {remedy}"

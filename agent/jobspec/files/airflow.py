@@ -85,7 +85,8 @@ def read_airflow(reader: Reader) -> AirflowConfig:
     """Read the keys below `airflow`."""
     from agent.jobspec.files.instance import read_config  # imported late: most commands need no reader of jobs
 
-    home, image = _target(reader, "home", reader.string("home", HOME)), reader.string("image", "")
+    home = _target(reader, "home", reader.string("home", HOME))
+    image = reader.string("image", "")
 
     def folder(key: str, text: str) -> str:
         if text and reader.has("mounts"):
@@ -135,7 +136,8 @@ def _target(reader: Reader, key: str, text: str) -> str:
 
 
 def _mounts(airflow: Reader) -> dict[str, str]:
-    given, mounts = airflow.string_map("mounts"), dict[str, str]()
+    given = airflow.string_map("mounts")
+    mounts = dict[str, str]()
     if len(given) > MOUNTS_MAX:
         airflow.problem("mounts", f"expected at most {MOUNTS_MAX} mounts, got {len(given)}; mount a folder above them")
         given = dict([*given.items()][:MOUNTS_MAX])

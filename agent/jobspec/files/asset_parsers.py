@@ -195,7 +195,8 @@ def sources_of(parsers: Sequence[AssetParser], files: Mapping[str, bytes], confi
         problems.add(
             Position("", 1, 1), "", f"the task reads {len(names)} resources, and at most {SOURCES_MAX} are taken"
         )
-        names, found = set(), set()
+        names = set()
+        found = set()
     warnings = (
         replace(problem, message=f"{problem.message}; {_STILL}", severity=Severity.WARNING)
         for problem in problems.listed()

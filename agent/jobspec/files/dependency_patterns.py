@@ -40,7 +40,8 @@ class Patterns:
 
         A pattern leaves out the job itself, and jobs that have their own entry or match an earlier pattern.
         """
-        named, resolved = {dependency.job for _reader, dependency in written}, []
+        named = {dependency.job for _reader, dependency in written}
+        resolved = []
         for index, (reader, dependency) in enumerate(written):
             made = [dependency]
             if is_pattern(dependency.job):

@@ -88,7 +88,8 @@ def _window_in_task(job: Node | None) -> MappingNode:
 
 def _with_task_in_calls(job: MappingNode, problems: Problems) -> MappingNode:
     """Merge the inherited keys of `task` into each step that calls a function, as a job with one function has them."""
-    steps, task = job.entries["steps"].value, _without(job.entries["task"].value, {"name", "window", "for_each"})
+    steps = job.entries["steps"].value
+    task = _without(job.entries["task"].value, {"name", "window", "for_each"})
     for name, entry in steps.entries.items() if isinstance(steps, MappingNode) else ():
         if _text_at(entry.value, f"config.{VALUES}"):
             steps = _with(steps, name, _merge(entry.value, task, "task", problems))
@@ -207,7 +208,8 @@ def _without_rivals(own: MappingNode, inherited: MappingNode, path: str) -> Mapp
         # `airflow` is another name for `scheduler`.
         kept = dict(inherited.entries)
         for name, alias in (("airflow", "scheduler"), ("scheduler", "airflow")):
-            own_alias, inherited_alias = own.entries.get(alias), kept.get(name)
+            own_alias = own.entries.get(alias)
+            inherited_alias = kept.get(name)
             if (
                 own_alias
                 and inherited_alias

@@ -151,7 +151,8 @@ def _alert(instance: Reader) -> AlertSpec:
         auto = item.boolean("auto_threshold", False)
         if item.has("duration_threshold") is auto:
             item.problem("", "either a duration_threshold or `auto_threshold: true` is required")
-        severity, team = item.string("severity", ""), item.string("team", default_team)
+        severity = item.string("severity", "")
+        team = item.string("team", default_team)
         alerts.append(SlaMissAlert(duration_threshold_s=threshold_s, auto_threshold=auto, severity=severity, team=team))
         item.close()
     for key in ("retry", "success", "failure", "disable_anomaly_detection"):

@@ -174,7 +174,8 @@ def parse_job(text: str, file: str, parents: Sequence[tuple[str, str]] = (), nam
     reader = Reader.of_document(node, file, reading)
     patterns = Patterns(names)
     job = read_job(reader, patterns)
-    positions, matches = patterns.placed(reading.positions), tuple(sorted(patterns.matches))
+    positions = patterns.placed(reading.positions)
+    matches = tuple(sorted(patterns.matches))
     if not problems.refused:
         return ParsedJob(job, problems.listed(), positions, job, matches, patterns.added)
     draft = _without_wrong_window(job, problems.listed()) if isinstance(node, MappingNode) else None
@@ -205,7 +206,8 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         kind = DependencyType.INTER if "/" in schedule.after else DependencyType.INTRA
         dependencies.append(DependencySpec(type=kind, job=schedule.after))
     owner = reader.required("owner", "the person or team that is responsible for the job")
-    behavior, (task, steps) = _behavior(reader.child("behavior")), read_work(reader, version)
+    behavior = _behavior(reader.child("behavior"))
+    task, steps = read_work(reader, version)
     job = JobSpec(
         version=version or VERSIONS[-1],
         name=name,
@@ -238,7 +240,8 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
 
 
 def _with_revision(job: JobSpec, reader: Reader) -> JobSpec:
-    revision, since = reader.integer("revision", 1, minimum=1), read_day(reader, "revision_since")
+    revision = reader.integer("revision", 1, minimum=1)
+    since = read_day(reader, "revision_since")
     if revision != 1 and not (job.schedule.interval or job.schedule.after):
         reader.problem("revision", "has no effect; only the ticks of a schedule can become stale", Severity.WARNING)
     elif revision != 1 and job.state:
@@ -273,7 +276,8 @@ def _version(reader: Reader) -> int:
 def _schedule(reader: Reader) -> ScheduleSpec:
     location = read_location(reader, "location", "UTC")
     start, end = (read_date(reader, key, location or "UTC") for key in ("start_date", "end_date"))
-    interval, times = _interval(reader), read_times(reader, location or "UTC", start)
+    interval = _interval(reader)
+    times = read_times(reader, location or "UTC", start)
     if interval and times:
         reader.problem("times", "replaces `interval`; use one of the two")
     key, interval = ("times", times) if times else ("interval", interval)
@@ -496,7 +500,8 @@ def _quantities(resource: Reader, key: str) -> QuantitySpec:
 
 
 def _scheduler(metadata: Reader) -> SchedulerSpec:
-    reader, airflow = metadata.child("scheduler"), metadata.child("airflow")
+    reader = metadata.child("scheduler")
+    airflow = metadata.child("airflow")
     scheduler = SchedulerSpec(
         pool=_aliased(reader, airflow, "pool"),
         pool_slots=reader.integer("pool_slots", 1, minimum=1),
@@ -510,7 +515,8 @@ def _scheduler(metadata: Reader) -> SchedulerSpec:
 
 
 def _aliased(reader: Reader, alias: Reader, key: str) -> str:
-    value, other = reader.string(key, ""), alias.string(key, "")
+    value = reader.string(key, "")
+    other = alias.string(key, "")
     if value and other and value != other:
         alias.problem(key, f"{shorten(other)} contradicts {reader.path(key)}, which is {shorten(value)}; keep that one")
     return value or other
@@ -534,7 +540,8 @@ def _kubernetes(reader: Reader) -> KubernetesSpec:
 
 
 def _toleration(reader: Reader) -> TolerationSpec:
-    operators, effects = re.compile("Equal|Exists"), re.compile("NoSchedule|PreferNoSchedule|NoExecute")
+    operators = re.compile("Equal|Exists")
+    effects = re.compile("NoSchedule|PreferNoSchedule|NoExecute")
     toleration = TolerationSpec(
         key=reader.string("key", ""),
         operator=reader.string("operator", "Equal", pattern=operators, expected="Equal or Exists"),

@@ -25,7 +25,8 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     """Return the keys and values of a job as its author writes them, without values that are defaults."""
     plain: dict[str, Any] = _plain(job)
     if time_lists.is_list(job.schedule.interval):
-        listed, zone = time_lists.list_of(plain["schedule"].pop("interval")), load_location(job.schedule.location)
+        listed = time_lists.list_of(plain["schedule"].pop("interval"))
+        zone = load_location(job.schedule.location)
         plain["schedule"] |= {"times": [at.astimezone(zone).isoformat() for at in listed.times], "final": listed.final}
     if job.steps:
         steps = {step.pop("instance"): {"task": step.pop("name"), **step} for step in plain.pop("steps")}
@@ -70,7 +71,8 @@ def _fields(kind: type) -> tuple[_Field, ...]:
     fields = []
     for item in dataclasses.fields(kind):
         default = item.default if item.default_factory is dataclasses.MISSING else item.default_factory()
-        key, always = item.name.removesuffix("_s"), item.metadata.get("always", False)
+        key = item.name.removesuffix("_s")
+        always = item.metadata.get("always", False)
         fields.append(_Field(item.name, key, item.name.endswith("_s"), always, default))
     return tuple(fields)
 

@@ -228,7 +228,8 @@ class Reader:
 
     def check_items(self, key: str, check: Callable[[str], object]) -> bool:
         """Report each text of a list for which `check` raises ValueError, at its place. Return whether all pass."""
-        node, passed = self.find(key), True
+        node = self.find(key)
+        passed = True
         for index, item in enumerate(node.items if isinstance(node, Sequence) else ()):
             try:
                 if isinstance(item, Scalar):
@@ -265,7 +266,8 @@ class Reader:
     def child(self, key: str) -> Reader:
         """Return the reader of a mapping, or of an empty one if the key is absent."""
         node = self.find(key)
-        path, shape = self.path(key), self._shape_of(key)
+        path = self.path(key)
+        shape = self._shape_of(key)
         if node is None:
             # A key that is missing in an absent mapping is reported at the nearest existing mapping.
             absent = MappingNode({}, self._position) if self._node else None
@@ -279,7 +281,8 @@ class Reader:
         """Return the readers of a list of mappings. Other items are reported and left out."""
         readers = []
         for index, node in enumerate(self._items(key)):
-            path, shape = f"{self.path(key)}[{index}]", f"{self._shape_of(key)}[]"
+            path = f"{self.path(key)}[{index}]"
+            shape = f"{self._shape_of(key)}[]"
             if isinstance(node, MappingNode):
                 self._reading.positions[path] = node.position
                 readers.append(Reader(node, node.position, self._reading, path, shape))

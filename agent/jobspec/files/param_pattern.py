@@ -75,5 +75,6 @@ def _ends(pieces: list[Piece], value: str) -> int:
         step, ends, times = ends, 0, 0
         while step and times <= most:
             ends |= step if times >= least else 0
-            step, times = (step & fitting) << 1, times + 1
+            step = (step & fitting) << 1
+            times = times + 1
     return ends

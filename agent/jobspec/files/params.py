@@ -129,7 +129,8 @@ def values(declared: Mapping[str, ParamSpec], given: Mapping[str, object]) -> tu
 
     The values are valid only if there are no problems.
     """
-    made, wrong = defaults(declared), {}
+    made = defaults(declared)
+    wrong = {}
     for name, value in given.items():
         if name not in declared:
             wrong[name] = f"the job has no such parameter{nearest(name, declared)}"

@@ -224,7 +224,8 @@ def read_plugin(reader: Reader, appended: str = "") -> Plugin:
     newer = reader.has("plugin_versions")
     for key in _NOTES:
         reader.find(key)
-    executor, command = read_executor(reader), _command(reader)
+    executor = read_executor(reader)
+    command = _command(reader)
     versions, default_version = _newer_versions(reader) if newer else _older_version(reader)
     sources = read_programs(reader, name, appended)
     programs = {path: sha256(text.encode()).hexdigest() for path, text in sources.items()}

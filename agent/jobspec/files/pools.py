@@ -25,7 +25,8 @@ _SLOTS = re.compile(r"[0-9]{1,9}")
 
 def pools_of(config: Mapping[str, str]) -> tuple[dict[str, int], dict[str, str]]:
     """Return the slots of the pools in a project's config by name, and the problems by key."""
-    pools, wrong = {}, {}
+    pools = {}
+    wrong = {}
     for key, text in config.items():
         if not key.startswith(POOL_PREFIX):
             continue

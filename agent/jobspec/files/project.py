@@ -97,7 +97,8 @@ def project_positions(text: str, file: str) -> dict[str, Position]:
 
 def read_project(reader: Reader) -> ProjectConfig:
     """Read the keys of an `optimus.yaml`."""
-    project, log = reader.child("project"), reader.child("log")
+    project = reader.child("project")
+    log = reader.child("log")
     config = ProjectConfig(
         version=reader.integer("version", 1, minimum=1),
         name=project.required("name", _NAME_EXPECTED, pattern=_NAME),
@@ -169,7 +170,8 @@ def retry_of(config: Mapping[str, str]) -> tuple[int | None, float | None] | Non
 
     The result is None if it sets neither. Raises ValueError for an invalid value. The message says what is expected.
     """
-    count, delay_s = _retries(config), seconds_of(config, RETRY_DELAY)
+    count = _retries(config)
+    delay_s = seconds_of(config, RETRY_DELAY)
     return None if count is None and delay_s is None else (count, delay_s)
 
 
@@ -194,11 +196,13 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
         name = reader.required("name", _NAME_EXPECTED, pattern=_NAME)
         if name in namespaces:
             reader.problem("name", f"the namespace {name} is given twice")
-        job, airflow = reader.child("job"), _airflow(reader)
+        job = reader.child("job")
+        airflow = _airflow(reader)
         only_dags = airflow is not None and not reader.has("job")
         path = "" if only_dags else job.required("path", "the folder of the namespace's jobs")
         job.close()
-        config, variables = plain_values(reader, "config"), plain_values(reader, "variables")
+        config = plain_values(reader, "config")
+        variables = plain_values(reader, "variables")
         for key in config:
             if key.startswith(POOL_PREFIX):
                 message = "has no effect; pools are the project's, in project.config"

@@ -49,7 +49,9 @@ def read_date(reader: Reader, key: str, location: str) -> str:
 
 def read_times(schedule: Reader, location: str, start: str) -> str:
     """Return `times` as an interval, without those on the days of `except`. "" = there are none."""
-    texts, final, zone = schedule.strings("times"), schedule.boolean("final", False), load_location(location)
+    texts = schedule.strings("times")
+    final = schedule.boolean("final", False)
+    zone = load_location(location)
     if not schedule.has("times"):
         if final:
             schedule.problem("final", "has no effect without `times`; end_date ends an interval", Severity.WARNING)

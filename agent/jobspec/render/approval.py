@@ -32,7 +32,8 @@ def question_text(
     """
     task = tasks_of(bundle.job)[name]
     assert task.approval
-    text, key = task.approval.text, f"{task_path(task)}.approval.text"
+    text = task.approval.text
+    key = f"{task_path(task)}.approval.text"
 
     def refused(message: str, code: Code = Code.OTHER) -> SpecError:
         return SpecError([Problem(spec_file(bundle.job), 1, 1, key, message, code=code)])

@@ -214,7 +214,8 @@ def render_instance(
     Raises:
         SpecError: the window has no interval, or the texts exceed the limits on size or time.
     """
-    budget, siblings = budget or Budget(STEPS_MAX), siblings or Siblings()
+    budget = budget or Budget(STEPS_MAX)
+    siblings = siblings or Siblings()
     compiler = _Compiler(bundle, name, scheduled_at, started_at, secrets, outputs, item, budget, siblings)
     compiled = compiler.compile(spec_of(bundle.job, name), name, assets)
     return Rendering(
@@ -249,7 +250,9 @@ class _Order:
     """The place of an instance in its run. Few templates need it, so it is found at the first use."""
 
     def __init__(self, bundle: Bundle, name: str, siblings: Siblings) -> None:
-        self._bundle, self._name, self._siblings = bundle, name, siblings
+        self._bundle = bundle
+        self._name = name
+        self._siblings = siblings
         self.is_used = False
 
     @cached_property
@@ -292,7 +295,8 @@ class _Compiler:
         budget: Budget,
         siblings: Siblings,
     ) -> None:
-        self.budget, self.siblings = budget, siblings
+        self.budget = budget
+        self.siblings = siblings
         self.partials: dict[str, Template] = {}  # what assets can include
         self.partial_texts: Collection[str] = ()
         self._partial_paths: set[tuple[str, ...]] | None = None
@@ -310,7 +314,9 @@ class _Compiler:
         self.warnings: list[Problem] = []
         self.too_early: dict[str, str] = {}
         task = task_called(bundle.job, name)
-        self.is_task, self.task = task is not None, task or bundle.job.task  # beside steps, a hook has an empty one
+        # beside steps, a hook has an empty one
+        self.is_task = task is not None
+        self.task = task or bundle.job.task
         self.plugin_key = plugin_key(task_path(self.task))
         self.order = order = _Order(bundle, name, siblings)
         for_each = self.task.for_each is not None
@@ -336,9 +342,11 @@ class _Compiler:
 
     def compile(self, spec: TaskSpec | HookSpec, name: str, assets: Mapping[str, bytes]) -> Compiled:
         """Render the instance. The result is valid only if `problems` and `missing` are empty afterwards."""
-        common, left = self.siblings.common, self.budget.left
+        common = self.siblings.common
+        left = self.budget.left
         if common is not None and self._pays(common.config_steps):
-            system, task_config = common.system, common.task_config
+            system = common.system
+            task_config = common.task_config
             self._use(system)
         else:
             system = self._system(self.interval)
@@ -435,7 +443,8 @@ class _Compiler:
         if isinstance(spec, TaskSpec):
             urn = self.bundle.plugins[spec.name].destination_urn_template
             if urn:
-                whole, known = self.context, {key: value for key, value in config.items() if key not in self.too_early}
+                whole = self.context
+                known = {key: value for key, value in config.items() if key not in self.too_early}
                 self.context = {**whole, **known}
                 urn = self._text(urn, self.plugin_key, name=f"{spec.name}: destination_urn_template")
                 system["JOB_DESTINATION"] = _with_values(urn, known)
@@ -452,7 +461,8 @@ class _Compiler:
         """
         values = {}
         for key, text in raw.items():
-            before, whole = len(self.problems), self.context
+            before = len(self.problems)
+            whole = self.context
             if key not in spec.config and PROJECT_NAME in text:
                 self.context = {**whole, PROJECT_NAME: self.bundle.project}
             values[key] = self._text(text, _config_path(path, key))
@@ -498,7 +508,8 @@ class _Compiler:
     def _warn_of_constants(self, template: Template, file: str, key: str) -> None:
         """Add a warning for actions such as `{{8}}`. They come from other languages, and their braces are lost."""
         for constant, line, column in islice(template.bare_constants(), _CONSTANTS_MAX):
-            action, within = f"{{{{{constant}}}}}", "" if file else f" in line {line} of the text"
+            action = f"{{{{{constant}}}}}"
+            within = "" if file else f" in line {line} of the text"
             cure = f"to keep them, write {{{{ {go_quote(action)} }}}}"
             message = f"{action}{within} is a template action and loses its braces; {cure}"
             place = (file, line, column + 1, "") if file else (spec_file(self.job), *_START, key)
@@ -598,12 +609,14 @@ class _Compiler:
 
     def _take_partials(self, texts: Mapping[str, str]) -> bool:
         """Parse the texts that any asset can include, once for all assets. Return whether all of them can be parsed."""
-        self.partial_texts, self._partial_paths = tuple(texts.values()), None
+        self.partial_texts = tuple(texts.values())
+        self._partial_paths = None
         added = tuple(text for path, text in texts.items() if path in self.defaults)
         if added in self.siblings.partials:
             self.partials = self.siblings.partials[added]
             return True
-        parsed, wrong = [], len(self.problems)
+        parsed = []
+        wrong = len(self.problems)
         for path, text in texts.items():
             file = "" if path in self.defaults else path
             try:

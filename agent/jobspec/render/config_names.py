@@ -50,7 +50,8 @@ def config_names(job: JobSpec, plugins: Mapping[str, Plugin], script: str = "") 
     """
     tasks = tasks_of(job).values()
     config = [pair for task in tasks for pair in task.config.items()]
-    names, texts = {key for key, _text in config}, [script, *(text for _key, text in config)]
+    names = {key for key, _text in config}
+    texts = [script, *(text for _key, text in config)]
     used = {task.name for task in tasks}
     for plugin in (plugins[name] for name in used & plugins.keys()):
         names |= {*plugin.default_config, plugin.image_key, plugin.script_key} - {""}

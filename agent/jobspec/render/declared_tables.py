@@ -80,7 +80,9 @@ class _Names:
     """Renders names, and collects them with their problems."""
 
     def __init__(self, bundle: Bundle, at: datetime, context: dict[str, object]) -> None:
-        self._bundle, self._at, self._context = bundle, at, context
+        self._bundle = bundle
+        self._at = at
+        self._context = context
         self._items: dict[str, Sequence[str] | None] = {}
         self.budget = Budget(STEPS_MAX)
         self.tables: dict[tuple[str, int], Named] = {}

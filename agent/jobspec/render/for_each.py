@@ -44,11 +44,14 @@ def items_of(
     Raises:
         SpecError: a text cannot be rendered or read as a list, a value is null, or there are too many values.
     """
-    job, name = bundle.job, name or bundle.job.task.name
+    job = bundle.job
+    name = name or bundle.job.task.name
     task = task_called(job, name)
     assert task is not None
     assert task.for_each is not None
-    budget, for_each, key = budget or Budget(STEPS_MAX), task.for_each, key_of(task)
+    budget = budget or Budget(STEPS_MAX)
+    for_each = task.for_each
+    key = key_of(task)
     context, tasks = open_context(bundle, name, scheduled_at, started_at, outputs)
     found: list[object] = []
     for text in for_each.values:

@@ -80,11 +80,14 @@ def launch(
     command = plugin.command
     has_text = bool(config.get(key, "").strip())
     if from_file:
-        script, command = from_file, ()
+        script = from_file
+        command = ()
     elif entry is not None and has_text and key in secrets:
-        script, command = (entry.shell, "-c", f'eval "${key}"'), ()
+        script = (entry.shell, "-c", f'eval "${key}"')
+        command = ()
     elif key == SHELL.script_key and not has_text and (asset := _script_asset(bundle, spec)):
-        script, command = _run_file(asset, asset), ()
+        script = _run_file(asset, asset)
+        command = ()
     if executor == "process":
         argv = command or script
         if argv is None:

@@ -305,7 +305,8 @@ def resolve(
         _name, secret = secret_of(target, secrets)
         is_key = target.scheme == PAGERDUTY or (target.scheme == SLACK and _SLACK_TOKEN.fullmatch(secret))
         return NotificationAddress("", {}, secret) if is_key else NotificationAddress(secret, {})
-    headers, context = {}, fixed_context(bundle, secrets)
+    headers = {}
+    context = fixed_context(bundle, secrets)
     for name, text in target.webhook.headers.items():
         if name.lower() in _NOT_OURS or not _HEADER.fullmatch(name):
             raise NotificationError(f"the header {name} is not for a job to set")
@@ -323,7 +324,8 @@ def secret_of(target: NotificationTarget, secrets: Mapping[str, str]) -> tuple[s
     In Optimus the key of a PagerDuty service is `notify_<service>`. For a service such as `slack` that is the name of
     another channel's secret, which PagerDuty must not get.
     """
-    general, channel = CHANNELS[target.scheme].secret, re.sub("[^A-Za-z0-9]", "_", target.name).upper()
+    general = CHANNELS[target.scheme].secret
+    channel = re.sub("[^A-Za-z0-9]", "_", target.name).upper()
     in_optimus = (f"NOTIFY_{channel}",) if target.scheme == PAGERDUTY else ()
     own = (f"{general}_{channel}", *in_optimus)
     for name in (name for name in (*own, general) if name in secrets):

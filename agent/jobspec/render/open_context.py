@@ -22,7 +22,8 @@ def open_context(
     outputs: Mapping[str, TaskOutputs] | None,
 ) -> tuple[dict[str, object], Tasks]:
     """Return the context of a step without any secret, and its `.tasks`. See `compile_instance` for the arguments."""
-    job, at = bundle.job, scheduled_at.astimezone(UTC)
+    job = bundle.job
+    at = scheduled_at.astimezone(UTC)
     planned = cache(lambda: plan(bundle))
     earlier = cache(lambda: before(planned(), name))
     tasks = Tasks(earlier, lambda: names_of(planned()), outputs, partial(has_items, job))

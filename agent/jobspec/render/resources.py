@@ -75,7 +75,8 @@ def run_resources(
 
     The arguments are those of `lasting_resources`, and the `outputs` of the run's instances if they are known.
     """
-    found, trials = resources_of(bundle, task), _Trials(bundle, task.instance, secrets, assets, outputs)
+    found = resources_of(bundle, task)
+    trials = _Trials(bundle, task.instance, secrets, assets, outputs)
     if items := trials.items(at):
         each = (trials.resources(at, item) or Resources() for item in items)
         found = replace(found, sources=tuple(sorted({source for one in each for source in one.sources})))
@@ -280,7 +281,8 @@ def _of_models(bundle: Bundle, assets: Mapping[str, bytes]) -> Resources:
         graph = dbt_models.decode(assets[LISTING])
     except ValueError as error:
         return Resources(problems=(Problem(spec_file(bundle.job), 1, 1, key, f"{LISTING}: {error}"),))
-    names, written = sorted(graph.writes | graph.reads), graph.writes
+    names = sorted(graph.writes | graph.reads)
+    written = graph.writes
     return _of_names(
         [Named(whole_name(name, bundle.project), is_short=True, is_written=name in written) for name in names]
     )
@@ -347,7 +349,8 @@ def _left_out(trials: _Trials, counted: int, values: int) -> Problem:
 
 def _unknown_names(trials: _Trials, found: Resources, sources: Sources, *, values_known: bool) -> Iterator[Problem]:
     """Yield warnings about tables whose names exist only in a run. sources: those of the trial."""
-    bundle, path = trials.bundle, task_path(trials.spec)
+    bundle = trials.bundle
+    path = task_path(trials.spec)
     writes = RUN_VALUE.search(found.destination) is not None
     for file, line, word in () if bundle.job.dependencies or _names_reads(bundle, trials.spec) else sources.hidden:
         text = f"prime cannot see which tables {word} reads; {_NAME_THEM}, or put /* @ignoreupstream */ before {word}"
@@ -395,7 +398,8 @@ def _with_known_queries(later: Compiled, sources: Sources) -> Compiled:
     named = {number for name in sources.names for number in _DIGITS.findall(name)}
     files = dict(later.files)
     for path, text in sources.queries:
-        first, second = _DIGITS.split(text), _DIGITS.split(files.get(path, b"").decode(errors="replace"))
+        first = _DIGITS.split(text)
+        second = _DIGITS.split(files.get(path, b"").decode(errors="replace"))
         alike = path in files and first[::2] == second[::2]
         if alike and not any(one != other and one in named for one, other in zip(first, second, strict=True)):
             files[path] = text.encode()
@@ -404,7 +408,8 @@ def _with_known_queries(later: Compiled, sources: Sources) -> Compiled:
 
 def _without_dates(found: Resources, other: Resources) -> Resources:
     """Replace the dates in all names. other: the resources of another run."""
-    sources, reads = dict.fromkeys(other.sources), dict.fromkeys(read.name for read in other.reads)
+    sources = dict.fromkeys(other.sources)
+    reads = dict.fromkeys(read.name for read in other.reads)
     return replace(
         found,
         destination=_lasting_name(found.destination, [other.destination]),

@@ -124,7 +124,9 @@ def _plain(data: bytes) -> bytes:
 
 def encode_descriptions(graph: Graph) -> tuple[bytes, int]:
     """Return the asset with the descriptions of a graph's tables, and the number of those beyond its limit."""
-    tables, kept, room = graph.writes | graph.reads, [], ASSET_BYTES_MAX - len(_lines(()))
+    tables = graph.writes | graph.reads
+    kept = []
+    room = ASSET_BYTES_MAX - len(_lines(()))
     wanted = {one.table: one for one in graph.descriptions if one.table in tables}
     for one in wanted.values():
         room -= len(_plain(msgspec.json.encode(one))) + len(",\n")

@@ -226,38 +226,51 @@ class _Scan:
         self.found: set[Table] = set()
         self.inner: list[tuple[int, str]] = []
         self.hidden: list[tuple[int, str]] = []
-        self._text, self._tokens = text, tokens
+        self._text = text
+        self._tokens = tokens
         self._correlated = dialect == "bigquery"  # a FROM clause can name an array of a table before it: `t, t.items`
-        self._hints, self._sqlite = dialect in _WITH_HINTS, dialect in _WITH_SQLITE
+        self._hints = dialect in _WITH_HINTS
+        self._sqlite = dialect in _WITH_SQLITE
         self._unquoted = {"UPPERCASE": str.upper, "LOWERCASE": str.lower}.get(case_rule(dialect), str)
         self._levels = [_Level()]
         self._kinds = kinds_of(tokens)
 
     def run(self) -> None:
         """Find all tables. Raises SqlError."""
-        tokens, kinds = self._tokens, self._kinds
+        tokens = self._tokens
+        kinds = self._kinds
         for start in [place for place, token in enumerate(tokens) if token.text.upper() in _OF_PROCEDURES]:
             self._note_statement(start)
-        place, expected, first = 0, False, True  # expected: a table comes next; first: this token begins a query
+        # expected: a table comes next; first: this token begins a query
+        place = 0
+        expected = False
+        first = True
         while place < len(tokens):
-            kind, level = kinds[place], self._levels[-1]
+            kind = kinds[place]
+            level = self._levels[-1]
             if kinds[place - 1] in _BEFORE_EXPRESSION and kind not in _OPENS:
                 self._note_expression(place, level)
             if level.has_from and not (expected or level.in_from or kind in _OF_STRUCTURE):  # most tokens
-                place, first = place + 1, False
+                place = place + 1
+                first = False
                 continue
             if expected and (end := self._table_of_sqlite(place)) > place:
-                place, expected, first = end, False, False
+                place = end
+                expected = False
+                first = False
                 continue
             if kind in _OPENS:
                 self._open(place, expected=expected)
-                place, first = place + 1, True
+                place = place + 1
+                first = True
                 continue
             if expected and kind in _BEFORE_TABLE:
                 place += 1
                 continue
             if expected and kind not in _QUERY and (end := self._table(place)) > place:
-                place, expected, first = end, False, False
+                place = end
+                expected = False
+                first = False
                 continue
             expected = self._expects(place, level, first=first)
             if kind in _CLOSES:
@@ -412,7 +425,8 @@ class _Scan:
             return place
         start, end = self._tokens[place].start, place
         if self._kind(place) is TokenType.STRING and self._tokens[place].text.isidentifier():  # else a file of DuckDB
-            name, end = self._tokens[place].text, place + 1
+            name = self._tokens[place].text
+            end = place + 1
         elif found := _BRACKETED.match(self._text, start):
             name = found[0].replace("[", "").replace("]", "")
             while end < len(self._tokens) and self._tokens[end].start < found.end():

@@ -52,7 +52,8 @@ def _tokenizer_class(dialect: str, *quotes: str) -> type[Any]:
 
 def kinds_of(tokens: Sequence[Any]) -> list[TokenType]:
     """Return the type of each token. A keyword after a dot is a name, as in `t.limit`."""
-    kinds, dot = [token.token_type for token in tokens], TokenType.DOT
+    kinds = [token.token_type for token in tokens]
+    dot = TokenType.DOT
     for place in [place for place, kind in enumerate(kinds[:-1], 1) if kind is dot]:
         if tokens[place].text.isidentifier():
             kinds[place] = TokenType.VAR

@@ -90,7 +90,8 @@ class _Run:
     """One rendering: its templates, its output and its budget."""
 
     def __init__(self, trees: nodes.Trees, budget: Budget, *, as_json: bool = False) -> None:
-        self.trees, self.as_json = trees, as_json
+        self.trees = trees
+        self.as_json = as_json
         self.spend = budget.spend
         self.output: list[str] = []
         self._written = 0

@@ -44,7 +44,8 @@ def printed(trees: nodes.Trees, name: str, opaque: Collection[str]) -> Iterator[
             pending += ((child, inner) for child in reversed(node.body))
         elif isinstance(node, nodes.Invoke) and node.name in trees and node.name not in called:
             called.add(node.name)
-            tree, dot = trees[node.name], scope.pipeline(node.pipeline) if node.pipeline else frozenset()
+            tree = trees[node.name]
+            dot = scope.pipeline(node.pipeline) if node.pipeline else frozenset()
             inner = _Scope(tree.source, dot, {"$": dot}, opaque)
             pending += ((child, inner) for child in reversed(tree.nodes))
 

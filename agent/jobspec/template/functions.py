@@ -263,7 +263,8 @@ def _eq(left: Value, *rights: Value) -> bool:
 
 def _equal(left: Value, right: Value) -> bool:
     left, right = _alike(left, right)
-    left_kind, right_kind = _basic_kind(left), _basic_kind(right)
+    left_kind = _basic_kind(left)
+    right_kind = _basic_kind(right)
     if left is None or right is None:
         return left is right
     if left_kind != right_kind and {left_kind, right_kind} != {"int", "uint"}:
@@ -275,7 +276,8 @@ def _equal(left: Value, right: Value) -> bool:
 
 def _lt(left: Value, right: Value) -> bool:
     left, right = _alike(left, right)
-    left_kind, right_kind = _basic_kind(left), _basic_kind(right)
+    left_kind = _basic_kind(left)
+    right_kind = _basic_kind(right)
     if not left_kind or not right_kind:
         raise ValueRefused(_INCOMPARABLE)
     if left_kind == right_kind == "bool":
@@ -335,7 +337,8 @@ def _printf(spend: Spend, layout: str, *values: Value) -> str:
     return sprintf(layout, values, spend)
 
 
-AND, OR = "and", "or"
+AND = "and"
+OR = "or"
 """The two functions that stop at the first argument that decides. They get the arguments up to that one."""
 
 

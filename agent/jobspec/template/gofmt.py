@@ -46,7 +46,8 @@ DEPTH_MAX = 70  # above that of a param, with the maps around it
 
 def sprint(values: Sequence[Value], spend: Spend) -> str:
     """Return the values as text, with a space between two values if neither is a string."""
-    out, plain = _Writer(), _Flags(spend)
+    out = _Writer()
+    plain = _Flags(spend)
     after_string = False
     for index, value in enumerate(values):
         is_string = isinstance(value, str)
@@ -59,7 +60,8 @@ def sprint(values: Sequence[Value], spend: Spend) -> str:
 
 def sprintln(values: Sequence[Value], spend: Spend) -> str:
     """Return the values as text, with a space between them and a newline at the end."""
-    out, plain = _Writer(), _Flags(spend)
+    out = _Writer()
+    plain = _Flags(spend)
     for index, value in enumerate(values):
         out.write(" " if index else "")
         out.write(format_value(value, "v", plain))
@@ -319,7 +321,8 @@ def _hexadecimal(value: float, precision: int | None) -> str:
         mantissa += rest > half or (rest == half and mantissa % 2 == 1)
         mantissa <<= drop
         if mantissa >> 53:
-            mantissa, exponent = mantissa >> 1, exponent + 1
+            mantissa = mantissa >> 1
+            exponent = exponent + 1
     digits = f"{mantissa & ((1 << 52) - 1):013x}"
     digits = digits.rstrip("0") if precision is None else digits[:precision].ljust(precision, "0")
     point = "." if digits else ""
@@ -451,7 +454,8 @@ class _Sprintf:
         return self._layout[self._pos : self._pos + 1]
 
     def _directive(self) -> None:
-        self._good_index, self._after_index = True, False
+        self._good_index = True
+        self._after_index = False
         flags = self._flags()
         self._index()
         flags = self._width(flags)

@@ -13,8 +13,10 @@ from functools import cache
 
 from agent.jobspec.template.literals import go_quote
 
-LEFT, RIGHT = "{{", "}}"
-_LEFT_COMMENT, _RIGHT_COMMENT = "/*", "*/"
+LEFT = "{{"
+RIGHT = "}}"
+_LEFT_COMMENT = "/*"
+_RIGHT_COMMENT = "*/"
 _SPACES = " \t\r\n"
 _WORD = "A-Za-z0-9_"
 _TRIM_MARK = "-"
@@ -184,7 +186,8 @@ class Lexer:
         if trim:
             self._pos += _TRIM_LENGTH
             self._ignore()
-        self._inside, self._depth = True, 0
+        self._inside = True
+        self._depth = 0
         return token
 
     def _skip_comment(self) -> bool:
@@ -344,14 +347,18 @@ class Lexer:
     def _scan_number(self) -> bool:
         """Scan what looks like a number. The parser checks whether it is one."""
         self._accept("+-")
-        digits, exponent = "0123456789_", "eE"
+        digits = "0123456789_"
+        exponent = "eE"
         if self._accept("0"):
             if self._accept("xX"):
-                digits, exponent = "0123456789abcdefABCDEF_", "pP"
+                digits = "0123456789abcdefABCDEF_"
+                exponent = "pP"
             elif self._accept("oO"):
-                digits, exponent = "01234567_", ""
+                digits = "01234567_"
+                exponent = ""
             elif self._accept("bB"):
-                digits, exponent = "01_", ""
+                digits = "01_"
+                exponent = ""
         self._run(digits)
         if self._accept("."):
             self._run(digits)

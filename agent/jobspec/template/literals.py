@@ -16,7 +16,9 @@ from functools import cache
 
 from agent.jobspec.template.errors import ValueRefused
 
-INT_MIN, INT_MAX, UINT_MAX = -(1 << 63), (1 << 63) - 1, (1 << 64) - 1
+INT_MIN = -(1 << 63)
+INT_MAX = (1 << 63) - 1
+UINT_MAX = (1 << 64) - 1
 RUNE_MAX = 0x10FFFF
 
 # The space characters of Go's unicode.IsSpace. Python's strip would also remove the separators 0x1c to 0x1f.
@@ -116,12 +118,14 @@ def parse_rune(text: str) -> Number:
     if not body:
         raise ValueRefused("invalid syntax")
     if body[0] != "\\":
-        length, char = 1, ord(body[0])
+        length = 1
+        char = ord(body[0])
     else:
         escape = _ESCAPE.match(body)
         if escape is None:
             raise ValueRefused("invalid syntax")
-        length, char = escape.end(), ord(_unescape(escape, "'"))
+        length = escape.end()
+        char = ord(_unescape(escape, "'"))
         if 0xDC80 <= char <= 0xDCFF:  # a byte, not a character
             char -= 0xDC00
     if length != len(body):
@@ -136,7 +140,8 @@ def unquote(text: str) -> str:
         return body.replace("\r", "")
     if "\\" not in body:
         return body
-    out, at = [], 0
+    out = []
+    at = 0
     while at < len(body):
         slash = body.find("\\", at)
         if slash < 0:

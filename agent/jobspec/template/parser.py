@@ -232,7 +232,8 @@ class _Parser:
         pipeline = self._pipeline(token.text, Kind.RIGHT_DELIM)
         ranges = outer.ranges + (1 if token.kind is Kind.RANGE else 0)
         block = _Block(token.kind, "", pipeline.position, pipeline, chained=chained, ranges=ranges)
-        block.scope, block.known_before = outer.scope, known_before
+        block.scope = outer.scope
+        block.known_before = known_before
         self._push(block)
 
     def _else_control(self) -> None:
@@ -247,7 +248,8 @@ class _Parser:
             raise self._error(f"unexpected {LEFT}else{RIGHT} in {block.kind} clause")
         if block.body is not None:
             raise self._error(f"expected end; found {LEFT}else{RIGHT}")
-        block.body, block.content = tuple(block.content), []
+        block.body = tuple(block.content)
+        block.content = []
         if block.kind is Kind.RANGE:
             block.ranges -= 1
         if chains:

@@ -99,9 +99,17 @@ class _Parse:
     """The parsing of one text. The fields are what was read so far."""
 
     def __init__(self, layout: str, text: str) -> None:
-        self.layout, self.text, self.rest = layout, text, text
-        self.year, self.month, self.day, self.yearday = 0, -1, -1, -1
-        self.hour, self.minute, self.second, self.nanos = 0, 0, 0, 0
+        self.layout = layout
+        self.text = text
+        self.rest = text
+        self.year = 0
+        self.month = -1
+        self.day = -1
+        self.yearday = -1
+        self.hour = 0
+        self.minute = 0
+        self.second = 0
+        self.nanos = 0
         self.half = ""  # AM or PM
         self.utc = False
         self.offset: int | None = None
@@ -150,7 +158,8 @@ class _Parse:
     def _take(self, length: int) -> str:
         if len(self.rest) < length:
             raise _Misfit
-        taken, self.rest = self.rest[:length], self.rest[length:]
+        taken = self.rest[:length]
+        self.rest = self.rest[length:]
         return taken
 
     def _read(self, element: str, following: str) -> None:

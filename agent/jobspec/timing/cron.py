@@ -30,7 +30,9 @@ _RESOLUTION = timedelta(microseconds=1)  # the resolution of datetime: turns "at
 _ONE_HOUR = timedelta(hours=1)
 _ONE_DAY = timedelta(days=1)
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_YEAR_MIN, _YEAR_MAX = 2, 9998  # leaves room for the zone's offset within the years of datetime
+# leaves room for the zone's offset within the years of datetime
+_YEAR_MIN = 2
+_YEAR_MAX = 9998
 _EXPRESSION_MAX = 512  # characters
 _NAME_MAX = 64  # characters of a location that a message quotes
 
@@ -87,7 +89,8 @@ class Schedule:
         Raises:
             ValueError: a time has no zone, or is not in the years 2 to 9998.
         """
-        low, high = _instant(first), _instant(last)
+        low = _instant(first)
+        high = _instant(last)
         return self.rule.count(low, high) if low <= high else 0
 
     @property
@@ -313,11 +316,13 @@ class _CronRule:
             high = self._end(span)
 
     def count(self, first: datetime, last: datetime) -> int:
-        found, at = 0, first
+        found = 0
+        at = first
         while at <= last:
             span = _span_at(self.zone, at)
             carried = self._carried(span)
-            low, high = at, min(last + _RESOLUTION, self._end(span))
+            low = at
+            high = min(last + _RESOLUTION, self._end(span))
             if carried is not None:
                 found += first <= carried <= last
                 low = max(at, carried + _RESOLUTION)
@@ -380,7 +385,8 @@ def _spans(zone: str, year: int) -> tuple[_Span, ...]:
     def offset_at(at: datetime) -> timedelta:
         return at.astimezone(info).utcoffset() or timedelta(0)
 
-    edges, offsets = [start], [offset_at(start)]
+    edges = [start]
+    offsets = [offset_at(start)]
     for number in range((end - start).days):
         day = start + number * _ONE_DAY
         low, high = -1, 86_399  # the last second of the day before, and of this one

@@ -48,7 +48,8 @@ class UnionRule:
         return max(rule.prev(before) for rule in self.rules)
 
     def count(self, first: datetime, last: datetime) -> int:
-        found, at = 0, first - _RESOLUTION
+        found = 0
+        at = first - _RESOLUTION
         while (at := self.next(at)) <= last:
             found += 1
         return found
@@ -77,7 +78,8 @@ class ExceptRule:
     def count(self, first: datetime, last: datetime) -> int:
         found = self.rule.count(first, last)
         for day in self.days:
-            low, high = max(first, self._start(day)), min(last, self._start(day + _ONE_DAY) - _RESOLUTION)
+            low = max(first, self._start(day))
+            high = min(last, self._start(day + _ONE_DAY) - _RESOLUTION)
             found -= self.rule.count(low, high) if low <= high else 0
         return found
 

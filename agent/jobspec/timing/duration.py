@@ -53,12 +53,15 @@ def _sum_ns(text: str, body: str) -> int:
     """Return the sum of an unsigned duration in nanoseconds. `text` is for the error message."""
     if not body:
         raise ValueError(f'duration "{text}" is empty: expected {_EXPECTED}')
-    total_ns, position = 0, 0
+    total_ns = 0
+    position = 0
     while position < len(body):
         part = _PART.match(body, position)
         if part is None:
             raise ValueError(f'duration "{text}" has a number without a unit: expected {_EXPECTED}')
-        whole, fraction, unit = part[1], part[2] or "", part[3]
+        whole = part[1]
+        fraction = part[2] or ""
+        unit = part[3]
         if unit not in _UNIT_NS or not (whole or fraction):
             fault = f'unknown unit "{unit}"' if unit not in _UNIT_NS else f'no number before "{unit}"'
             raise ValueError(f'duration "{text}" has {fault}: expected {_EXPECTED}')

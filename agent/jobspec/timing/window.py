@@ -196,7 +196,8 @@ class _WindowV2:
 
 def _span_v1(key: str, text: str) -> timedelta:
     """Parse a Go duration that may contain one count of months. The sign of the months applies only to them."""
-    rest, months = text, timedelta(0)
+    rest = text
+    months = timedelta(0)
     found = _MONTHS_V1.search(text) if len(text) <= _SPAN_TEXT_MAX else None
     if found:
         months = int(f"{found[1]}{found[2]}") * _THIRTY_DAYS
@@ -209,10 +210,12 @@ def _span_v1(key: str, text: str) -> timedelta:
 
 def _span_v2(key: str, text: str) -> _SpanV2:
     """Parse `<months>M<Go duration>`, either part alone, or `0`. A minus before the months also applies to the rest."""
-    months, rest = 0, text
+    months = 0
+    rest = text
     found = _MONTHS_V2.fullmatch(text)
     if found:
-        months, rest = int(found[1]), found[2]
+        months = int(found[1])
+        rest = found[2]
         rest = f"-{rest}" if months < 0 and rest else rest or "0"
     span = _SpanV2(months, _rest(key, text, rest))
     if key == "size":

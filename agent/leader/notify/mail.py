@@ -56,7 +56,8 @@ class Mail:
 
 def payload(notice: Notice) -> Mail:
     """Return the mail about an event."""
-    event, first = notice.event, _printable(summary(notice))
+    event = notice.event
+    first = _printable(summary(notice))
     lines = [first, "", *map(_printable, (*explanation(notice), *details_of(notice)))]
     if notice.link:
         lines += ["", notice.link]
@@ -93,7 +94,9 @@ class MailServer:
             host = None
         if host is None or url.scheme not in PORTS or url.path not in {"", "/"} or url.query.keys() - {"from", "tls"}:
             raise ValueError(f"expected {SHAPE}, with other characters than letters and digits as %XX")
-        user, password, plain = url.user or "", url.password or "", url.query.get("tls") == "no"
+        user = url.user or ""
+        password = url.password or ""
+        plain = url.query.get("tls") == "no"
         sender = url.query.get("from", user).replace(" ", "+")  # a + in a query is a space
         if not MAIL_ADDRESS.fullmatch(sender):
             raise ValueError("there is no valid sender: add ?from=ADDRESS")

@@ -81,7 +81,10 @@ def link_of(event: Event, public_url: str) -> str:
 
 def described(notice: Notice) -> dict[str, object]:
     """Return an event as JSON for a webhook. Fields may be added, but never removed or given another meaning."""
-    event, rule, link, cause = notice.event, notice.rule, notice.link, notice.cause
+    event = notice.event
+    rule = notice.rule
+    link = notice.link
+    cause = notice.cause
     return {
         "id": event.id,
         "event": str(event.kind),
@@ -141,7 +144,8 @@ def _missed(event: Event) -> dict[str, object] | None:
 
 def summary(notice: Notice) -> str:
     """Return what has happened, in one sentence."""
-    event, cause = notice.event, notice.cause
+    event = notice.event
+    cause = notice.cause
     if event.problem is not None:
         return _problem_summary(event.problem, gone=event.state == PROBLEM_GONE)
     what = f"{event.project}/{event.job}" + (f" ({event.instance})" if event.instance else "")
@@ -176,7 +180,9 @@ def _some(names: Sequence[str], count: int) -> str:
 
 def explanation(notice: Notice) -> list[str]:
     """Return the lines below the summary: the error, and for a problem what it blocks and what repairs it."""
-    event, cause, facts = notice.event, notice.cause, notice.event.problem
+    event = notice.event
+    cause = notice.cause
+    facts = notice.event.problem
     if facts is not None and event.state == PROBLEM_GONE:
         return []
     if event.kind is EventKind.APPROVAL:
@@ -201,7 +207,8 @@ def _question(notice: Notice) -> list[str]:
 
 def details_of(notice: Notice) -> list[str]:
     """Return the run, the times and the labels of an event."""
-    event, rule = notice.event, notice.rule
+    event = notice.event
+    rule = notice.rule
     missed = _missed(event)
     details = [f"run {event.run_id}"] if event.run_id else []
     if event.problem is None:

@@ -39,7 +39,8 @@ def payload(notice: Notice, url: str) -> Message:
     The failures of a run share one incident, which its success resolves. So do the events about a range of missed
     ticks, which a replay resolves, and those about a problem. Every other event has its own incident.
     """
-    event, link = notice.event, notice.link
+    event = notice.event
+    link = notice.link
     resolves = event.kind is EventKind.RESOLVED or (event.problem is not None and event.state == PROBLEM_GONE)
     sent: dict[str, object] = {
         "routing_key": notice.address.key,

@@ -78,7 +78,8 @@ class WebhookClient:
             url = _valid_url(message.url)
             async with self._client.request("POST", url, headers=message.headers, data=message.body) as response:
                 wait_ms = _wait_ms(response.headers.get("Retry-After", ""), response.headers.get("Date", ""))
-                result, body = _result(response.status, wait_ms, message), bytearray()
+                result = _result(response.status, wait_ms, message)
+                body = bytearray()
                 while not result.error and len(body) < bytes_max and not response.content.at_eof():
                     body += await response.content.read(bytes_max - len(body))
                 return result, bytes(body)

@@ -78,7 +78,9 @@ def payload(notice: Notice, api: str) -> Message | SlackPost:
     The webhook of an app has one fixed channel; a legacy integration uses the requested one. Neither can address people
     by their mail address, so the text names them.
     """
-    rule, address, event_id = notice.rule, notice.address, notice.event.id
+    rule = notice.rule
+    address = notice.address
+    event_id = notice.event.id
     if address.key:
         to = rule.name if "@" in rule.name and "://#" not in rule.channel else f"#{rule.name}"
         return SlackPost(api, address.key, to, event_id, _text(notice), _is_plain(notice))

@@ -17,7 +17,8 @@ def signature(key: str, timestamp: str, body: bytes) -> str:
 
 def payload(notice: Notice, now_ms: int) -> Message:
     """Return the request. now_ms: the time of sending, which is part of the signature."""
-    body, target = json.dumps(described(notice)).encode(), notice.address
+    body = json.dumps(described(notice)).encode()
+    target = notice.address
     timestamp = str(now_ms // 1000)
     ours = {
         "Content-Type": "application/json",

@@ -72,7 +72,8 @@ async def judge(
     table: Table, replay: Replay, position: int, tick_ms: int, above: TickInputs, source: TickSource
 ) -> StartRepairTick | NoStart:
     """Return the command that starts a tick, without its time, or why it does not start."""
-    job, terms = replay.plan.jobs[position], terms_of(replay)
+    job = replay.plan.jobs[position]
+    terms = terms_of(replay)
     tick = job.project, job.job, tick_ms
     is_fresh = state_of(table, *tick) is TickState.SUCCESS and not is_stale(table, *tick)
     is_done = is_fresh and not _runs_if_fresh(table, replay, position, source)
@@ -98,7 +99,8 @@ async def judge(
 
 def _runs_if_fresh(table: Table, replay: Replay, position: int, source: TickSource) -> bool:
     """Return whether a backfill runs a fresh tick: by request, or as the latest of a job whose input has changed."""
-    job, terms = replay.plan.jobs[position], terms_of(replay)
+    job = replay.plan.jobs[position]
+    terms = terms_of(replay)
     if terms.backfill is None or terms.backfill.again:
         return terms.backfill is not None
     changes = (table.changed.get(key, 0) for key in source.upstreams((job.project, job.job)))

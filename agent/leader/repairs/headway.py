@@ -33,7 +33,8 @@ class Headway:
     """How far the jobs of repairs have come, as one pass has found it. The next pass renews its `stock`."""
 
     def __init__(self, stock: Stock) -> None:
-        self.stock, self._sizes = stock, dict(stock.sizes)
+        self.stock = stock
+        self._sizes = dict(stock.sizes)
         self._below: dict[tuple[str, JobKey], list[_Reader]] = {}
         self._unread_bytes: dict[str, int] = {}
 

@@ -63,7 +63,8 @@ async def run_repairs(
         return replica.leads and bool(replica.table.replaying.repairs) and replica.is_recent
 
     while True:
-        changed, term = replica.changed_if(has_work), replica.term
+        changed = replica.changed_if(has_work)
+        term = replica.term
         if not has_work():
             reconciler = Reconciler(source, stock)
             await asyncio.shield(changed)
@@ -153,7 +154,8 @@ class Reconciler:
     """
 
     def __init__(self, source: TickSource, stock: Callable[[], Stock] = Stock) -> None:
-        self._source, self._stock = source, stock
+        self._source = source
+        self._stock = stock
         self.upstreams: dict[JobKey, list[JobKey]] = {}
         self._goals: dict[JobKey, _Goal] = {}
         self._job_changes = -1  # of the table, when `upstreams` was made
@@ -178,14 +180,17 @@ class Reconciler:
         free = {replay.parts[0]: free_places(table, replay) for replay in repairs}
         now = _Pass(table, now_ms, free, Counter((run.project, run.job) for run in runs), insists, Headway(stock))
         known = {*free}, {*stock.sizes}
-        now.is_surveyed, self._surveyed = known == self._surveyed, known
+        now.is_surveyed = known == self._surveyed
+        self._surveyed = known
         planned_ms = max((replay.created_at_ms for replay in repairs), default=NEVER)
-        moving, watermarks = MovingWork(table, examined), dict[JobKey, int]()
+        moving = MovingWork(table, examined)
+        watermarks = dict[JobKey, int]()
         async for key, above in in_slices(self.upstreams.items()):
             if len(now.commands) >= PROPOSALS_MAX:
                 break
             above_ms = min(map(watermarks.__getitem__, above), default=FOR_EVER)
-            own_ms, parts = moving.earliest_ms(key), _parts(now, key)
+            own_ms = moving.earliest_ms(key)
+            parts = _parts(now, key)
             watermarks[key] = min(above_ms, await self._reconcile(now, key, parts, above_ms, own_ms))
             if watermarks[key] <= planned_ms and _needs_latest(table, key, parts):
                 watermarks[key] = NEVER  # a later success can stand for every earlier tick
@@ -201,8 +206,10 @@ class Reconciler:
         """Read the dependencies. If jobs change meanwhile, the caller must repeat that."""
         if self._job_changes != table.job_changes:  # an awaited job may have another name, or other ticks
             for goal in self._goals.values():
-                goal.inputs, goal.judged = {}, {}
-        self._job_changes, self._repairs = table.job_changes, set(table.replaying.repairs)
+                goal.inputs = {}
+                goal.judged = {}
+        self._job_changes = table.job_changes
+        self._repairs = set(table.replaying.repairs)
         line = [(job.project, job.job) for one in table.replaying.repairs for job in table.rows.replays[one].plan.jobs]
         found: dict[JobKey, list[JobKey]] = {}
         async for key in in_slices(line):  # grows in the loop
@@ -255,16 +262,19 @@ class Reconciler:
         names = ["/".join(each) for each in (key, *self.upstreams[key])]
         rows: list[object] = [*map(table.rows.records.get, names), *map(table.rows.schedules.get, names)]
         if rows != goal.rows:
-            goal.rows, goal.judged = rows, {}
+            goal.rows = rows
+            goal.judged = {}
         return goal
 
     async def _start_ticks(
         self, now: _Pass, goal: _Goal, parts: dict[Part, Replay], above_ms: int, own_ms: int
     ) -> tuple[int, int]:
         """Start ticks, oldest first. Return the first tick that waits or starts, and the first with moving work."""
-        next_ms, done = FOR_EVER, []
+        next_ms = FOR_EVER
+        done = []
         async for tick_ms, part in in_slices(goal.ticks):
-            replay, position = parts[part], part[1]
+            replay = parts[part]
+            position = part[1]
             if has_had_run(now.table, replay, position, tick_ms):
                 done.append((tick_ms, part))
                 continue
@@ -274,17 +284,20 @@ class Reconciler:
             if (tick_ms, part) in goal.judged:
                 continue
             if not now.has_room(replay, position) or self._holds(now, goal, replay, position, tick_ms):
-                next_ms, own_ms = min(next_ms, tick_ms), min(own_ms, tick_ms)
+                next_ms = min(next_ms, tick_ms)
+                own_ms = min(own_ms, tick_ms)
                 break
             above = await self._inputs(goal, part, replay, tick_ms)
             if any(read.until_ms >= above_ms for read in above.reads):  # an input is due after the tick
-                next_ms, own_ms = min(next_ms, tick_ms), min(own_ms, tick_ms)
+                next_ms = min(next_ms, tick_ms)
+                own_ms = min(own_ms, tick_ms)
                 break
             start = await judge(now.table, replay, position, tick_ms, above, self._source)
             if isinstance(start, NoStart):
                 goal.judged[tick_ms, part] = start
             else:
-                next_ms, own_ms = min(next_ms, tick_ms), min(own_ms, tick_ms)
+                next_ms = min(next_ms, tick_ms)
+                own_ms = min(own_ms, tick_ms)
                 now.start(replay, start)
         for each in done:
             del goal.ticks[each]
@@ -298,7 +311,9 @@ class Reconciler:
 
     def _holds(self, now: _Pass, goal: _Goal, replay: Replay, position: int, tick_ms: int) -> bool:
         """Return whether a producer of large values leaves its place to the jobs below it."""
-        job, repair, parallel = replay.plan.jobs[position], replay.parts[0], replay.plan.parallel
+        job = replay.plan.jobs[position]
+        repair = replay.parts[0]
+        parallel = replay.plan.parallel
         key = job.project, job.job
         if now.insists and now.free[repair] == parallel:
             return False

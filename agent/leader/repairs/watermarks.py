@@ -18,7 +18,8 @@ class MovingWork:
 
     def __init__(self, table: Table, examined: int) -> None:
         """examined: the number of the last result that the stale ticks reflect."""
-        self._table, self._listed = table, examined
+        self._table = table
+        self._listed = examined
         self._unexamined: dict[str, int] = {}  # the earliest tick by `project/job`
 
     def earliest_ms(self, key: JobKey) -> int:
@@ -35,14 +36,16 @@ class MovingWork:
 
     def _of_runs(self, key: JobKey) -> Iterator[int]:
         """Yield the ticks of moving runs. A held run may wait in vain, unless its job works or a replay made it."""
-        runs, index = self._table.rows.runs, self._table.concurrency
+        runs = self._table.rows.runs
+        index = self._table.concurrency
         active = [run for run in map(runs.__getitem__, index.active(key)) if _moves(run)]
         held = [run for run in map(runs.__getitem__, index.held(key)) if (active or run.replay) and _moves(run)]
         return (run.scheduled_at_ms for run in (*active, *held) if run.origin in TICK_ORIGINS)
 
     def _of_replays(self, key: JobKey) -> Iterator[int]:
         """Yield the next time of each plain replay that has a free place or a begun run."""
-        rows, index = self._table.rows, self._table.replaying
+        rows = self._table.rows
+        index = self._table.replaying
         for replay_id, position in index.of_jobs.get(key, {}).items():
             replay = rows.replays[replay_id]
             if replay.plan.repair is not None:

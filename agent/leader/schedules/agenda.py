@@ -56,7 +56,8 @@ class Agenda:
             self._soon.clear()
             keys = list(table.rows.schedules)
             self._unread.clear()
-        self._table, self._seen = table, changes.count
+        self._table = table
+        self._seen = changes.count
         self._unread.update(dict.fromkeys(keys))
         for key in list(islice(self._unread, READ_AT_ONCE)):
             del self._unread[key]

@@ -79,7 +79,8 @@ class Upcoming:
 
 def _gap(interval: str, location: str, start_date: str, after_ms: int) -> tuple[int, int] | None:
     """Return the last tick up to a time and the next one, whatever the dates. None: one of them is missing."""
-    schedule, after = schedules.schedule_of(interval, location, start_date), moment(after_ms)
+    schedule = schedules.schedule_of(interval, location, start_date)
+    after = moment(after_ms)
     try:
         return milliseconds(schedule.prev(after + _JUST)), milliseconds(schedule.next(after))
     except ValueError:

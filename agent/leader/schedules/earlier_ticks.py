@@ -90,23 +90,28 @@ def earlier_periods(known: Known, given: Mapping[int, ScheduleSpec]) -> tuple[Pe
     Args:
         given: for ticks that the schedule gave a run, the schedule in the bundle of that run.
     """
-    periods, terms = known.record.periods, known.row.terms
+    periods = known.record.periods
+    terms = known.row.terms
     later_ms = periods[0].until_ms if periods else known.mark_ms + 1
     timetable, follows = (periods[0].timetable, periods[0].after) if periods else (terms.timetable, terms.after)
-    spec, timeline = spec_of(timetable), known.timeline
+    spec = spec_of(timetable)
+    timeline = known.timeline
     specs = {tick_ms: one for tick_ms, one in given.items() if tick_ms < later_ms}
     if not follows and all(spec_of(_timetable(one)) == spec for one in set(specs.values())):
         return ()
     found: list[Period] = []
     for tick_ms in sorted(specs, reverse=True):
-        before_ms, own = timeline.latest_ms(later_ms - 1), _timetable(specs[tick_ms])
+        before_ms = timeline.latest_ms(later_ms - 1)
+        own = _timetable(specs[tick_ms])
         same = spec_of(own) == spec or bool(follows and specs[tick_ms].after)
         if before_ms != tick_ms and not (same and timeline.latest_ms(tick_ms) == tick_ms):
             part = Part(spec_of(own))
             if not own.interval or part.last_ms(tick_ms) != tick_ms:
                 continue
             found.append(Period(own, "", max(tick_ms, before_ms or NEVER)))
-            spec, timeline, follows = part.spec, Timeline((part,)), ""
+            spec = part.spec
+            timeline = Timeline((part,))
+            follows = ""
         later_ms = tick_ms
     return tuple(reversed(found))
 
@@ -120,7 +125,8 @@ def _timetable(spec: ScheduleSpec) -> Timetable:
 
 def earlier_spans(known: Known, runs: EarlierRuns) -> list[Span]:
     """Return the spans that a record lacks, oldest first. Raises ValueError if a timetable is not valid."""
-    states, found = known.record.states, []
+    states = known.record.states
+    found = []
 
     def enter(spans: Iterable[Span]) -> None:
         nonlocal states
@@ -143,7 +149,8 @@ def _of_runs(known: Known, runs: EarlierRuns) -> list[Span]:
     """Return the merged spans of the ticks that have a result. Those beyond the limit of a record are forgotten."""
     spans: list[Span] = []
     for tick_ms in sorted(runs.results):
-        state, recorded = runs.state(tick_ms), known.record.states.at(tick_ms)
+        state = runs.state(tick_ms)
+        recorded = known.record.states.at(tick_ms)
         if recorded not in WITHOUT_RUN and recorded is not state:  # it has a newer run
             continue
         previous_ms = known.timeline.previous_ms(tick_ms) if tick_ms <= known.now_ms else None
@@ -167,7 +174,8 @@ def _without_runs(known: Known, states: Ranges) -> Iterator[Span]:
 
     Ticks from before the schedule began here keep none, and so do those that a replay or another scheduler may run.
     """
-    row, begun_ms = known.row, known.record.begun_ms
+    row = known.row
+    begun_ms = known.record.begun_ms
     if row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER:
         return
     passed_ms = known.mark_ms if known.followed is None else min(known.mark_ms, begun_ms)

@@ -81,6 +81,7 @@ class HeldTicks:
         """Return a decision in which the ticks that were missed while their schedule waited have that reason (P11)."""
         if key not in self._teams or not decision.missed:
             return decision
-        too_late, why = {MissedReason.OUTAGE, MissedReason.LATE}, why_no_room(*self._teams[key])
+        too_late = {MissedReason.OUTAGE, MissedReason.LATE}
+        why = why_no_room(*self._teams[key])
         missed = tuple(replace(one, message=why) if one.reason in too_late else one for one in decision.missed)
         return Decision(decision.through_ms, missed, decision.gives, decision.behind, decision.follows)

@@ -74,8 +74,10 @@ class Round:
 
     def __init__(self, replica: Replica, load: Load) -> None:
         """Note the records to fill."""
-        self._replica, self._load = replica, load
-        self._table, self._term = replica.table, replica.term
+        self._replica = replica
+        self._load = load
+        self._table = replica.table
+        self._term = replica.term
         self._renamed_ms = {key: renamed_ms(self._table, key) for key in self._table.unfilled}
 
     async def fill_all(self) -> bool:
@@ -104,7 +106,8 @@ class Round:
 
     async def _fill(self, key: str, rows: Mapping[str, FinishedRow]) -> None:
         """Fill one record. If its job changes meanwhile, it is left to the next round."""
-        table, (project, _, job) = self._table, key.partition("/")
+        table = self._table
+        project, _, job = key.partition("/")
         followed = _followed(table, key)
         if not self._is_due(key) or (followed and followed[0] in table.unfilled):
             return
@@ -120,7 +123,8 @@ class Round:
             known = _known(table, key)
         spans = await asyncio.to_thread(_spans, key, known, runs)
         for first in range(0, len(spans) or 1, SPANS_MAX):
-            part, done = tuple(spans[first : first + SPANS_MAX]), first + SPANS_MAX >= len(spans)
+            part = tuple(spans[first : first + SPANS_MAX])
+            done = first + SPANS_MAX >= len(spans)
             code = await self._propose(project, job, known, spans=part, done=done)
             if code == "invalid":
                 raise Refusal(code, "the run table refuses the spans", 500)
@@ -152,7 +156,8 @@ class Round:
         spans: tuple[Span, ...] = (),
         done: bool = False,
     ) -> str:
-        now_ms, seen_ms = self._replica.clock.now_ms(), self._renamed_ms[f"{project}/{job}"]
+        now_ms = self._replica.clock.now_ms()
+        seen_ms = self._renamed_ms[f"{project}/{job}"]
         command = FillRecord(now_ms, project, job, known.row.revision, seen_ms, periods, spans, done)
         return (await self._replica.propose_in_term(command, self._term)).code
 
@@ -173,8 +178,10 @@ def _followed(table: Table, key: str) -> list[str]:
 
 def _names(table: Table, key: str) -> list[_Name]:
     """Return the names that a job has had. Earlier runs under these names are those of other jobs."""
-    records, (project, _, job) = table.rows.records, key.partition("/")
-    found, after_ms = [], NEVER
+    records = table.rows.records
+    project, _, job = key.partition("/")
+    found = []
+    after_ms = NEVER
     for name, until_ms in (*((former.name, former.until_ms) for former in records[key].names), (job, FOR_EVER)):
         others = (former for other in table.renamed.get(f"{project}/{name}", ()) for former in records[other].names)
         given_up = (former.until_ms for former in others if former.name == name and former.until_ms < until_ms)
@@ -188,7 +195,8 @@ def _unfinished(table: Table, key: str) -> Iterator[Run]:
 
 
 def _known(table: Table, key: str) -> Known:
-    rows, (project, _, job) = table.rows, key.partition("/")
+    rows = table.rows
+    project, _, job = key.partition("/")
     try:
         timeline = timeline_of(table, project, job)
     except ValueError:  # as in `_spans`
@@ -221,9 +229,12 @@ def _by_job(finished: Mapping[str, FinishedRow]) -> dict[str, dict[str, Finished
 
 def _read(history: History, project: str, names: Sequence[_Name], rows: Mapping[str, FinishedRow]) -> EarlierRuns:
     """Return the finished runs of a job's ticks. rows: the table's, which count where the history lacks a run's end."""
-    runs, left, empty = EarlierRuns(), dict(rows), Table()
+    runs = EarlierRuns()
+    left = dict(rows)
+    empty = Table()
     for stored in _stored(history, project, names):
-        run, row = run_of(stored), left.get(stored.run_id)
+        run = run_of(stored)
+        row = left.get(stored.run_id)
         if _is_given(run):
             runs.bundles[run.scheduled_at_ms] = run.bundle
         if row is None or row.index <= stored.index:

@@ -121,7 +121,8 @@ async def run_schedules(replica: Replica, maker: RunMaker) -> None:
             more = await scheduler.step(replica.term)
         except Exception:  # it would end the agent, and then the next leader
             log.exception("the schedules begin anew after an error")
-            scheduler, more = Scheduler(replica, maker), False
+            scheduler = Scheduler(replica, maker)
+            more = False
             await asyncio.sleep(RESTART_S)
         if not more:
             await wait_for(changed, min(WAIT_MAX_S, scheduler.wait_s()))
@@ -141,7 +142,8 @@ class Scheduler:
 
     def __init__(self, replica: Replica, maker: RunMaker) -> None:
         """Remember nothing yet."""
-        self._replica, self._maker = replica, maker
+        self._replica = replica
+        self._maker = maker
         self._agenda = Agenda()
         self._behind: dict[str, None] = {}  # schedules whose next tick is caught up when its run can begin
         self._held = HeldTicks()
@@ -161,7 +163,8 @@ class Scheduler:
     async def step(self, term: int) -> bool:
         """Take the next decisions. Return whether there may be more to do at once."""
         await paced(self._replica.table.graph_steps())
-        table, agenda = self._replica.table, self._agenda
+        table = self._replica.table
+        agenda = self._agenda
         if agenda.read(table):
             await asyncio.sleep(0)  # let others work in between
             return True
@@ -201,7 +204,8 @@ class Scheduler:
 
     async def _sort(self, table: Table) -> None:
         """Put upstream jobs first: runs that wait must not take the room of those that they wait for."""
-        graph, due = table.graph, self._agenda.due
+        graph = table.graph
+        due = self._agenda.due
         keys = [(project, job) for project, _, job in (key.partition("/") for key in due)]
         in_turn = await asyncio.to_thread(in_order, graph.upstreams, keys)
         for project, job in in_turn:
@@ -217,7 +221,8 @@ class Scheduler:
         released: schedules that have waited for room in their namespace. They come first.
         """
         steps: list[_Step] = []
-        due, held = self._agenda.due, self._held
+        due = self._agenda.due
+        held = self._held
         for key in dict.fromkeys((*released, *islice(due, AT_ONCE))):
             step = self._step(table, key, now_ms)
             if step is None:
@@ -270,7 +275,8 @@ class Scheduler:
                 break
             if len(steps) >= unused and begun.get(key):  # what waiting runs leave free is for jobs that have no run
                 continue
-            step, looked = self._step(table, key, now_ms), looked + 1
+            step = self._step(table, key, now_ms)
+            looked = looked + 1
             if step is None:  # it was changed meanwhile, and is due again if necessary
                 del self._behind[key]
             elif not step.tick.catching_up:  # time alone can do that, so no change may follow
@@ -299,7 +305,8 @@ class Scheduler:
 
     def _next_step(self, table: Table, key: str, now_ms: int) -> _Step | None:
         project, _, name = key.partition("/")
-        row, mark_ms = table.rows.schedules.get(key), schedule_ticks.mark_ms(table.rows, project, name)
+        row = table.rows.schedules.get(key)
+        mark_ms = schedule_ticks.mark_ms(table.rows, project, name)
         if row is None or name not in table.rows.jobs.get(project, {}):
             return None
         decision = self._decide(row, mark_ms, now_ms)
@@ -353,7 +360,9 @@ class Scheduler:
 
     def _command(self, step: _Step, run: SubmitRun | Refusal | None) -> ScheduleTicks | None:
         """Return the command for a step, or None if it has to be tried again later."""
-        decision, tick, gives = step.decision, step.tick, step.decision.gives
+        decision = step.decision
+        tick = step.tick
+        gives = step.decision.gives
         missed = decision.missed
         if isinstance(run, Refusal):
             if run.status >= 500 or run.status == 429:
@@ -362,7 +371,8 @@ class Scheduler:
             log.warning("no run can be made of a job", extra=_fields(step, run))
             if gives:
                 missed = (*missed, Missed(tick.at_ms, tick.at_ms, 1, MissedReason.INVALID, run.message))
-            run, gives = (run.rules if isinstance(run, Unrunnable) else None), False
+            run = run.rules if isinstance(run, Unrunnable) else None
+            gives = False
         return ScheduleTicks(
             self._replica.clock.now_ms(),
             tick.project,
@@ -393,7 +403,8 @@ class Scheduler:
         if code not in {"ok", "stale"}:
             log.warning("a tick was not accepted", extra={"job": command.job, "code": code})
         if code in HOPELESS and command.gives:
-            at_ms, message = command.through_ms, f"the run table refuses the run: {code}"
+            at_ms = command.through_ms
+            message = f"the run table refuses the run: {code}"
             missed = (*command.missed, Missed(at_ms, at_ms, 1, MissedReason.INVALID, message))
             return await self._propose(replace(command, missed=missed, gives=False), term)
         return code
@@ -410,7 +421,8 @@ def _retry_ms(key: str, failures: int) -> int:
 
 def _can_begin(table: Table, step: _Step) -> bool:
     """Return whether the run of a tick that is caught up could begin now, so that it waits in no queue."""
-    terms, tick = step.row.terms, step.tick
+    terms = step.row.terms
+    tick = step.tick
     own = [table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(step.key, ())]
     own = [run for run in own if run.begun or run.scheduled_at_ms < tick.at_ms]  # later ones may wait for this one
     waiting = [run for run in own if not run.begun]
@@ -427,7 +439,8 @@ def _is_stuck(table: Table, run: Run) -> bool:
     if table.rows.access.namespaces is None or any(instance.open_attempt for instance in run.instances):
         return False
     ready = [instance for instance in run.instances if (run.id, instance.plan.name) in table.ready]
-    needs, capacity = {table.need(run, instance) for instance in ready}, PoolCapacity(table)
+    needs = {table.need(run, instance) for instance in ready}
+    capacity = PoolCapacity(table)
     return bool(needs) and not any(
         any(able(table.rows.agents, need)) and capacity.full(need) in {None, ALL_REPLAYS} for need in needs
     )

@@ -64,16 +64,19 @@ def first_overdue(table: Table, key: str, now_ms: int) -> Overdue | None:
 
     Deadlines up to `Schedule.overdue_ms` were notified of. key: `project/job`.
     """
-    row, (project, _, job) = table.rows.schedules.get(key), key.partition("/")
+    row = table.rows.schedules.get(key)
+    project, _, job = key.partition("/")
     if row is None or not row.terms.deadlines:
         return None
-    timeline, found = _timeline(table, key), []
+    timeline = _timeline(table, key)
+    found = []
     if timeline is None:
         return None
     for rule in row.terms.deadlines:
         tick = latest_overdue(timeline, rule, moment(now_ms))
         if tick is not None:
-            due_ms, tick_ms = milliseconds(deadline_of(tick, rule, timeline.location)), milliseconds(tick)
+            due_ms = milliseconds(deadline_of(tick, rule, timeline.location))
+            tick_ms = milliseconds(tick)
             if due_ms > row.overdue_ms and has_no_run(table, project, job, tick_ms):
                 found.append((due_ms, tick_ms))
     return min(found, default=None)
@@ -112,7 +115,8 @@ class DeadlineWatch:
 
     def __init__(self, replica: Replica, rules_of: RulesOf) -> None:
         """rules_of: see `run_tick_deadlines`."""
-        self._replica, self._rules_of = replica, rules_of
+        self._replica = replica
+        self._rules_of = rules_of
         self._agenda = Agenda(_look_ms)
         self._begins_ms: int | None = None
 
@@ -128,7 +132,9 @@ class DeadlineWatch:
 
     async def step(self, term: int) -> bool:
         """Notify of what is overdue now. Return whether there may be more to do at once."""
-        table, agenda, now_ms = self._replica.table, self._agenda, self._replica.clock.now_ms()
+        table = self._replica.table
+        agenda = self._agenda
+        now_ms = self._replica.clock.now_ms()
         if agenda.read(table):
             await asyncio.sleep(0)  # let others work in between
             return True
@@ -154,7 +160,8 @@ class DeadlineWatch:
         overdue = first_overdue(table, key, now_ms - GRACE_MS)
         if overdue is not None:
             return now_ms if await self._notify(table, key, overdue, term) else now_ms + RETRY_MS
-        row, next_ms = table.rows.schedules.get(key), next_look_ms(table, key, now_ms - GRACE_MS)
+        row = table.rows.schedules.get(key)
+        next_ms = next_look_ms(table, key, now_ms - GRACE_MS)
         if row is not None and row.terms.after:
             next_ms = min(next_ms or END_MS, now_ms + FOLLOWER_MS)
         return None if next_ms is None else next_ms + GRACE_MS

@@ -32,7 +32,8 @@ def _timeline(table: Table, key: str, after_ms: int, through_ms: int, followers:
     parts: list[Part] = []
     begun_ms = BEGINNING_MS
     for period in (*ended, Period(row.terms.timetable, job_names.meant(table, row.terms.after), END_MS)):
-        first_ms, last_ms = max(after_ms, begun_ms), min(through_ms, period.until_ms)
+        first_ms = max(after_ms, begun_ms)
+        last_ms = min(through_ms, period.until_ms)
         if period.timetable.interval:
             parts.append(Part(spec_of(period.timetable), begun_ms, period.until_ms))
         elif period.after and first_ms < last_ms:

@@ -108,7 +108,8 @@ def copy_inputs(copy: Path, left_out: Collection[str] = OWN_FILES) -> None:
     root = Path(os.environ["JOB_DIR"], "in")
     for folder, folders, files in os.walk(root, followlinks=True):
         if Path(folder) == root:
-            folders[:], files = set(folders) - set(left_out), list(set(files) - set(left_out))
+            folders[:] = set(folders) - set(left_out)
+            files = list(set(files) - set(left_out))
         target = copy / Path(folder).relative_to(root)
         target.mkdir()
         for name in files:
@@ -152,7 +153,8 @@ def prepare(packages: Sequence[str] = (), *, script: Path | None = None, may_bui
 def execute(program: Path, *arguments: str) -> NoReturn:
     """Replace this process by a program, or by the command that `prime job exec` runs in its place."""
     if instead := shlex.split(os.environ.pop(COMMAND, "")):
-        program, arguments = Path("/bin/sh"), ("-c", 'exec "$@"', "sh", *instead)
+        program = Path("/bin/sh")
+        arguments = ("-c", 'exec "$@"', "sh", *instead)
     sys.stdout.flush()
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, and the program would inherit that
         signal.signal(number, signal.SIG_DFL)

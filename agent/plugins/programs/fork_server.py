@@ -50,7 +50,9 @@ class Import:
     """
 
     def __init__(self, load: Callable[[], object]) -> None:
-        self.given, self._folders, files = dict(os.environ), _names_of(os.environ["JOB_DIR"]), _open_files()
+        self.given = dict(os.environ)
+        self._folders = _names_of(os.environ["JOB_DIR"])
+        files = _open_files()
         with _variables_read() as self._read:
             load()
         self._read |= {"PYTHONPATH", "PRIME_SOURCES"}  # the start of the interpreter has read them
@@ -67,7 +69,8 @@ class Import:
         ]
         self._generators = [one for one in gc.get_objects() if random.Random in type(one).__mro__]
         self._installed = {path: _change_ns(path) for path in _installed_paths(self._folders)}
-        self._own_folders, self._line = self._folders, -1
+        self._own_folders = self._folders
+        self._line = -1
         self._known = {*sys.stdlib_module_names, *(name.partition(".")[0] for name in sys.modules)}
 
     def serve(self) -> dict[str, str]:
@@ -139,7 +142,8 @@ class Import:
 
     def run_as_program(self, main: Callable[[], object]) -> NoReturn:
         """In a copy, run a function and end. Python's own exit is slow, and is left out if it has nothing to do."""
-        last, code = next(reversed(sys.modules)), 0
+        last = next(reversed(sys.modules))
+        code = 0
         try:
             main()
         except SystemExit as stop:
@@ -282,7 +286,8 @@ def run_and_exit(main: Callable[[], object], *, tidy: bool) -> NoReturn:
 
     tidy: do what the job's code can expect of an exit.
     """
-    code, folder = 1, os.environ["JOB_DIR"]
+    code = 1
+    folder = os.environ["JOB_DIR"]
     try:
         code = _exit_code(main)
         if tidy:

@@ -153,7 +153,8 @@ def _of_script(script: Path) -> _Declared:
 def _synced(install: tuple[str, ...], file: Path, text: str, lock: Path) -> _Declared:
     """Return packages for `uv sync`. A lock file that does not match its declaration is an error of uv."""
     if lock.is_file():
-        install, text = (*install, "--locked"), f"{text}\n{_text(lock)}"
+        install = (*install, "--locked")
+        text = f"{text}\n{_text(lock)}"
     return _Declared(str(file), (*install, "--no-editable"), text, file.parent, is_toml=True)
 
 

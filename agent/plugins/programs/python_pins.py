@@ -15,7 +15,8 @@ from .uv_settings import build_variables, with_pip_settings
 LIMIT_S: Final = 300
 
 if __name__ == "__main__":
-    python, settings = environment.prepare(), with_pip_settings(os.environ)
+    python = environment.prepare()
+    settings = with_pip_settings(os.environ)
     variables = build_variables(settings, Path(settings[CACHE]), python.parents[1], locked=False)
     command = [settings.get(UV) or "uv", "pip", "compile", "wanted.txt", "--output-file", "pylock.toml", "--quiet"]
     command += Path("options.txt").read_text().split()

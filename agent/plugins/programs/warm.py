@@ -54,7 +54,8 @@ def become_server(name: str) -> NoReturn:
 
 def _remove_the_job() -> None:
     """Remove the files of the first attempt's job, which were only needed to find its packages."""
-    here, inputs = Path.cwd(), environment.enter_inputs()
+    here = Path.cwd()
+    inputs = environment.enter_inputs()
     for path in {*inputs.iterdir(), *inputs.parent.iterdir()} - {inputs}:
         if path.is_symlink() or not path.is_dir():
             path.unlink()
@@ -111,7 +112,8 @@ class _Server:
         spec = find_spec(self._start.TASK)
         assert spec is not None
         assert isinstance(spec.loader, SourceFileLoader)
-        self._task, self._code = module_from_spec(spec), spec.loader.get_code(spec.name)
+        self._task = module_from_spec(spec)
+        self._code = spec.loader.get_code(spec.name)
         self._run(spec.name)  # for its imports
         sys.meta_path.remove(self)
 

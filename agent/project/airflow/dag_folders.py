@@ -77,7 +77,8 @@ def read_dags(order: DagImport, parents: Parents, importing: Importing | None) -
 
 
 def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Parents) -> DagFolder:
-    source, namespace = order.source, order.namespace
+    source = order.source
+    namespace = order.namespace
     result = DagFolder(secrets={*facts.keys}, denial=imported.denial)
     unsure = {file for name in imported.withheld for file in facts.read.get(name, ())} if imported.denial else set()
     errors_of_files = {file: text for file, text in facts.errors.items() if file not in unsure}

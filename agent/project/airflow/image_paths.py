@@ -80,7 +80,9 @@ def _outside_mounts(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
     if source.image:  # its home can have any file
         return
     pattern = re.compile(rf"(?<![\w.)}}/-]){re.escape(source.home)}/(\w[\w.{{}}-]*)(/?)")
-    root, folders, seen = packer.start("", ".")[0], source.dag_sources, set[str]()
+    root = packer.start("", ".")[0]
+    folders = source.dag_sources
+    seen = set[str]()
     for name, code in _texts(packer, source):
         is_of_dags = any(folder == "." or is_within(name, folder) for folder in folders)
         for found in pattern.finditer(code) if is_of_dags else ():

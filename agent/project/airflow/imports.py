@@ -107,7 +107,9 @@ class DagImport:
         env = self._rendered(secrets)
         with tempfile.TemporaryDirectory(prefix="prime-dags-", ignore_cleanup_errors=True) as name:
             scratch = Path(name).resolve()
-            inputs, request, result = scratch / "in", scratch / "request.json", scratch / "result.json"
+            inputs = scratch / "in"
+            request = scratch / "request.json"
+            result = scratch / "result.json"
             children.copy_files(self.packer, "", self.packed, inputs)
             installing = {"INSTALL": "true"} if self.source.image else {}
             config = {**env, **self.source.packages, **installing, "UV_COMPILE_BYTECODE": "1"}

@@ -117,7 +117,8 @@ class Translation:
 
     def assets(self) -> dict[str, bytes]:
         """Return the assets of the job."""
-        dag, source = self.dag, self.source
+        dag = self.dag
+        source = self.source
         graph: DagDescription = {
             "dag_id": dag.dag_id,
             "file": dag.file,
@@ -203,7 +204,8 @@ class Translation:
 
     def _awaited(self, task_id: str) -> list[str]:
         """Return the tasks that end before a task is judged. A teardown waits for the work of its setups."""
-        tasks, task = self.dag.tasks, self.dag.tasks[task_id]
+        tasks = self.dag.tasks
+        task = self.dag.tasks[task_id]
         setups = {one for one in task.after if task.teardown and tasks[one].setup}
         work = (one for one in self._above[task_id] if setups & self._above[one]) if setups else ()
         return sorted({*task.after, *task.setups, *work, *_lists(task.length)})

@@ -21,7 +21,8 @@ _SECOND: Final = timedelta(seconds=1)
 
 def refusal(timing: Timing) -> str:
     """Return why prime cannot follow a timetable; "" = it can."""
-    name, cure = timing.timetable, "use cron, a timedelta or assets"
+    name = timing.timetable
+    cure = "use cron, a timedelta or assets"
     is_known = not timing.is_own and name in ("NullTimetable", _ONCE, *_ON_ASSETS, *_WITH_DATA, *_WITH_TRIGGERS)
     if not is_known and timing.listed is None:
         return f"the timetable {name} is not supported; {cure}"
@@ -44,14 +45,17 @@ def keys_of(timing: Timing) -> dict[str, Any]:
         return listed_runs.keys_of(timing.listed, _zone(timing.zone))
     if timing.listed is not None or name not in (_ONCE, *_WITH_DATA, *_WITH_TRIGGERS):
         return {"schedule": {"interval": ""}, "window": _EMPTY}
-    start, end, zone = timing.start or LONG_AGO, timing.end, _zone(timing.zone)
+    start = timing.start or LONG_AGO
+    end = timing.end
+    zone = _zone(timing.zone)
     start = LONG_AGO if start.year < 1970 else start  # such as `datetime.min`
     intervals = ["@once"] if name == _ONCE else list(timing.crons) or [f"@every {int(timing.every_s or 0)}s"]
     if timing.every_s and not timing.catchup:  # Airflow then counts from 1970
         start += timedelta(seconds=-start.timestamp() % timing.every_s)
     if name in _WITH_TRIGGERS:  # its dates bound the ticks themselves, and prime's the ticks before them
         last = end and (end if timing.every_s else _before(timing, zone, end + _SECOND))
-        start, end = _before(timing, zone, start), last and _before(timing, zone, last) + _SECOND
+        start = _before(timing, zone, start)
+        end = last and _before(timing, zone, last) + _SECOND
     if end is not None and _text(end) == _text(start):  # one run; prime needs an end after the start
         end += _SECOND
     dates = {key: _text(at) for key, at in (("start_date", start), ("end_date", end)) if at is not None}

@@ -61,7 +61,9 @@ def checked(given: Iterable[tuple[str, str, str]]) -> tuple[dict[str, str], list
     """Return the secrets for names, keys and values, and why an agent would refuse some."""
     from agent.runtable.rows.catalog_rows import SECRET_BYTES_MAX, SECRET_NAME
 
-    secrets, keys, errors = dict[str, str](), dict[str, str](), list[str]()
+    secrets = dict[str, str]()
+    keys = dict[str, str]()
+    errors = list[str]()
     for name, key, value in given:
         if keys.setdefault(name, key) != key:
             errors.append(f"{keys[name]} and {key} would both be the secret {name}; rename one")

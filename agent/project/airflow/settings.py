@@ -126,7 +126,8 @@ def _unread(root: Path, source: AirflowConfig, sent: Collection[str], major: int
     has_config = in_home in sent or "AIRFLOW_CONFIG" in source.env
     has_module = any(posixpath.basename(file) == _MODULE for file in sent)
     for folder in (posixpath.join(base, below) for base in bases for below in ("", "config")):
-        config, module = posixpath.join(folder, CONFIG_FILE), posixpath.join(folder, _MODULE)
+        config = posixpath.join(folder, CONFIG_FILE)
+        module = posixpath.join(folder, _MODULE)
         if not has_config and (missing := list(_missing(root / config, source.env, major))):
             yield config, 1, f"tasks do not read this file; set these in airflow.env: {listed(missing, 20)}"
         if not has_module and (root / module).is_file():
@@ -152,7 +153,8 @@ def _missing(file: Path, env: Mapping[str, str], major: int) -> Iterator[str]:
         return
     for section in parser.sections():
         for key, value in parser.items(section):
-            name, variable = f"{section}.{key}", f"AIRFLOW__{section.replace('.', '_')}__{key}".upper()
+            name = f"{section}.{key}"
+            variable = f"AIRFLOW__{section.replace('.', '_')}__{key}".upper()
             usual = (str(major == 2).lower(),) if _TRUE_IN_AIRFLOW_2.fullmatch(name) else _DEFAULTS.get(name, ())
             if variable in env or value.lower() in ("", *usual):
                 continue

@@ -28,7 +28,8 @@ def _value(node: Node) -> Any:
     if not isinstance(node, Scalar):
         return {key: _value(entry.value) for key, entry in node.entries.items()}
     text = Text(node.text)
-    text.line, text.is_plain = node.position.line, node.plain
+    text.line = node.position.line
+    text.is_plain = node.plain
     return None if is_null(node) else text
 
 

@@ -96,7 +96,8 @@ def _is_of_prime(node: ast.AST) -> bool:
 def _start(
     task: TaskSpec, modules: Mapping[str, Sequence[ast.stmt]], defined: Mapping[str, Sequence[ast.stmt]]
 ) -> list[ast.stmt]:
-    step, file = step_kind(task.config), task.config.get("FILE", "").strip()
+    step = step_kind(task.config)
+    file = task.config.get("FILE", "").strip()
     if step.kind is not Kind.OTHER:
         return [*defined.get(step.function.partition(":")[2], ())] if step.kind is Kind.FUNCTION else []
     return [one for path in script_paths(file) for one in modules.get(posixpath.normpath(path), ())]

@@ -164,10 +164,8 @@ def _between(project: str, jobs: Iterable[tuple[str, ParsedJob]], unreadable: Co
             continue
         found = awaited.setdefault(parsed.draft.name, {})
         for index, dependency in enumerate(parsed.draft.dependencies):
-            name, key = (
-                dependency.job.removeprefix(f"{project}/"),
-                dependency_key(parsed.draft, index, parsed.positions),
-            )
+            name = dependency.job.removeprefix(f"{project}/")
+            key = dependency_key(parsed.draft, index, parsed.positions)
             if name and "/" not in name and name != parsed.draft.name:  # a dependency on itself is already reported
                 found.setdefault(name, Problem(*parsed.positions.get(key, Position(path, 1, 1)), key, ""))
     known = {*awaited, *unreadable}
@@ -306,7 +304,8 @@ def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[P
 
 def with_models(job: FolderJob) -> tuple[FolderJob, list[Problem]]:
     """Return a job with the asset of its dbt models, if it asks for them, and the problems of their listing."""
-    folder, file = job.folder, job.file
+    folder = job.folder
+    file = job.file
     if not job.may_have_models or file.parsed.job is None:
         return job, []
     if folder is None or folder.project is None:  # dbt needs the project's variables
@@ -323,7 +322,8 @@ def with_models(job: FolderJob) -> tuple[FolderJob, list[Problem]]:
 
 def files_problems(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
     """Return the problems of the entries of a job's `files`, which are packed for that."""
-    file, spec = job.file, parsed.draft
+    file = job.file
+    spec = parsed.draft
     if spec is None or not spec.files:
         return []
     packed, messages = folder.packer.pack(file.path, spec.files)

@@ -42,7 +42,8 @@ def script_paths(file: str) -> list[str]:
 
 
 def _of_uv(declaration: str, sent: Mapping[str, Path]) -> Iterator[str]:
-    base, name = sent[declaration], posixpath.basename(declaration)
+    base = sent[declaration]
+    name = posixpath.basename(declaration)
     is_project = name in _PROJECT_FILES
     companions = _PROJECT_FILES if is_project else (f"{name}.lock",) if name.endswith(".py") else ()
     for path in (_beside(declaration, other) for other in (*companions, "uv.toml")):
@@ -56,7 +57,8 @@ def _of_uv(declaration: str, sent: Mapping[str, Path]) -> Iterator[str]:
 
 def _of_dbt(project: str, sent: Mapping[str, Path]) -> Iterator[str]:
     base = sent[_beside(project, "dbt_project.yml")]
-    lock, packages = _beside(project, _DBT_LOCK), _beside(project, "dbt_packages")
+    lock = _beside(project, _DBT_LOCK)
+    packages = _beside(project, "dbt_packages")
     if lock not in sent and os.path.isfile(base / lock):  # noqa: PTH113
         yield f"{lock} is not sent, so a run can get other packages; remove it from .primeignore, or add it to `files`"
     installed = _changed_s(base / packages)  # `dbt deps` makes the folder anew, after it has written the lock file

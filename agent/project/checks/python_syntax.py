@@ -39,9 +39,11 @@ def syntax_problems(folder: Folder, job: FolderJob, spec: JobSpec, *, elsewhere:
         message = f"invalid Python {sys.version_info.major}.{sys.version_info.minor}: {error.msg}"
         is_known = is_local and instance.name not in folder.plugins  # a copy can start any Python
         if is_known and not _wants_newer(config.get("PYTHON", ""), found[1] + project):
-            severity, remedy = Severity.ERROR, "correct it, or name a newer version in the config PYTHON"
+            severity = Severity.ERROR
+            remedy = "correct it, or name a newer version in the config PYTHON"
         else:
-            severity, remedy = Severity.WARNING, "correct it, unless it is the syntax of a newer version"
+            severity = Severity.WARNING
+            remedy = "correct it, unless it is the syntax of a newer version"
         yield Problem(found[0], error.lineno or 1, error.offset or 1, "", f"{message}; {remedy}", severity)
 
 
@@ -53,7 +55,8 @@ def _script(folder: Folder, job: FolderJob, spec: JobSpec, config: Mapping[str, 
 
 def _read(folder: Folder, job: FolderJob, spec: JobSpec, path: str) -> tuple[str, bytes] | None:
     """Return the name in the project and the content of a file in `in/`. None: it is missing, or a template."""
-    file, path = job.file, posixpath.normpath(path)
+    file = job.file
+    path = posixpath.normpath(path)
     if path in file.assets:
         name = posixpath.join(posixpath.dirname(file.path), ASSETS, path)
         return None if b"{{" in file.assets[path] else (name, file.assets[path])

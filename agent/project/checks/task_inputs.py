@@ -38,7 +38,8 @@ def shipped_or_copied(folder: Folder) -> dict[str, Plugin]:
 
 def input_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
     """Return a warning for each file that an instance of a shipped plugin would not find in `in/`."""
-    file, spec = job.file, parsed.job
+    file = job.file
+    spec = parsed.job
     if spec is None:
         return []
     checked = shipped_or_copied(folder)
@@ -136,7 +137,8 @@ def _is_known(path: str) -> bool:
 def _missing(path: str, paths: Collection[str], home: Path, root: Path) -> str:
     """Return the message for a missing file, with the entry of `files` that would bring it. home: the job's folder."""
     path = posixpath.normpath(path)
-    wrong, entry = f"{path} is neither in `files` nor an asset", path.removesuffix(f"/{PROJECT_FILE}")
+    wrong = f"{path} is neither in `files` nor an asset"
+    entry = path.removesuffix(f"/{PROJECT_FILE}")
     for start, base in (("./", home), ("", root)):
         if path != PROJECT_FILE and os.path.exists(base / path):  # noqa: PTH110  never raises
             templates = f", or move it into {ASSETS}/ if it is a template" if path.endswith(".sql") else ""

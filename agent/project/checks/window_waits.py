@@ -84,7 +84,8 @@ def _endless(bundle: Bundle) -> DataWindows:
 
 
 def _with_builds(reader: Reader, direct: Mapping[JobKey, Reader]) -> Reader:
-    builds, line = dict[JobKey, Reader](), [reader]
+    builds = dict[JobKey, Reader]()
+    line = [reader]
     for below in line:  # grows in the loop
         for key in (key for key in below.links if key not in builds):
             job = direct[key].own.bundle.job
@@ -124,7 +125,8 @@ def _unawaited(reader: Reader, known: dict[Hashable, _Lack | None]) -> Iterator[
             known[case] = _example(job, key)
         return known[case]
 
-    alone, by_cure = Reader(reader.own, reader.links), dict[str, dict[str, _Lack]]()
+    alone = Reader(reader.own, reader.links)
+    by_cure = dict[str, dict[str, _Lack]]()
     for key in filter(lambda key: _has_days(reader, reader.links[key]), reader.links):
         if lack := lack_of(alone, key):
             cure = "schedule this job later" if lack_of(_waiting(alone), key) else _WAIT
@@ -156,7 +158,8 @@ def _waiting(reader: Reader) -> Reader:
 
 def _example(reader: Reader, key: JobKey) -> _Lack | None:
     """Return what a job lacks of another one: through its builds if it has any, or else directly."""
-    own, above = reader.own, (reader.behind if reader.builds else reader.links)[key].windows
+    own = reader.own
+    above = (reader.behind if reader.builds else reader.links)[key].windows
     assert above is not None
     jobs = (own, above, *(build.own for build in reader.builds.values()))
     start = max(_EARLIEST, *(each.bundle.job.schedule.start_date for each in jobs))
@@ -177,7 +180,8 @@ def _first_lacking(reader: Reader, key: JobKey, above: DataWindows, tick_ms: int
     Later ticks count only up to the one that completes the window, and only if the upstream is due in each window:
     an hourly job that reads a daily table means its last day.
     """
-    read, (start_ms, end_ms) = reads(reader, tick_ms, TICKS_MAX, {key})[-1], reader.own.at(tick_ms)
+    read = reads(reader, tick_ms, TICKS_MAX, {key})[-1]
+    start_ms, end_ms = reader.own.at(tick_ms)
     completing = above.overlapping(end_ms - 1, end_ms, tick_ms + 2 * (end_ms - start_ms)) if end_ms <= tick_ms else None
     is_part = completing is not None and _gap_ms(above, completing[0]) <= end_ms - start_ms + _HOUR_MS
     found = above.overlapping(start_ms, end_ms, max(read.until_ms, completing[0] if completing and is_part else 0))

@@ -28,14 +28,16 @@ class FairQueue:
 
     def __init__(self, table: Table) -> None:
         """Create the queue. The table must not change while it is used."""
-        self._runs, self._waiting = table.rows.runs, table.waiting
+        self._runs = table.rows.runs
+        self._waiting = table.waiting
         self._queues: dict[SchedulingKey, Iterator[tuple[int, InstanceKey]]] = {}
         self._heads: dict[SchedulingKey, tuple[int, InstanceKey]] = {}
         self._dropped: set[SchedulingKey] = set()
         self._weighs = len({need.weight for need in table.waiting.needs}) > 1
         self._by_turn: dict[str, list[tuple[int, SchedulingKey]]] = {}
         self._by_weight: dict[str, list[tuple[int, int, SchedulingKey]]] = {}
-        teams, taken = table.waiting.teams, table.taken.slots
+        teams = table.waiting.teams
+        taken = table.taken.slots
         self._teams = sorted((taken.get(team_pool(team), 0), queue.turn, team) for team, queue in teams.items())
         self._last_turn = max((queue.turn for queue in teams.values()), default=0)
 
@@ -44,7 +46,8 @@ class FairQueue:
         while self._teams:
             team = self._teams[0][2]
             self._open(team)
-            by_turn, by_weight = self._by_turn[team], self._by_weight[team]
+            by_turn = self._by_turn[team]
+            by_weight = self._by_weight[team]
             while by_turn and not self._stands(*by_turn[0]):
                 heapq.heappop(by_turn)
             while by_weight and not self._stands(*by_weight[0][1:]):
@@ -104,7 +107,8 @@ class FairQueue:
         """Read the needs of a namespace, once. A step with few free slots comes to few namespaces."""
         if team in self._by_turn:
             return
-        self._by_turn[team], self._by_weight[team] = [], []
+        self._by_turn[team] = []
+        self._by_weight[team] = []
         for need in self._waiting.teams[team].needs:
             self._queues[need] = self._waiting.in_turn(need)
             self._heads[need] = next(self._queues[need])

@@ -20,7 +20,8 @@ def next_step(table: Table, ended: InstanceEnded) -> Assign | None:
     run = table.rows.runs[run_id]
     if run_id != ended.run_id or run.replay or run.catching_up:
         return None
-    step, before = run.instance(name), run.instance(ended.instance)
+    step = run.instance(name)
+    before = run.instance(ended.instance)
     assert step is not None
     assert before is not None
     follows = {step.plan.kind, before.plan.kind} == {InstanceKind.TASK} and ended.instance in step.plan.after

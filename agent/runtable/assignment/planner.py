@@ -86,7 +86,8 @@ def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[
     free = _free_slots(table, silent)
     if not free or not (table.waiting.needs or table.wanting):
         return
-    agents, reservations = {name: table.rows.agents[name] for name in free}, Reservations(table, silent)
+    agents = {name: table.rows.agents[name] for name in free}
+    reservations = Reservations(table, silent)
     yield from lent_slots.returns(table, now_ms, free, reservations.capacity)
     queue = reservations.queue
     candidates: dict[SchedulingKey, list[Agent]] = {}

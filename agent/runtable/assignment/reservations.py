@@ -45,8 +45,10 @@ class Reservations:
 
     def __init__(self, table: Table, silent: Container[int] = frozenset()) -> None:
         """Start from the current table, which is not changed. silent: nodes of agents that get no work."""
-        self.queue, self.capacity = FairQueue(table), PoolCapacity(table)
-        self._table, self._silent = table, silent
+        self.queue = FairQueue(table)
+        self.capacity = PoolCapacity(table)
+        self._table = table
+        self._silent = silent
         self._possible: dict[SchedulingKey, bool] = {}
         self._turns: dict[PoolKey, SchedulingKey | None] = {}
 

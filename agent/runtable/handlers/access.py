@@ -14,7 +14,8 @@ from agent.runtable.table import Table
 
 def put_access(table: Table, cmd: c.PutAccess) -> Effect:
     """Replace the access file, even in a full table: an admin must be able to limit the team that has filled it."""
-    rows, old = table.rows, table.rows.access
+    rows = table.rows
+    old = table.rows.access
     if cmd.access.revision != old.revision:
         return Effect("stale")
     wanted = {name for name, issuer in cmd.access.issuers.items() if issuer.client_secret}

@@ -19,7 +19,9 @@ def decide(table: Table, cmd: c.Decide) -> str:
     found = find(table, cmd.run_id, cmd.instance)
     if isinstance(found, str):
         return found
-    (run, instance), now_ms, by = found, table.rows.time_ms, cmd.by
+    run, instance = found
+    now_ms = table.rows.time_ms
+    by = cmd.by
     question = instance.open_question
     if question is None or instance.number != cmd.number:
         return "not_asking"

@@ -10,7 +10,8 @@ from agent.runtable.table import Table
 
 def set_folder(table: Table, cmd: c.SetKeptFolder) -> str:
     """Replace the row of a folder if it still has the expected mark. So only one of several first uses counts."""
-    rows, old = table.rows, table.rows.kept.get(cmd.key)
+    rows = table.rows
+    old = table.rows.kept.get(cmd.key)
     if cmd.key.partition("/")[0] not in rows.projects:
         return "unknown_project"
     if cmd.before != (old.mark if old is not None else ""):

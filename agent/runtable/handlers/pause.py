@@ -40,10 +40,12 @@ def begin(table: Table, saved: SavedCluster) -> None:
 
 def resume(table: Table, cmd: c.ResumeCluster) -> str:
     """End the pause. Its ticks get no run, because the saved cluster may have run them. No time limit ends in it."""
-    rows, pause = table.rows, table.rows.pause
+    rows = table.rows
+    pause = table.rows.pause
     if pause is None:
         return "not_paused"
-    rows.pause, rows.generation_ms = None, rows.time_ms
+    rows.generation_ms = rows.time_ms
+    rows.pause = None
     if cmd.assume_stopped and pause.saved.alone:
         rows.hold_ms = 0
     schedules.restored(table)

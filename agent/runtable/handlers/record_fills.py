@@ -66,7 +66,8 @@ def _add_periods(table: Table, key: str, earlier: tuple[Period, ...]) -> bool:
     It is not if a span has been recorded among them. That span was computed without them, and would give its state to
     their ticks (P13).
     """
-    record, row = table.rows.records[key], table.rows.schedules[key]
+    record = table.rows.records[key]
+    row = table.rows.schedules[key]
     periods = (*earlier, *record.periods)
     ends = [period.until_ms for period in periods]
     if len(periods) > PERIODS_MAX or ends != sorted(set(ends)) or ends[-1] > table.rows.time_ms:

@@ -24,7 +24,8 @@ def start(table: Table, cmd: c.StartSession) -> str:
     A holder at its limit loses its oldest session. In a full table the holder with the most sessions does, so none can
     crowd out another. The audit log gets no entry: those of CI would soon displace all others.
     """
-    rows, new = table.rows, cmd.session
+    rows = table.rows
+    new = cmd.session
     if trust_in(rows.access, new.issuer) != cmd.trust:
         return "stale"
     end_where(rows, lambda session: session.expires_at_ms <= cmd.time_ms)

@@ -40,7 +40,8 @@ def _save(table: Table, cmd: c.PutState, run: Run) -> str:
 
 
 def _set_by_user(table: Table, cmd: c.PutState) -> str:
-    rows, (project, _, job) = table.rows, cmd.key.partition("/")
+    rows = table.rows
+    project, _, job = cmd.key.partition("/")
     if job not in rows.jobs.get(project, {}):
         return "unknown_job"
     if cmd.version != rows.states.get(cmd.key, NO_STATE).version:
@@ -57,7 +58,8 @@ def _set_by_user(table: Table, cmd: c.PutState) -> str:
 
 def _set_asset(table: Table, cmd: c.PutState, run: Run) -> str:
     """Store the state of an asset. An empty one has no row, so versions are log indexes, which never return."""
-    rows, prefix = table.rows, asset_key(run.project, run.namespace, "")
+    rows = table.rows
+    prefix = asset_key(run.project, run.namespace, "")
     if run.project not in rows.projects:
         return "unknown_project"
     key = prefix + cmd.key

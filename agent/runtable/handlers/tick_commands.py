@@ -45,7 +45,8 @@ def dismiss(table: Table, cmd: c.DismissTicks) -> str:
 
 def _refuse(table: Table, span: c.SeenTicks, seen_index: int) -> str | None:
     """Return why these ticks cannot be dismissed, or None."""
-    rows, (project, _, job) = table.rows, span.key.partition("/")
+    rows = table.rows
+    project, _, job = span.key.partition("/")
     if span.key not in rows.records:
         return "unknown_job"
     if not NEVER <= span.after_ms < span.through_ms <= rows.time_ms:
@@ -66,7 +67,8 @@ def _dismissed(table: Table, record: TickRecord, span: c.SeenTicks, root: str) -
             record = stale_ticks.edited(record, StaleEdit(span.key, span.after_ms, span.through_ms, each.root))
     if root or span.state is TickState.SUCCESS:
         return record
-    dismissed, states = record.dismissed.put(Span(span.after_ms, span.through_ms, TickState.DISMISSED)), record.states
+    dismissed = record.dismissed.put(Span(span.after_ms, span.through_ms, TickState.DISMISSED))
+    states = record.states
     if len(dismissed.ends) > DISMISSED_MAX and states.states[:1] == (TickState.FORGOTTEN,):
         dismissed = dismissed.put(Span(NEVER, states.ends[0], TickState.DISMISSED))
     return replace(record, dismissed=dismissed)

@@ -47,5 +47,6 @@ class Follower:
     def take(self, changes: ChangeList) -> set[str] | None:
         """Return the keys that have changed since the last call. None: any may have, as in the list of a new table."""
         keys = changes.since(self._seen) if changes is self._changes else None
-        self._changes, self._seen = changes, changes.count
+        self._changes = changes
+        self._seen = changes.count
         return None if keys is None else set(keys)

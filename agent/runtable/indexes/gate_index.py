@@ -80,7 +80,8 @@ class Awaiting:
             _drop_if_empty(self.passed, awaited)
 
     def _add(self, run_id: str, number: int, gate: Gate) -> None:
-        plan, key = gate.plan, (run_id, number)
+        plan = gate.plan
+        key = (run_id, number)
         if plan.kind is GateKind.RUN:
             self.of_runs.setdefault(plan.run_id, set()).add(key)
         if plan.ticks_ms:
@@ -94,7 +95,8 @@ class Awaiting:
                 self._polls_max = 2 * len(self._polls) + SPARE
 
     def _remove(self, run_id: str, number: int, gate: Gate) -> None:
-        plan, key = gate.plan, (run_id, number)
+        plan = gate.plan
+        key = (run_id, number)
         if plan.kind is GateKind.RUN:
             self.of_runs.get(plan.run_id, set()).discard(key)
             _drop_if_empty(self.of_runs, plan.run_id)

@@ -146,7 +146,8 @@ class JobGraph:
 
         alone: projects that share no resources with others. claims: which jobs of the other projects count as writers.
         """
-        self._jobs, self._resources = jobs, resources
+        self._jobs = jobs
+        self._resources = resources
         self.dropped: set[Edge] = set()
         self.circles: tuple[Circle, ...] = ()
         self.entangled: set[JobKey] = set()
@@ -220,7 +221,8 @@ class JobGraph:
         affected: set[JobKey] = set()
         written: list[str] = []
         for key in sorted(changed):
-            old, new = self._of(key), self._from_rows(key, alone, claims)
+            old = self._of(key)
+            new = self._from_rows(key, alone, claims)
             if old != new:
                 affected.add(key)
                 self._index(key, old, new)
@@ -247,7 +249,8 @@ class JobGraph:
         job = self._jobs.get(project, {}).get(name)
         if job is None:
             return _NO_FACTS
-        named, row = tuple(awaited_jobs(job)), self._resources.get(project, {}).get(name, _NONE)
+        named = tuple(awaited_jobs(job))
+        row = self._resources.get(project, {}).get(name, _NONE)
         row = row if project in alone else claims.granted(project, job.namespace, row)
         group = (project if project in alone else "", bool(job.interval))
         return _Facts(named, row, group) if named or row != _NONE else _NO_FACTS
@@ -305,7 +308,10 @@ class JobGraph:
 
     def _untangle(self, tangle: set[JobKey]) -> None:
         """Infer the upstreams of these jobs anew, one way after the other. Those of an earlier way stay."""
-        self._tangle, self.dropped, self.circles, self.entangled = tangle, set(), (), set()
+        self._tangle = tangle
+        self.dropped = set()
+        self.circles = ()
+        self.entangled = set()
         self._upstreams.update({key: self._of(key).named for key in tangle})
         for match in _Match:
             added = {}

@@ -20,7 +20,8 @@ class PastTicks:
 
     def __init__(self, rows: TableImage, awaiting: Awaiting) -> None:
         """Create an empty index. rows, awaiting: those of the table, which are only read here."""
-        self._rows, self._awaiting = rows, awaiting
+        self._rows = rows
+        self._awaiting = awaiting
         self.ticks: dict[JobKey, array[int]] = {}  # in order
 
     def add(self, row: Run | FinishedRow) -> None:
@@ -30,7 +31,8 @@ class PastTicks:
         if isinstance(row, FinishedRow) and (row.past is _IGNORED or (row.replaced and not self._has_run(row))):
             self.remove(row)
             return
-        job, tick_ms = (row.project, row.job), row.scheduled_at_ms
+        job = (row.project, row.job)
+        tick_ms = row.scheduled_at_ms
         ticks = self.ticks.get(job)
         if ticks is None:
             self.ticks[job] = array("q", (tick_ms,))
@@ -41,7 +43,8 @@ class PastTicks:
 
     def remove(self, row: FinishedRow) -> None:
         """Update the index for a run that does not count any more. Another run of its tick may."""
-        job, tick_ms = (row.project, row.job), row.scheduled_at_ms
+        job = (row.project, row.job)
+        tick_ms = row.scheduled_at_ms
         ticks = self.ticks.get(job, _NONE)
         place = bisect_left(ticks, tick_ms)
         known = place < len(ticks) and ticks[place] == tick_ms
@@ -85,7 +88,8 @@ class PastTicks:
 
         Runs at times that are no ticks can lie between a tick and the run that waits for it.
         """
-        runs, found = self._rows.runs, list[str]()
+        runs = self._rows.runs
+        found = list[str]()
         tick_ms = self.after(job, after_ms)
         while tick_ms is not None:
             of_tick = [runs[run_id] for run_id in self._awaiting.runs_of(*job, tick_ms) if run_id in runs]
@@ -100,5 +104,6 @@ class PastTicks:
         following = self.after((row.project, row.job), row.scheduled_at_ms) if row.origin in TICK_ORIGINS else None
         if following is None:
             return []
-        runs, run_ids = self._rows.runs, self._awaiting.runs_of(row.project, row.job, following)
+        runs = self._rows.runs
+        run_ids = self._awaiting.runs_of(row.project, row.job, following)
         return [runs[run_id] for run_id in run_ids if run_id in runs]

@@ -95,7 +95,8 @@ def _planned_need(run: Run, instance: Instance) -> SchedulingKey:
     pools = (((run.project, plan.pool), plan.pool_slots),) if plan.pool else ()
     replay = run.project if run.origin is Origin.REPLAY or run.catching_up else ""
     test = run.origin is Origin.TEST
-    weight, workspace = TEST_WEIGHT if test else plan.priority_weight, run.workspace
+    weight = TEST_WEIGHT if test else plan.priority_weight
+    workspace = run.workspace
     durable = not plan.rerun or workspace is not None
     need = SchedulingKey(plan.executor, plan.constraints, pools, weight, replay, test, durable=durable)
     if most := plan.max_active:  # each test has its own count
@@ -162,8 +163,10 @@ class Waiting:
 
     def remove(self, run: Run, instance: Instance, *, served: bool) -> None:
         """Remove an instance. served: it was assigned, so its job and its namespace go to the end."""
-        need, job = self._need(run, instance), (run.project, run.job)
-        queues, team = self.needs[need], self.teams[need.team]
+        need = self._need(run, instance)
+        job = (run.project, run.job)
+        queues = self.needs[need]
+        team = self.teams[need.team]
         queue = queues[job]
         del queue.keys[run.id, instance.plan.name]
         if served and need.team:

@@ -158,7 +158,8 @@ class _Names:
 
     def _stems(self, head: str, *, cut: bool) -> list[str]:
         """Return the forms that a text can have in the names. A date that changes equals any date."""
-        stems, done = [""], 0
+        stems = [""]
+        done = 0
         for start, number in _dates(head, cut=cut):
             stems = [
                 stem + date
@@ -193,7 +194,8 @@ def _dates(name: str, *, cut: bool = False) -> Iterator[tuple[int, str]]:
     """
     next_part = None  # where the month or day of the last date would begin
     for found in _NUMBERS.finditer(name):
-        number, incomplete = found[0], cut and found.end() == len(name)
+        number = found[0]
+        incomplete = cut and found.end() == len(name)
         part = found.start() == next_part and (len(number) == 2 or (incomplete and len(number) == 1))
         if part or _DATE.fullmatch(number) or (incomplete and _START_OF_DATE.fullmatch(number)):
             next_part = found.end() + 1

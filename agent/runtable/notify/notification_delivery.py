@@ -104,7 +104,8 @@ def backoff_ms(tries: int) -> int:
 
 def add(table: Table, event: Event) -> None:
     """Add a notification. If too many wait, the oldest one is given up."""
-    rows, here = table.rows, table.outbox.get(event.endpoint, {})
+    rows = table.rows
+    here = table.outbox.get(event.endpoint, {})
     if len(here) >= ENDPOINT_EVENTS_MAX:
         give_up(table, rows.events[next(iter(here))], f"more than {ENDPOINT_EVENTS_MAX} events wait for its endpoint")
     elif len(rows.events) >= EVENTS_MAX:
@@ -127,12 +128,14 @@ def delivered(table: Table, cmd: c.Delivered) -> str:
 
 def not_delivered(table: Table, cmd: c.NotDelivered) -> str:
     """Record a failed try. The next one comes later each time, unless another try would not help."""
-    event, now_ms = table.rows.events.get(cmd.event), table.rows.time_ms
+    event = table.rows.events.get(cmd.event)
+    now_ms = table.rows.time_ms
     if event is None:
         return "unknown_event"
     if event.tries != cmd.tries:
         return "stale"
-    error, wait_ms = cmd.error[:TEXT_MAX] or "no reason was given", min(cmd.wait_ms, WAIT_MAX_MS)
+    error = cmd.error[:TEXT_MAX] or "no reason was given"
+    wait_ms = min(cmd.wait_ms, WAIT_MAX_MS)
     tried = replace(event, tries=event.tries + 1, error=error)
     if cmd.final:
         table.put_endpoint(event.endpoint, None)

@@ -39,7 +39,8 @@ def missed(table: Table, cmd: c.ScheduleTicks) -> None:
 
     The rules are those of the run in the command.
     """
-    run, row = cmd.run, table.rows.schedules[f"{cmd.project}/{cmd.job}"]
+    run = cmd.run
+    row = table.rows.schedules[f"{cmd.project}/{cmd.job}"]
     if run is None:
         return
     for place, new in enumerate(cmd.missed):
@@ -59,7 +60,8 @@ def missed(table: Table, cmd: c.ScheduleTicks) -> None:
 def filled(table: Table, replay: Replay) -> None:
     """Create notifications for missed ticks that a successful replay has run, where an incident is open for them."""
     for job in replay.plan.jobs:
-        row, run = table.rows.schedules.get(f"{job.project}/{job.job}"), codec.run_of(job)
+        row = table.rows.schedules.get(f"{job.project}/{job.job}")
+        run = codec.run_of(job)
         for place, ticks in enumerate(row.missed if row is not None else ()):
             if ticks.reason not in SILENT and _has_all(job, ticks):
                 subject = Subject(
@@ -79,7 +81,8 @@ def filled(table: Table, replay: Replay) -> None:
 
 def has_no_run(table: Table, project: str, job: str, tick_ms: int) -> bool:
     """Return whether a tick of a schedule should have a run by now, and has none."""
-    rows, key = table.rows, f"{project}/{job}"
+    rows = table.rows
+    key = f"{project}/{job}"
     row = rows.schedules.get(key)
     if row is None or job not in rows.jobs.get(project, {}) or tick_ms <= row.since_ms:
         return False
@@ -96,12 +99,14 @@ def has_no_run(table: Table, project: str, job: str, tick_ms: int) -> bool:
 
 def overdue(table: Table, cmd: c.TickOverdue) -> str:
     """Create notifications for a tick without a run whose deadline has passed, once for each deadline."""
-    rows, key = table.rows, f"{cmd.project}/{cmd.job}"
+    rows = table.rows
+    key = f"{cmd.project}/{cmd.job}"
     if not has_no_run(table, cmd.project, cmd.job, cmd.tick_ms) or cmd.due_ms <= rows.schedules[key].overdue_ms:
         return "stale"
     if cmd.due_ms > rows.time_ms:
         return "early"
-    row, run = rows.schedules[key], cmd.run
+    row = rows.schedules[key]
+    run = cmd.run
     subject = Subject(
         id="",
         project=cmd.project,

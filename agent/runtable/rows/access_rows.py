@@ -90,7 +90,8 @@ class Policy(FrozenRow, frozen=True):
         if self is UNLISTED:
             yield "executor", f"the access file has no policy for the namespace {scope}"
             return
-        pods, used = self.kubernetes, [("executor", executor, self.executors)]
+        pods = self.kubernetes
+        used = [("executor", executor, self.executors)]
         if executor == KUBERNETES:
             used += [
                 ("namespace", namespace, (pods.namespace,)),

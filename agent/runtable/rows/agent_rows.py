@@ -106,7 +106,8 @@ class LeaseTerms(FrozenRow, frozen=True):
         ttl * ((1+rho)/(1-rho) - 1) + (1+rho)/(1-rho) * (stop+kill), rounded up: the agent's clock may be slow and the
         leader's fast.
         """
-        slow, fast = 1000 - self.rho_permille, 1000 + self.rho_permille
+        slow = 1000 - self.rho_permille
+        fast = 1000 + self.rho_permille
         return -(-((fast - slow) * self.ttl_ms + fast * (self.stop_ms + self.kill_ms)) // slow)
 
     @property

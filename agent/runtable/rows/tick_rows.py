@@ -110,7 +110,8 @@ class Ranges(FrozenRow, frozen=True):
             known = place < len(self.ends)
             end_ms = min(self.ends[place], through_ms) if known else through_ms
             yield Span(after_ms, end_ms, self.states[place] if known else TickState.NONE)
-            after_ms, place = end_ms, place + 1
+            after_ms = end_ms
+            place = place + 1
 
     def back_from(self, through_ms: int) -> Iterator[Span]:
         """Yield the ranges up to a time, newest first, cut to that time."""

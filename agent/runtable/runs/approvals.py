@@ -70,7 +70,8 @@ def unfinished_before(run: Run, instance: Instance) -> list[str]:
     """Return the work for which an approval waits although the steps between them have ended, as after a clear."""
     if instance.plan.kind is not InstanceKind.APPROVAL:
         return []
-    direct, earlier = set(instance.plan.after), set[str]()
+    direct = set(instance.plan.after)
+    earlier = set[str]()
     for one in reversed(run.instances):
         is_before = one.plan.name in direct or one.plan.name in earlier
         if is_before and one.final:

@@ -212,7 +212,9 @@ def set_gate_state(table: Table, run: Run, number: int, state: GateState) -> Non
     """Set the state of a gate."""
     gate = run.gates[number]
     if state is not gate.state:
-        gate.state, gate.since_ms, gate.due_ms = state, table.rows.time_ms, None
+        gate.state = state
+        gate.since_ms = table.rows.time_ms
+        gate.due_ms = None
         table.index_gate(run, number)
 
 

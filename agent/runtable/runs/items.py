@@ -43,7 +43,8 @@ def put(run: Run, task: Instance, values: Sequence[str], now_ms: int) -> bool:
     unused: dict[str, deque[Instance]] = {}
     for item in run.items_of(task):
         unused.setdefault(item.plan.item, deque()).append(item)
-    items, number = [], len(known)
+    items = []
+    number = len(known)
     for value in values:
         if unused.get(value):
             items.append(unused[value].popleft())
@@ -55,7 +56,8 @@ def put(run: Run, task: Instance, values: Sequence[str], now_ms: int) -> bool:
     for left in unused.values():
         for item in left:
             item.dropped = True
-    task.items, task.relist = len(values), False
+    task.items = len(values)
+    task.relist = False
     place = next(place for place, instance in enumerate(run.instances) if instance is task) + 1
     run.instances[place : place + len(known)] = [*items, *(item for item in known if item.dropped)]
     return True

@@ -25,11 +25,15 @@ def inherit(run: Run, kept: Sequence[c.KeptInstance], workspace: Workspace | Non
         if each.state not in results and each.state is not InstanceState.PENDING:
             return False
         if each.item_of:
-            task, place = instance, max(n for n, i in enumerate(run.instances) if i.plan.in_job == each.item_of)
+            task = instance
+            place = max(n for n, i in enumerate(run.instances) if i.plan.in_job == each.item_of)
             instance = Instance(items.plan_of(task, each.name, each.item), since_ms=task.since_ms, dropped=each.dropped)
             run.instances.insert(place + 1, instance)
-            task.items, task.relist = (task.items or 0) + (not each.dropped), not task.final
-        instance.state, instance.kept, instance.read_index = each.state, each.kept, each.read_index
+            task.items = (task.items or 0) + (not each.dropped)
+            task.relist = not task.final
+        instance.state = each.state
+        instance.kept = each.kept
+        instance.read_index = each.read_index
         instance.message = f"kept from run {each.kept.run_id}" if each.kept is not None and instance.final else ""
     return len({instance.plan.name for instance in run.instances}) == len(run.instances)
 
@@ -40,4 +44,5 @@ def start_over_unless_next(table: Table, run: Run) -> None:
     if run.behind or table.concurrency.active(key) or table.concurrency.held(key):
         for instance in run.instances:
             if not instance.final:
-                instance.kept, instance.read_index = None, 0
+                instance.kept = None
+                instance.read_index = 0

@@ -16,7 +16,8 @@ class Places:
 
     def __init__(self, table: Table, job: JobKey) -> None:
         """Look at the active runs of a job."""
-        self._runs, self._held = table.rows.runs, table.concurrency.held(job)
+        self._runs = table.rows.runs
+        self._held = table.concurrency.held(job)
         active = [self._runs[run_id] for run_id in table.concurrency.active(job)]
         self._active = len(active)
         self._lenders = [run for run in active if run.lends and not run.ending]

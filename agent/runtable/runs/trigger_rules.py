@@ -111,7 +111,8 @@ def decide(rule: TriggerRule | str, states: Iterable[str], setups: Iterable[str]
     rule = TriggerRule(rule)
     if rule is TriggerRule.ALWAYS:
         return Decision.RUN
-    before, setup = _count(states), _count(setups)
+    before = _count(states)
+    setup = _count(setups)
     if rule is TriggerRule.ALL_DONE_SETUP_SUCCESS:
         prepared = _one_was_set_up(setup) if before.done else Decision.WAIT
     else:

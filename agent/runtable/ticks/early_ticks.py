@@ -19,7 +19,8 @@ from agent.runtable.ticks.tick_runs import tick_run
 
 def set_back(table: Table) -> None:
     """Set marks, schedules and tick records back to the table's time."""
-    rows, now_ms = table.rows, table.rows.time_ms
+    rows = table.rows
+    now_ms = table.rows.time_ms
     for key, row in list(rows.schedules.items()):
         record = rows.records[key]
         if record.periods or record.names:
@@ -71,7 +72,8 @@ def _record_at(record: TickRecord, now_ms: int) -> TickRecord:
 
 def pass_if_run(table: Table, cmd: c.ScheduleTicks) -> Missed | None:
     """Return why a tick needs no run if the schedule has run it early, and give its whole span that run's state."""
-    key, tick_ms = f"{cmd.project}/{cmd.job}", cmd.through_ms
+    key = f"{cmd.project}/{cmd.job}"
+    tick_ms = cmd.through_ms
     if tick_ms > table.rows.schedules[key].early_ms:
         return None
     state = tick_record.state_of(table, cmd.project, cmd.job, tick_ms)

@@ -20,7 +20,8 @@ def has_effect(row: Schedule, terms: ScheduleTerms) -> bool:
 
 def replaced(table: Table, key: str, old: ScheduleTerms, new: ScheduleTerms) -> None:
     """Note that a revision has replaced another. It outdates the work of all earlier ones too."""
-    record, since = table.rows.records[key], new.revision_since
+    record = table.rows.records[key]
+    since = new.revision_since
     earlier = (replace(one, since=min(one.since, since)) for one in record.revisions if one.revision != new.revision)
     revisions = (*earlier, FormerRevision(old.revision, since, table.rows.time_ms))
     table.put_record(key, replace(record, revisions=revisions[-REVISIONS_MAX:], revised_index=table.rows.index))

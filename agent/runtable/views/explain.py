@@ -113,13 +113,15 @@ def _explanation(
     unproven: Mapping[tuple[str, int], Unproven],
     silent: Mapping[str, Silence],
 ) -> Explanation:
-    name, attempt = instance.plan.name, instance.open_attempt
+    name = instance.plan.name
+    attempt = instance.open_attempt
     if table.rows.pause is not None and not instance.final:
         why = f"{why_paused(table.rows.pause)}; after that: {_why(table, run, instance, silent)}"
         return Explanation(name, instance.state, why, instance.since_ms, None)
     unproven_end = unproven.get((name, attempt.number)) if attempt is not None else None
     if attempt is None or unproven_end is None:
-        why, until_ms = _why(table, run, instance, silent), _until_ms(run, instance)
+        why = _why(table, run, instance, silent)
+        until_ms = _until_ms(run, instance)
         if attempt is not None and (silence := silent.get(attempt.agent)) is not None:
             why += (
                 f"; the leader has received nothing from that agent for {silence.for_ms // 1000} s, and awaits it "
@@ -205,7 +207,8 @@ def _why_open(table: Table, run: Run, instance: Instance, silent: Container[str]
     if attempt is not None:
         how = f"adopted from {attempt.earlier[-1]} by" if attempt.earlier else "assigned to"
         return f"attempt {attempt.number} was {how} {attempt.agent}, which has not reported its start yet"
-    need, key = table.need(run, instance), (run.id, instance.plan.name)
+    need = table.need(run, instance)
+    key = (run.id, instance.plan.name)
     if need.barred:
         return f"{need.barred}; waits until an admin allows it (`prime access apply`)"
     return (_why_pinned if need.agent else _why_not_assigned)(table, need, key, silent)
@@ -236,7 +239,8 @@ def _why_unknown(table: Table, instance: Instance, attempt: Attempt, need: Sched
                 f"{attempt.number}: waits for {by_hand}"
             )
         return f"{instance.message} (attempt {attempt.number}): waits for a report of that agent, for {by_hand}"
-    executor, agents = instance.plan.executor, sorted(table.rows.agents.values(), key=lambda agent: agent.id)
+    executor = instance.plan.executor
+    agents = sorted(table.rows.agents.values(), key=lambda agent: agent.id)
     if any(adopts(agent, need, attempt.engine) for agent in agents):
         return f"{instance.message}: attempt {attempt.number} is about to be adopted by another agent"
     reaching = [agent for agent in agents if agent.adoptable.get(executor) == attempt.engine]
@@ -368,7 +372,8 @@ def _why_no_place(instance: Instance) -> str:
 
 def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey, silent: Container[str]) -> str:
     """Return the first obstacle to an assignment: no engine, no label, no available agent, a full pool, no slot."""
-    executor, constraints = need.executor, need.constraints
+    executor = need.executor
+    constraints = need.constraints
     agents = sorted(table.rows.agents.values(), key=lambda agent: agent.id)
     with_engine = [agent for agent in agents if executor in agent.executors]
     if not with_engine:

@@ -14,7 +14,9 @@ def why_no_folder(table: Table, run: Run, labels: Container[tuple[str, str]]) ->
     """Return why no present agent has the kept folder that these labels ask for; "" = one has, or none is asked for."""
     if folder_label(key := f"{run.project}/{run.namespace}") not in labels:
         return ""
-    label, row, agents = folder_label(key)[0], table.rows.kept.get(key), table.rows.agents
+    label = folder_label(key)[0]
+    row = table.rows.kept.get(key)
+    agents = table.rows.agents
     offers = {name: agents[name].labels[label] for name in sorted(agents) if label in agents[name].labels}
     holders = [name for name, value in offers.items() if value == OFFERED]
     if any(not (agents[name].lost or agents[name].draining) for name in holders):

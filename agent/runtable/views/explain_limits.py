@@ -33,7 +33,8 @@ def why_no_room(table: Table, need: SchedulingKey, key: InstanceKey) -> str | No
     if not limits_of(need):
         return None
     reservations = Reservations(table)
-    pool, kept = reservations.capacity.full(need), reservations.against(need)
+    pool = reservations.capacity.full(need)
+    kept = reservations.against(need)
     if pool is None:
         return None if kept is None else f"waits for {_name(kept.pool)}: {_kept_for(kept)}"
     why = _why_full(table, need, pool)
@@ -58,14 +59,18 @@ def _why_full(table: Table, need: SchedulingKey, pool: PoolKey) -> str:
         pool: the result of `PoolCapacity.full`.
     """
     if pool == ALL_REPLAYS:
-        most, taken = replays_max(table), table.taken.replays
+        most = replays_max(table)
+        taken = table.taken.replays
         return f"waits for a slot: replays may take {most} slots of the cluster, and have taken {taken}"
     if pool == ALL_TESTS:
-        most, taken = tests_max(table), table.taken.tests
+        most = tests_max(table)
+        taken = table.taken.tests
         return f"waits for a slot: tests may take {most} slots of the cluster, and have taken {taken}"
     if pool == step_pool(need):
         return f"waits for its step's limit of {need.step_max} (max_active), taken by {_holders(table, pool)}"
-    required, slots, taken = dict(required_slots(need))[pool], slots_of(table, pool), table.taken.slots.get(pool, 0)
+    required = dict(required_slots(need))[pool]
+    slots = slots_of(table, pool)
+    taken = table.taken.slots.get(pool, 0)
     project, name = pool
     if not project:
         holders = f", taken by {_holders(table, pool)}" if taken else ""

@@ -24,9 +24,11 @@ _WITHOUT_RUN: Final = {
 
 def why_behind(table: Table, run: Run) -> str:
     """Explain a run that waits for its past."""
-    before, between = past_of(table, run), 0
+    before = past_of(table, run)
+    between = 0
     while before is not None and isinstance(before.row, Run) and before.row.behind:
-        before, between = past_of(table, before.row), between + 1
+        before = past_of(table, before.row)
+        between = between + 1
     others = f", as {between} earlier run{'s do' if between > 1 else ' does'}" if between else ""
     return f"waits for its past{others} (behavior.depends_on_past): {describe_past(table, run, before)}"
 
@@ -62,5 +64,6 @@ def _first_cause(table: Table, run_id: str, past: FinishedRow) -> tuple[str, Fin
         before = tick_before(table, past.project, past.job, past.scheduled_at_ms, None)
         if before is None or not isinstance(before.row, FinishedRow) or before.done:
             break
-        run_id, past = before.run_id, before.row
+        run_id = before.run_id
+        past = before.row
     return run_id, past

@@ -70,7 +70,8 @@ def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> Repl
         if cancelled_by is not None:
             why = f"cancelled by {cancelled_by}; `prime backfill resume {repair_id}` continues it"
             return ReplayExplanation(why, ended_ms)
-        failed, blocked = sum(part.count(*RUN_UNSUCCESSFUL) for part in parts), sum(part.blocked for part in parts)
+        failed = sum(part.count(*RUN_UNSUCCESSFUL) for part in parts)
+        blocked = sum(part.blocked for part in parts)
         unrun = "of its ticks could not run, as an input is missing or a later tick ran first"
         told = (failed, "of its runs did not succeed"), (blocked, unrun)
         why = f"{', and '.join(f'{number} {what}' for number, what in told if number)}; see `prime problems`"

@@ -86,7 +86,8 @@ def instances_ready(table: Table) -> Mapping[str, int]:
     *agent*: an available one with their executor and labels. *pool*: room in a pool. *replays*: the share of all slots
     for replays. *slot*: a free slot of an agent. *policy*, if there is one: its permission, or a namespace's slot.
     """
-    reservations, found = Reservations(table), {"slot": 0, "pool": 0, "replays": 0, "agent": 0}
+    reservations = Reservations(table)
+    found = {"slot": 0, "pool": 0, "replays": 0, "agent": 0}
     if table.rows.access.namespaces is not None:
         found["policy"] = 0
     for need, queues in table.waiting.needs.items():
@@ -100,7 +101,8 @@ def ephemeral_demand(table: Table) -> tuple[int, int]:
     A further agent is assumed to be like one of the present ones. If there is none, it is assumed to have no labels.
     """
     agents = [agent for agent in table.rows.agents.values() if agent.ephemeral]
-    capacity, ready = PoolCapacity(table), 0
+    capacity = PoolCapacity(table)
+    ready = 0
     for need, queues in table.waiting.needs.items():
         suits = any(fits(agent, need) and lasts_for(agent, need) for agent in agents)
         if not need.barred and (suits or not (agents or need.durable or need.constraints)):
@@ -133,7 +135,8 @@ def longest_wait_ms(table: Table, now_ms: int) -> int:
 
 def pools(table: Table) -> dict[PoolKey, tuple[int, int]]:
     """Return (slots, taken) of each pool by name. Pools above `POOLS_MAX` are summed up as `OTHERS`."""
-    taken, found = table.taken.slots, dict[PoolKey, tuple[int, int]]()
+    taken = table.taken.slots
+    found = dict[PoolKey, tuple[int, int]]()
     sizes = {
         (project, name): slots for project, row in table.rows.projects.items() for name, slots in row.slots.items()
     }

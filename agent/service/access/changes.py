@@ -35,7 +35,8 @@ class AccessChangeView(msgspec.Struct, frozen=True):
 
 def changes_between(old: Access, new: Access, new_secrets: Collection[str] = ()) -> list[AccessChangeView]:
     """Return what differs. The order of entries means nothing. new_secrets: issuers that get another client secret."""
-    before, after = _entries(old), _entries(new)
+    before = _entries(old)
+    after = _entries(new)
     for name in new_secrets:
         after["issuer", name]["client_secret"] = True  # differs from what the old file shows
     found = []

@@ -43,7 +43,9 @@ class AffectedJobView(msgspec.Struct, frozen=True):
 
 async def affected_jobs(context: Context, catalog: Catalog, access: Access) -> list[AffectedJobView]:
     """Return the applied jobs that a policy has something against, the refused ones first. It reads every job."""
-    table, claims, found = context.replica.table, Claims(access), list[AffectedJobView]()
+    table = context.replica.table
+    claims = Claims(access)
+    found = list[AffectedJobView]()
     for project in sorted(table.rows.jobs) if access.namespaces is not None else ():
         if table.is_test(project):
             continue
@@ -110,7 +112,8 @@ def _risky_bindings(access: Access) -> Iterator[tuple[str, str]]:
 
 def _lacking(table: Table, access: Access) -> Iterator[tuple[str, str]]:
     """Yield what a file names and the cluster lacks. It may be a misspelling, or still come."""
-    executors, agents = known_executors(table), table.rows.agents.values()
+    executors = known_executors(table)
+    agents = table.rows.agents.values()
     for scope, policy in (access.namespaces or {}).items():
         found = {}
         if unknown := [name for name in policy.executors if name not in executors]:

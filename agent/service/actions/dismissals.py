@@ -34,10 +34,12 @@ class Dismissals:
             seen_index: the log index of the list that the operator has seen. None = the present one.
             root: only dismiss that they are stale because of this job.
         """
-        context, why = self._context, one_line(caller.why)
+        context = self._context
+        why = one_line(caller.why)
         if not why:
             raise Refusal("invalid", "reason: expected a text that says why these ticks need no repair", 422)
-        rows, now_ms = context.replica.table.rows, context.now_ms()
+        rows = context.replica.table.rows
+        now_ms = context.now_ms()
         spans = tuple(
             c.SeenTicks(key, *span)
             for key, of_job in ticks.items()

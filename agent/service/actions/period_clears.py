@@ -69,7 +69,9 @@ class PeriodClears:
     """The use case."""
 
     def __init__(self, context: Context, catalog: Catalog, queries: Queries) -> None:
-        self._context, self._catalog, self._queries = context, catalog, queries
+        self._context = context
+        self._catalog = catalog
+        self._queries = queries
 
     async def plan(self, request: PeriodClear, rights: Rights = ALL) -> Sequence[TickClear]:
         """Return what `clear` would do now, by tick. Raises Refusal like `clear`."""

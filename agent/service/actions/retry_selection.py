@@ -66,7 +66,8 @@ def for_clear(context: Context, run: Run, names: Collection[str], *, downstream:
 
 def lacks_workspace(context: Context, run: Run) -> bool:
     """Return whether the files that the instances of a run have shared are gone."""
-    table, now_ms = context.replica.table, context.now_ms()
+    table = context.replica.table
+    now_ms = context.now_ms()
     return workspaces.is_missing(table, run, now_ms) or (run.final and _has_expired_unused(table, run, now_ms))
 
 
@@ -210,10 +211,13 @@ def _with_approvals(run: Run, selected: Collection[str]) -> Collection[str]:
     """
     if not (found := approvals.of_run(run)):
         return selected
-    by_name, chosen = {one.plan.name: one for one in run.instances}, set(selected)
+    by_name = {one.plan.name: one for one in run.instances}
+    chosen = set(selected)
     done = {name for name in chosen if by_name[name].state is InstanceState.SUCCESS}
-    later, after_done = set(with_downstream(run, chosen)), chosen.union(with_downstream(run, done))
-    steps, repeated = _with_tasks(run, chosen), {by_name[name].plan.in_job for name in done}
+    later = set(with_downstream(run, chosen))
+    after_done = chosen.union(with_downstream(run, done))
+    steps = _with_tasks(run, chosen)
+    repeated = {by_name[name].plan.in_job for name in done}
     for step, approval in found.items():
         is_reached = approval.plan.name in (after_done if by_name[step].state is InstanceState.SUCCESS else later)
         is_spent = step in repeated or not _serves_retry(approval, by_name[step])
@@ -240,7 +244,8 @@ def held_up_by(table: Table, run: Run) -> list[str]:
 
     There may be more than LATER_MAX of them.
     """
-    job, found = (run.project, run.job), list[str]()
+    job = (run.project, run.job)
+    found = list[str]()
     tick_ms = table.past.after(job, run.scheduled_at_ms) if run.origin in TICK_ORIGINS else None
     while tick_ms is not None and len(found) < LATER_MAX:
         newest = counting_run(table, *job, tick_ms)

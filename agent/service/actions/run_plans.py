@@ -70,7 +70,8 @@ class RunPlans:
     """The use case."""
 
     def __init__(self, context: Context, queries: Queries) -> None:
-        self._context, self._queries = context, queries
+        self._context = context
+        self._queries = queries
         rehearsal = _Rehearsal(*(getattr(context, each.name) for each in fields(Context)))
         self._actions = RunActions(rehearsal, queries)
 

@@ -48,13 +48,18 @@ class AlertCauses:
         self, queries: Queries, endings: Endings, outlooks: Outlooks, days: DataDayFinder, models: FailedModels
     ) -> None:
         self._models = models
-        self._queries, self._endings, self._outlooks, self._days = queries, endings, outlooks, days
+        self._queries = queries
+        self._endings = endings
+        self._outlooks = outlooks
+        self._days = days
 
     async def _data(self, event: Event) -> DataDays | None:
         """Return the data of the run or the ticks of an event, or of the oldest tick of its problem."""
-        at_ms, own = event.scheduled_at_ms, f"{event.project}/{event.job}"
+        at_ms = event.scheduled_at_ms
+        own = f"{event.project}/{event.job}"
         if event.problem is not None:
-            windows, at_ms = await self._days.of_jobs(event.problem.jobs), event.problem.since_ms
+            windows = await self._days.of_jobs(event.problem.jobs)
+            at_ms = event.problem.since_ms
             return next(filter(None, (windows.of_period(key, at_ms, at_ms) for key in event.problem.jobs)), None)
         if event.run_id and event.kind is not EventKind.REPLAY:
             with suppress(Refusal, StoreError, OSError, TimeoutError):  # then its job has the answer

@@ -73,19 +73,25 @@ class ProblemAlerts:
     """The loop. What it remembers may be lost without harm."""
 
     def __init__(self, context: Context, catalog: Catalog, problems: Problems, alerts: TickAlerts) -> None:
-        self._context, self._catalog, self._problems, self._alerts = context, catalog, problems, alerts
+        self._context = context
+        self._catalog = catalog
+        self._problems = problems
+        self._alerts = alerts
         self._targets: dict[str, Sequence[NotificationTarget]] = {}  # by spec, of the jobs with open ticks
         self._seen: set[str] = set()  # the keys of the messages that the last look would have sent
 
     async def run_forever(self) -> None:
         """Announce problems while this agent leads. Ends when cancelled."""
-        replica, index, looked_s = self._context.replica, 0, 0.0
+        replica = self._context.replica
+        index = 0
+        looked_s = 0.0
         while True:
             await asyncio.sleep(LOOK_S)
             if not replica.leads_in_time or not replica.is_recent:
                 self._seen = set()
             elif self._seen or replica.applied_index != index or loop_time() > looked_s + IDLE_S:
-                index, looked_s = replica.applied_index, loop_time()
+                index = replica.applied_index
+                looked_s = loop_time()
                 try:
                     await self.look()
                 except Exception:  # a job must not be able to stop the leader
@@ -93,9 +99,11 @@ class ProblemAlerts:
 
     async def look(self) -> None:
         """Compare the problems with the announcements. Propose each difference that the last look has found too."""
-        replica, seen = self._context.replica, set[str]()
+        replica = self._context.replica
+        seen = set[str]()
         term = replica.term
-        census, ending = await self._problems.census(), await paced(ending_lists(replica.table, self._context.now_ms()))
+        census = await self._problems.census()
+        ending = await paced(ending_lists(replica.table, self._context.now_ms()))
         subscribers = await self._subscribers({*census.open, *ending})
         places = {place: jobs for place, jobs in subscribers.items() if not census.open.keys().isdisjoint(jobs)}
         announced: dict[Place, dict[str, Announcement]] = {place: {} for place in places}
@@ -115,7 +123,8 @@ class ProblemAlerts:
         self, ending: dict[str, EndingScheduleView], subscribers: dict[Place, Subscribers], term: int
     ) -> None:
         """Make the announcements of ending schedules match them."""
-        table, known = self._context.replica.table, set()
+        table = self._context.replica.table
+        known = set()
         for key, row in [each for each in table.rows.announced.items() if each[1].facts.kind in _ENDING]:
             one = ending.get(job := job_names.meant(table, row.root))
             if one is not None and row.facts.kind in _ENDING[: 1 + one.ended]:
@@ -129,7 +138,9 @@ class ProblemAlerts:
                     await self._announce_list(one, endpoint, place, term)
 
     async def _announce_list(self, one: EndingScheduleView, endpoint: str, place: str, term: int) -> None:
-        job, kind, last_ms = f"{one.project}/{one.job}", _ENDING[one.ended], milliseconds(one.last)
+        job = f"{one.project}/{one.job}"
+        kind = _ENDING[one.ended]
+        last_ms = milliseconds(one.last)
         key = _key(endpoint, kind, job, last_ms)
         facts = ProblemFacts(key, kind, one.why, "", last_ms, 0, (job,), 1, (), 0, "", (one.advice,))
         try:
@@ -148,7 +159,8 @@ class ProblemAlerts:
         for at in range(0, len(unread), BATCH):
             for spec, blob in (await self._catalog.job_blobs(unread[at : at + BATCH])).items():
                 targets[spec] = [target for target in targets_of(blob.job) if target.on == EventKind.PROBLEM]
-        self._targets, found = targets, dict[Place, Subscribers]()
+        self._targets = targets
+        found = dict[Place, Subscribers]()
         for key, job in jobs.items():
             if targets.get(job.spec):
                 found.setdefault((job_of(key)[0], job.namespace), {})[key] = targets[job.spec]
@@ -158,7 +170,8 @@ class ProblemAlerts:
         self, survey: Survey, subscribers: Subscribers, rows: dict[str, Announcement], seen: set[str], term: int
     ) -> None:
         """Make the announcements of a namespace match its problems. seen: the keys of due messages are added."""
-        known, index = set(), await paced(_Index.of(survey))
+        known = set()
+        index = await paced(_Index.of(survey))
         async for key, row in in_slices(rows.items()):
             groups = index.groups_of(row)
             known |= {(row.endpoint, group.id) for group in groups}
@@ -233,7 +246,8 @@ class _Index:
 
     def is_open(self, row: Announcement) -> bool:
         """Return whether the anchor of an announcement is open or in a backfill. It need not be a root any more."""
-        census, key = self.survey.census, self._job(row)
+        census = self.survey.census
+        key = self._job(row)
         found = (*census.open.get(key, ()), *census.finder.queued_ticks(*job_of(key)), *self._backfilled(key))
         return any(ticks.first_ms <= row.root_ms <= ticks.last_ms for ticks in found)
 
@@ -251,7 +265,8 @@ class _Index:
 
 def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:
     """Return each problem with each of its endpoints. One that is being repaired, or is not read yet, is left out."""
-    graph, found = survey.graph, dict[tuple[str, str], _Wanted]()
+    graph = survey.graph
+    found = dict[tuple[str, str], _Wanted]()
     for group in survey.groups.values() if subscribers else ():
         if group.kind == OpenKind.REPAIRING or graph.cause(group.roots[0]).why == UNREAD:
             continue
@@ -281,7 +296,8 @@ def _key(endpoint: str, problem: str, job: str, tick_ms: int) -> str:
 
 
 def _facts(view: ProblemGroupView, key: str) -> ProblemFacts:
-    since_ms, command = milliseconds(view.since), view.command
+    since_ms = milliseconds(view.since)
+    command = view.command
     if view.root_jobs <= JOBS_MAX:  # a message is read later, when the problem may have another id
         days = [root.data.first for root in view.roots if root.data]
         since = ("--from", str(min(days))) if len(days) == len(view.roots) else ("--since", timestamp(since_ms))

@@ -18,7 +18,8 @@ from prime._dag_contract import FORM_BYTES_MAX, FormParam
 
 def checked_options(question: Question, options: Sequence[str]) -> tuple[str, ...]:
     """Return the chosen options, each once. Raises Refusal("invalid")."""
-    chosen, offered = tuple(dict.fromkeys(options)), listed([*map(shorten, question.options)])
+    chosen = tuple(dict.fromkeys(options))
+    offered = listed([*map(shorten, question.options)])
     wanted = f"{'at least ' if question.multiple else ''}one of {offered}"
     for option in chosen:
         if option not in question.options:

@@ -60,13 +60,16 @@ class Approvals:
     """The use cases. They raise Refusal."""
 
     def __init__(self, context: Context, queries: Queries, days: DataDayFinder) -> None:
-        self._context, self._queries, self._days = context, queries, days
+        self._context = context
+        self._queries = queries
+        self._days = days
 
     async def open(
         self, caller: Caller, limit: int, *, project: str | None, run_id: str | None
     ) -> tuple[list[ApprovalView], int]:
         """Return the oldest open questions that a caller may read, and the number of all. None = of any."""
-        table, found = self._context.replica.table, list[tuple[Run, Instance]]()
+        table = self._context.replica.table
+        found = list[tuple[Run, Instance]]()
         async for one in in_slices([await self._queries.resolve(run_id, caller.rights)] if run_id else [*table.asking]):
             run = table.rows.runs.get(one)
             if run is not None and project in (None, run.project) and caller.rights.sees(run.project, run.namespace):
@@ -103,7 +106,8 @@ class Approvals:
             text = f"the open question of {name} is that of attempt {number}, not {attempt}; read it again"
             raise Refusal("not_asking", text, 409)
         answer = checked_options(question, options), await asyncio.to_thread(checked_params, question, params, options)
-        by, why = caller.by(context.agent), one_line(caller.why)
+        by = caller.by(context.agent)
+        why = one_line(caller.why)
         notes = self._of_new_input(run, instance)
         applied = await context.propose(c.Decide(context.now_ms(), run.id, name, number, *answer, by, why))
         return Accepted(applied.index, await self._queries.accepted(run.id), notes=notes)

@@ -60,7 +60,9 @@ def needed(access: Access, issuer: str, pairs: Claims) -> Claims:
     With those, a new binding for another group applies without a new sign-in.
     """
     named = {pair for binding in access.bindings if binding.issuer == issuer for pair in binding.claims.items()}
-    names, kept, spare = bound_claims(access, issuer), [], SPARE_CHARACTERS
+    names = bound_claims(access, issuer)
+    kept = []
+    spare = SPARE_CHARACTERS
     for name, value in pairs:
         if (name, value) in named:
             kept.append((name, value))

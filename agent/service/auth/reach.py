@@ -90,7 +90,8 @@ class Reach:
 
     def jobs_of(self, table: Table, project: str) -> Mapping[str, Job]:
         """Return its jobs in a project, by name."""
-        jobs, within = table.rows.jobs.get(project, {}), self.within(project)
+        jobs = table.rows.jobs.get(project, {})
+        within = self.within(project)
         if within is None:
             return jobs
         namespaces = {namespace for _project, namespace in within}

@@ -51,12 +51,14 @@ class Rights:
 
     def allows(self, role: Role, project: str, namespace: str) -> bool:
         """Return whether the caller has a role in a namespace. "" stands for all namespaces, or all projects."""
-        rank, project = self._ranks.get, _granted_as(project)
+        rank = self._ranks.get
+        project = _granted_as(project)
         return max(rank(("", ""), 0), rank((project, ""), 0), rank((project, namespace), 0)) >= RANKS[role]
 
     def sees(self, project: str, namespace: str) -> bool:
         """Return whether the caller may read a namespace. Every role may."""
-        ranks, project = self._ranks, _granted_as(project)
+        ranks = self._ranks
+        project = _granted_as(project)
         return (project, namespace) in ranks or ("", "") in ranks or (project, "") in ranks
 
     def in_project(self, project: str, role: Role = Role.VIEWER) -> bool:

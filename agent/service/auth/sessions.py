@@ -97,17 +97,20 @@ class Sessions:
 
         access: the file by which they were checked.
         """
-        subject, pairs = claims["sub"], bindings.pairs_of(claims)
+        subject = claims["sub"]
+        pairs = bindings.pairs_of(claims)
         if len(subject) > SUBJECT_MAX or not subject.isprintable():
             raise Refusal("bad_proof", f"expected at most {SUBJECT_MAX} printable characters as the claim `sub`", 403)
-        name, kept = bindings.name_of(access, issuer, pairs), bindings.needed(access, issuer, pairs)
+        name = bindings.name_of(access, issuer, pairs)
+        kept = bindings.needed(access, issuer, pairs)
         rights = bindings.rights_of(access, issuer, kept)
         if not rights.grants:
             why = _what_was_sent(kept, bindings.withheld(access, issuer, pairs))
             text = f"no binding gives {name} a grant; ask an admin. {why}"
             raise Refusal("no_grants", text, 403)
         holder = ci_holder(issuer, rights) if ci else digest_of(f"{issuer}:{subject}")
-        token, now_ms = SESSION_PREFIX + secrets.token_urlsafe(RANDOM_BYTES), self._context.now_ms()
+        token = SESSION_PREFIX + secrets.token_urlsafe(RANDOM_BYTES)
+        now_ms = self._context.now_ms()
         until_ms = now_ms + (CI_MS if ci else PERSON_MS)
         session = Session(issuer, subject, name, kept, ci, holder[: 2 * ID_CHARACTERS], now_ms, until_ms)
         trust = trust_in(access, issuer)
@@ -117,7 +120,8 @@ class Sessions:
 
     async def end(self, token: str) -> Accepted:
         """End the session that has this token, if there is one."""
-        table, digest = self._context.replica.table, digest_of(token)
+        table = self._context.replica.table
+        digest = digest_of(token)
         session = table.rows.sessions.get(digest)
         if session is None:
             return Accepted(table.rows.index)
@@ -142,14 +146,17 @@ class Sessions:
         return Accepted(applied.index, names=tuple(digest[:ID_CHARACTERS] for digest in found))
 
     def _valid(self) -> dict[str, Session]:
-        sessions, now_ms = self._context.replica.table.rows.sessions, self._context.now_ms()
+        sessions = self._context.replica.table.rows.sessions
+        now_ms = self._context.now_ms()
         return {digest: session for digest, session in sessions.items() if session.expires_at_ms > now_ms}
 
     def _rights_of(self, session: Session) -> Rights:
         """Return what the present bindings give a session. The result is kept until the access file changes."""
-        access, key = self._context.replica.table.rows.access, (session.issuer, session.claims)
+        access = self._context.replica.table.rows.access
+        key = (session.issuer, session.claims)
         if access is not self._rights_by or len(self._rights) > SESSIONS_MAX:
-            self._rights, self._rights_by = {}, access
+            self._rights = {}
+            self._rights_by = access
         if key not in self._rights:
             self._rights[key] = bindings.rights_of(access, *key)
         return self._rights[key]

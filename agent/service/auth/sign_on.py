@@ -27,7 +27,8 @@ class SignOn:
     """The use cases of signing in. Each raises Refusal: "unknown_issuer", "provider_unavailable", "bad_proof"."""
 
     def __init__(self, context: Context, sessions: Sessions) -> None:
-        self._context, self._sessions = context, sessions
+        self._context = context
+        self._sessions = sessions
         self._providers: dict[tuple[str, str], Provider] = {}
 
     @property
@@ -51,7 +52,8 @@ class SignOn:
 
     async def with_code(self, name: str, code: Code) -> NewSession:
         """Complete the sign-in of a person. Also raises what `Sessions.start` does."""
-        access, issuer = self._access, self._issuer(name, code.redirect)
+        access = self._access
+        issuer = self._issuer(name, code.redirect)
         provider = self._provider(issuer)
         with _refusing(name):
             claims, access_token = await provider.redeem(code, issuer.client_id, self._secret(name))

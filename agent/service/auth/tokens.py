@@ -107,7 +107,8 @@ class Tokens:
         if not NAME.fullmatch(name) or name in RESERVED:
             text = f"invalid token name {name!r}: expected at most 63 letters, digits and '._-', and no reserved name"
             raise Refusal("invalid", text, 422)
-        token, now_ms = new_token(), self._context.now_ms()
+        token = new_token()
+        now_ms = self._context.now_ms()
         until_ms = None if expires_in_s is None else now_ms + round(1000 * expires_in_s)
         rights = _rights_of(grants)
         plain = rights.grants == (Grant(rights.role),) and rights.role is not Role.OPERATOR  # as in every release

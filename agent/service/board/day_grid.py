@@ -100,7 +100,10 @@ class DayGrids:
     """The use case."""
 
     def __init__(self, context: Context, catalog: Catalog, graphs: Graphs, problems: Problems) -> None:
-        self._context, self._catalog, self._graphs, self._problems = context, catalog, graphs, problems
+        self._context = context
+        self._catalog = catalog
+        self._graphs = graphs
+        self._problems = problems
 
     def days(self, last: date | None, count: int, zone: str) -> list[Day]:
         """Return some days up to one, by default today. Raises Refusal("invalid")."""
@@ -126,13 +129,16 @@ class DayGrids:
         A page can be short, because a request looks at LOOKED_AT_MAX jobs only.
         """
         wanted.reach.require_project(self._context.replica.table, wanted.project)
-        finder, words = await self._problems.finder(), wanted.search.lower().split()
-        found, number = list[JobDays](), 0
+        finder = await self._problems.finder()
+        words = wanted.search.lower().split()
+        found = list[JobDays]()
+        number = 0
         async for project, name in self._jobs_after(cursor, wanted):
             if len(found) == limit or number == LOOKED_AT_MAX:
                 return found, cursor
             number += 1
-            cursor, job = f"{project}/{name}", self._catalog.applied(project, name)
+            cursor = f"{project}/{name}"
+            job = self._catalog.applied(project, name)
             chosen = (
                 job is not None and wanted.namespace in {None, job.namespace} and cursor in finder.table.rows.records
             )
@@ -145,7 +151,8 @@ class DayGrids:
 
     async def _jobs_after(self, cursor: str, wanted: JobFilter) -> AsyncIterator[tuple[str, str]]:
         """Yield (project, name) in the order of the rows. If the cursor's job is gone, its project begins again."""
-        table, (first, _, last) = self._context.replica.table, cursor.partition("/")
+        table = self._context.replica.table
+        first, _, last = cursor.partition("/")
         for project in sorted(table.rows.jobs) if wanted.project is None else [wanted.project]:
             own = wanted.reach.jobs_of(table, project) if project >= first and project in table.rows.projects else ()
             if not own:
@@ -165,7 +172,10 @@ class DayGrids:
         key = row.project, row.job
         if wanted.only_problems and not (finder.open_ticks(*key) or finder.stale_ticks(*key)):
             return None
-        timeline, spans, needs_all, note = finder.timelines.of("/".join(key)), None, True, ""
+        timeline = finder.timelines.of("/".join(key))
+        spans = None
+        needs_all = True
+        note = ""
         latest_ms = timeline.latest_ms(finder.now_ms) or 0
         try:
             windows = DataWindows.of(await self._catalog.timing(*key), timeline)
@@ -202,7 +212,8 @@ def _cells(finder: OpenTickFinder, key: str, days: _Spans, *, needs_all: bool, e
     needs_all: its older ticks matter, and not only its latest one. earlier: ticks from before it began here count.
     """
     project, job = key.split("/", 1)
-    timeline, spans = finder.timelines.of(key), [span for span in days if span]
+    timeline = finder.timelines.of(key)
+    spans = [span for span in days if span]
     after_ms, through_ms = (spans[0][0] - 1, spans[-1][1]) if spans else (0, 0)
     ranges = ranges_within(finder.table, key, timeline, after_ms, through_ms)
     ticks = [each for each in ranges if earlier or each.state != EARLIER]
@@ -242,7 +253,8 @@ def _by_day(timeline: Timeline, spans: list[Bounds], ranges: Iterable[TickRange 
     counts = [0] * len(spans)
     for each in ranges:
         for day in range(bisect_left(spans, each.first_ms, key=itemgetter(1)), len(spans)):
-            first_ms, last_ms = max(spans[day][0], each.first_ms), min(spans[day][1], each.last_ms)
+            first_ms = max(spans[day][0], each.first_ms)
+            last_ms = min(spans[day][1], each.last_ms)
             if first_ms > last_ms:
                 break
             is_whole = (first_ms, last_ms) == (each.first_ms, each.last_ms)

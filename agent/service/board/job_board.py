@@ -180,7 +180,8 @@ class JobBoard:
 
     def __init__(self, context: Context, problems: Problems) -> None:
         """Create an empty board. It reads nothing until it is used."""
-        self._context, self._problems = context, problems
+        self._context = context
+        self._problems = problems
         self.changes = 0
         self._rows: dict[JobKey, JobRow] = {}
         self._ended: dict[JobKey, list[RecentRun]] = {}  # without those of replays, by creation
@@ -197,7 +198,8 @@ class JobBoard:
         async with self._reading:
             changed = await self._follow()
             reopened = await self._follow_ticks(min_index)
-            now_ms, rows = self._context.now_ms(), self._context.replica.table.rows
+            now_ms = self._context.now_ms()
+            rows = self._context.replica.table.rows
             if changed is None:
                 self._rows = {}
                 changed = self._applied()
@@ -219,12 +221,14 @@ class JobBoard:
 
     async def at(self, keys: list[JobKey], at_ms: int) -> dict[JobKey, RecentRun]:
         """Return the run of each job that was the newest at a time."""
-        replica, found = self._context.replica, dict[JobKey, RecentRun]()
+        replica = self._context.replica
+        found = dict[JobKey, RecentRun]()
         for number in range(0, len(keys), BATCH):
             batch = keys[number : number + BATCH]
             ended = await asyncio.to_thread(replica.history.newest, batch, 1, at_ms + 1)
             found |= {(run.project, run.job): _recent_ended(run) for run in ended}
-        table, now_ms = replica.table, self._context.now_ms()
+        table = replica.table
+        now_ms = self._context.now_ms()
         for project, name in keys:
             run_id = next(table.listing.newest(project, name, before=(at_ms + 1, "")), None)
             run = table.rows.runs[run_id] if run_id is not None else None
@@ -238,10 +242,12 @@ class JobBoard:
     async def _follow(self) -> set[JobKey] | None:
         """Read what has changed since the last call. Return the jobs concerned, None = all."""
         replica = self._context.replica
-        table, seen = replica.table, self._seen
+        table = replica.table
+        seen = self._seen
         runs = schedules = None
         if seen is not None and seen.table() is table and seen.gaps == replica.history.gaps:
-            runs, schedules = table.run_changes.since(seen.runs), table.schedule_changes.since(seen.schedules)
+            runs = table.run_changes.since(seen.runs)
+            schedules = table.schedule_changes.since(seen.schedules)
         now = _Seen(ref(table), table.run_changes.count, table.schedule_changes.count, replica.history.gaps)
         leaving = list(replica.history_writer.runs.values())  # first, so that no run is missed on its way
         if seen is None or runs is None or schedules is None:
@@ -268,7 +274,9 @@ class JobBoard:
         await asyncio.sleep(0)
         changed = {key for key in opened.keys() | self._open.keys() if opened.get(key) != self._open.get(key)}
         changed |= {key for key, ranges in dismissed.items() if ranges != self._dismissed.get(key)}
-        self._census, self._open, self._dismissed = census, opened, dismissed
+        self._census = census
+        self._open = opened
+        self._dismissed = dismissed
         return changed
 
     def _applied(self) -> set[JobKey]:
@@ -287,7 +295,8 @@ class JobBoard:
 
     async def _load(self) -> tuple[int, int]:
         """Read the newest runs of all jobs. Return the position up to which that is complete."""
-        self._ended, self._replayed = {}, {}
+        self._ended = {}
+        self._replayed = {}
         position: tuple[int, int] = await asyncio.to_thread(self._context.replica.history.last)
         await self._load_jobs(list(self._applied()))
         return position
@@ -318,7 +327,8 @@ class JobBoard:
 
     def _add(self, run: RunSummary) -> None:
         """Add a run that has ended, or has ended again."""
-        key, new = (run.project, run.job), _recent_ended(run)
+        key = (run.project, run.job)
+        new = _recent_ended(run)
         if key not in self._ended:
             return
         replayed = run.origin == Origin.REPLAY
@@ -377,7 +387,8 @@ class JobBoard:
 
 
 def _lacking(census: Census, key: str) -> _Lacking:
-    missing, stale = census.open.get(key, ()), census.stale.get(key, ())
+    missing = census.open.get(key, ())
+    stale = census.stale.get(key, ())
     state = min((STATES[ticks.kind] for ticks in missing), key=URGENCY.__getitem__, default=JobState.STALE)
     return _Lacking(state, total(missing), total(stale), (missing or stale)[0].first_ms)
 

@@ -117,12 +117,15 @@ def _entry(
     instance: str, task: TaskSpec, plugin: Plugin | None, known: Collection[str], assets: Collection[str], dag: str
 ) -> CodeEntry | None:
     """Return where a task begins, or None if none of the known paths says so. dag: the file of the job's DAG."""
-    name, config = "", {**(plugin.default_config if plugin else {}), **task.config}
+    name = ""
+    config = {**(plugin.default_config if plugin else {}), **task.config}
     step = step_kind(config)
     if step.kind in (Kind.FUNCTION, Kind.SPLIT):
-        name, wanted = step.function.partition(":")[2], list(module_files(task))
+        name = step.function.partition(":")[2]
+        wanted = list(module_files(task))
     elif step.of_dag:
-        name, wanted = step.task_id, [dag]
+        name = step.task_id
+        wanted = [dag]
     else:
         script = script_asset(assets) if task.name == SHELL.name else None
         wanted = [*(_key_path(task, key) for key in _inline_keys(task)), script or config.get("FILE", "")]

@@ -44,7 +44,9 @@ class JobGrids:
     """The use case."""
 
     def __init__(self, context: Context, catalog: Catalog, queries: Queries) -> None:
-        self._context, self._catalog, self._queries = context, catalog, queries
+        self._context = context
+        self._catalog = catalog
+        self._queries = queries
 
     async def of(
         self,

@@ -113,7 +113,10 @@ class JobSearch:
     """The use case."""
 
     def __init__(self, context: Context, board: JobBoard, catalog: Catalog, days: DataDayFinder) -> None:
-        self._context, self._board, self._catalog, self._days = context, board, catalog, days
+        self._context = context
+        self._board = board
+        self._catalog = catalog
+        self._days = days
         self._views: dict[str, tuple[object, object, list[RecentRunView]]] = {}  # with their row and its windows
         self._traits: dict[str, Traits] = {}  # by `Job.spec`
 
@@ -148,8 +151,10 @@ class JobSearch:
 
     def _runs(self, row: JobRow, windows: JobWindows) -> list[RecentRunView]:
         """Return the runs of a job. A page has a thousand and is read every few seconds, so they are kept."""
-        key, now_ms = row.key, self._context.now_ms()
-        known, own = self._views.get(key), windows.known.get(key)
+        key = row.key
+        now_ms = self._context.now_ms()
+        known = self._views.get(key)
+        own = windows.known.get(key)
         if known is not None and known[0] is row and known[1] is own:
             return known[2]
         views = [

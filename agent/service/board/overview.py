@@ -117,7 +117,10 @@ class Overviews:
     """The use case."""
 
     def __init__(self, context: Context, board: JobBoard, queries: Queries, problems: Problems) -> None:
-        self._context, self._board, self._queries, self._problems = context, board, queries, problems
+        self._context = context
+        self._board = board
+        self._queries = queries
+        self._problems = problems
         self._ended: dict[_Part, tuple[float, int, Counts]] = {}  # until when to use it, since, counts
         self._kept: dict[_Part, _Kept] = {}
         self._making = asyncio.Lock()
@@ -136,13 +139,15 @@ class Overviews:
         reach.require_project(self._context.replica.table, project)
         part = _Part(project, reach)
         async with self._making:
-            board, now_s = await self._board.read(min_index), loop_time()
+            board = await self._board.read(min_index)
+            now_s = loop_time()
             known = self._kept.get(part)
             if known is not None and known.index >= min_index:
                 age_s = now_s - known.at_s
                 if age_s < SHARE * known.took_s or (known.overview.changes == self.changes and age_s < KEPT_S):
                     return known.overview
-            began_s, index = time.thread_time(), self._context.replica.applied_index
+            began_s = time.thread_time()
+            index = self._context.replica.applied_index
             overview = await self._make(part, board, min_index)
             if len(self._kept) > PARTS_MAX:
                 self._kept.clear()
@@ -150,13 +155,15 @@ class Overviews:
             return overview
 
     async def _make(self, part: _Part, board: Board, min_index: int) -> Overview:
-        rows, changes = rows_of(board, *part), self.changes
+        rows = rows_of(board, *part)
+        changes = self.changes
         now_ms = self._context.now_ms()
         troubled = [row for row in rows if row.state in ATTENTION or row.open_ticks]
         first = heapq.nsmallest(
             ATTENTION_MAX, troubled, key=lambda row: (URGENCY[row.state], -len(row.failed), row.name)
         )
-        explained, blocked = await self._troubles(first, min_index, part.reach), self._blocked(rows)
+        explained = await self._troubles(first, min_index, part.reach)
+        blocked = self._blocked(rows)
         scheduled = [row for row in rows if row.schedule is not None and row.schedule.next_ms is not None]
         return Overview(
             Counter(row.state for row in rows),
@@ -175,7 +182,8 @@ class Overviews:
 
     async def _troubles(self, rows: Sequence[JobRow], min_index: int, reach: Reach) -> list[Trouble]:
         """Explain jobs that need attention, in the same order."""
-        problems, found = self._problems, []
+        problems = self._problems
+        found = []
         survey = (
             await problems.survey(min_index, PATIENCE_S, reach=reach) if any(row.open_ticks for row in rows) else None
         )
@@ -251,15 +259,19 @@ class Overviews:
         by_job: dict[tuple[str, str], list[Run]] = {}
         for run in runs:
             by_job.setdefault((run.project, run.job), []).append(run)
-        listed, endings, found = list(islice(by_job.items(), LISTED_MAX)), self._problems.endings, []
+        listed = list(islice(by_job.items(), LISTED_MAX))
+        endings = self._problems.endings
+        found = []
         await endings.read(
             [(failed[0].id, failed[0].finished_at_ms) for _key, failed in listed], LISTED_MAX, PATIENCE_S
         )
         for key, failed in listed:
-            row, ending = board.get(key), endings.get((failed[0].id, failed[0].finished_at_ms))
+            row = board.get(key)
+            ending = endings.get((failed[0].id, failed[0].finished_at_ms))
             is_well = row is not None and row.state not in ATTENTION and not row.open_ticks
             dismissed = is_well and any(map(self._is_dismissed, failed))
-            why, output = cause(failed[0])[1], ending.output if ending else ""
+            why = cause(failed[0])[1]
+            output = ending.output if ending else ""
             found.append(FailedJob(failed[0], len(failed), why, is_well and not dismissed, dismissed, output))
         return found
 

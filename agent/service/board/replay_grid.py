@@ -69,7 +69,8 @@ class ReplayGrids:
     """The use case."""
 
     def __init__(self, context: Context, replays: Replays) -> None:
-        self._context, self._replays = context, replays
+        self._context = context
+        self._replays = replays
         self._kept: dict[tuple[str, int], _Days] = {}  # by replay and position; a plan does not change
         self._kept_ticks = 0
 
@@ -83,28 +84,32 @@ class ReplayGrids:
         return ReplayGrid(every[days], len(every), rows, len(readable))
 
     async def _days(self, replay: Replay, position: int) -> _Days:
-        found, job = self._kept.get((replay.id, position)), replay.plan.jobs[position]
+        found = self._kept.get((replay.id, position))
+        job = replay.plan.jobs[position]
         if found is None:
             try:
                 found = await self._by_day(job)
             except ValueError as error:
                 raise Refusal("invalid", f"the days of {job.job} cannot be computed: {error}", 422) from error
             if self._kept_ticks > KEPT_TICKS_MAX:
-                self._kept, self._kept_ticks = {}, 0
+                self._kept = {}
+                self._kept_ticks = 0
             self._kept[replay.id, position] = found
             self._kept_ticks += job.total
         return found
 
     async def _by_day(self, job: ReplayJob) -> _Days:
         bundle = bundles.decode(await self._context.load(job.bundle))
-        windows, found = DataWindows.of(bundle, replayed_link(job, bundle).timeline), defaultdict(list)
+        windows = DataWindows.of(bundle, replayed_link(job, bundle).timeline)
+        found = defaultdict(list)
         ticks = (tick for first, last in job.stretches for tick in windows.timeline.within(first - 1, last))
         async for tick_ms in in_slices(ticks):
             found[windows.days(tick_ms)[1]].append(tick_ms)
         return dict(found)
 
     async def _row(self, replay: Replay, position: int, by_day: _Days, days: list[date]) -> ReplayRow:
-        job, progress = replay.plan.jobs[position], replay.progress[position]
+        job = replay.plan.jobs[position]
+        progress = replay.progress[position]
         ticks = (tick_ms for some in by_day.values() for tick_ms in some)
         runs = {at: run async for at in in_slices(ticks) if (run := self._run(replay, position, at))}
 

@@ -60,13 +60,15 @@ class Trouble:
         """Return `why` with the days of data of the ticks that it names."""
         if self.awaited is None:
             return days.dated(self.why, self.row.key)
-        key, tick_ms = self.awaited.key, self.awaited.last_ms
+        key = self.awaited.key
+        tick_ms = self.awaited.last_ms
         return self.why.replace(f" of {timestamp(tick_ms)}", f" of {days.words(key, tick_ms)}", 1)
 
 
 def of_open_ticks(row: JobRow, survey: Survey) -> Steps[Trouble | None]:
     """Explain a job by the newest of its most urgent open ticks. None: the survey has none."""
-    graph, numbers = survey.graph, survey.nodes.get(f"{row.project}/{row.name}")
+    graph = survey.graph
+    numbers = survey.nodes.get(f"{row.project}/{row.name}")
     if not numbers:
         return None
     number = root = min(reversed(numbers), key=lambda each: _URGENCY[graph.nodes[each].kind])
@@ -75,7 +77,8 @@ def of_open_ticks(row: JobRow, survey: Survey) -> Steps[Trouble | None]:
             break
         root = graph.nodes[root].above[0]
     yield
-    node, cause = graph.nodes[number], cause_of(graph, root)
+    node = graph.nodes[number]
+    cause = cause_of(graph, root)
     tick = graph.finder.tick(node.ticks) if node.ticks.state in UNFINISHED else None
     why = cause.why
     if root != number:
@@ -107,7 +110,8 @@ def _gives_up_ms(run: Run) -> int | None:
 
 def _held_up(graph: WaitGraph, numbers: tuple[int, ...]) -> tuple[str, ...]:
     """Return the nearest other jobs below some nodes."""
-    todo, seen = list(numbers), set(numbers)
+    todo = list(numbers)
+    seen = set(numbers)
     jobs = {graph.nodes[numbers[0]].ticks.key: None}
     for number in islice(todo, STEPS_MAX):  # grows in the loop
         for other in islice(graph.under(number), STEPS_MAX):
@@ -127,13 +131,15 @@ def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach) -> Tr
     """Explain a job without open ticks whose state needs attention."""
     waiting = (table.rows.runs[run_id] for run_id in table.awaiting.waiters_of_jobs([(row.project, row.name)]))
     names = dict.fromkeys(run.job for run in waiting if reach.has(run.project, run.namespace))
-    blocks, last = tuple(islice(names, BLOCKED_MAX)), last_failure(row)
+    blocks = tuple(islice(names, BLOCKED_MAX))
+    last = last_failure(row)
     if row.state is JobState.LATE:
         return _late(table, row, blocks)
     if last is None:  # no run can be made of the job
         status = row.schedule
         return Trouble(row, row.state, "", "", status.message if status else "", status.since_ms if status else None)
-    since_ms, ending = row.failed[0].scheduled_at_ms, endings.get(last, reach)
+    since_ms = row.failed[0].scheduled_at_ms
+    ending = endings.get(last, reach)
     if ending is None:
         return Trouble(row, row.state, last[0], "", UNREAD, since_ms, None, blocks)
     if not ending.how:

@@ -83,7 +83,11 @@ class DagRuns:
     """The use cases. Of the runs with one id in Airflow, only the newest counts."""
 
     def __init__(self, context: Context, catalog: Catalog, dags: Dags, queries: Queries, runs: Runs) -> None:
-        self._context, self._catalog, self._dags, self._queries, self._runs = context, catalog, dags, queries, runs
+        self._context = context
+        self._catalog = catalog
+        self._dags = dags
+        self._queries = queries
+        self._runs = runs
         self._cached: dict[str, Identity] = {}
         self._bundles: dict[str, Inputs] = {}
         self._microseconds = itertools.cycle(range(1000))  # requests within one millisecond get different dates
@@ -280,7 +284,8 @@ class DagRuns:
 
     def _keep_ms(self, run_id: str, request: RunRequest, *, resets: bool) -> int:
         """Return how long the key of an id is kept. An id with the time of its run is found without a key."""
-        rows, at = self._context.replica.table.rows, identities.time_in(run_id)
+        rows = self._context.replica.table.rows
+        at = identities.time_in(run_id)
         has_time = not resets and at is not None and at.replace(microsecond=0) == request.scheduled_at
         if has_time or len(rows.requests) * 100 >= rows.limits.requests_max * LASTING_PERCENT:
             return rows.limits.request_keep_ms

@@ -47,7 +47,8 @@ class Dags:
     """The reads of DAGs."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._catalog = context, catalog
+        self._context = context
+        self._catalog = catalog
         self._cached: dict[tuple[str, str], tuple[Job, Dag | None]] = {}
 
     async def get(self, project: str, name: str) -> Dag:

@@ -21,10 +21,8 @@ _SECOND: Final = timedelta(seconds=1)
 def of_run(timing: Bundle, major: int, run: Run) -> Identity:
     """Return the identity of a run. timing: its own bundle, as long as that is available."""
     at = moment(run.scheduled_at_ms)
-    window, origin = (
-        window_at(timing, at),
-        {"is_manual": run.origin is Origin.MANUAL, "by_task": run.requested_by.startswith("task:")},
-    )
+    window = window_at(timing, at)
+    origin = {"is_manual": run.origin is Origin.MANUAL, "by_task": run.requested_by.startswith("task:")}
     try:
         found = identity(major, at, (window.start, window.end), timing.params, **origin)
     except ValueError:  # the tasks of such a run fail
@@ -37,7 +35,8 @@ def of_run(timing: Bundle, major: int, run: Run) -> Identity:
 def inferred(timing: Bundle, logical_date: datetime, run_after: datetime) -> Dates:
     """Return the dates of a manual run. Its data interval is the last complete one at its logical date."""
     at = logical_date.replace(microsecond=0)
-    window, job = window_at(timing, at), timing.job
+    window = window_at(timing, at)
+    job = timing.job
     if time_lists.is_list(job.schedule.interval):
         tick_ms = timing.timeline.latest_ms(milliseconds(at))
         last = Interval(at, at) if tick_ms is None else window_at(timing, moment(tick_ms))

@@ -129,11 +129,14 @@ def broken_circles(
 
 def may_be_warned_of(table: Table, project: str, names: Iterable[str]) -> dict[str, Job]:
     """Return those of these applied jobs for which the warnings about other jobs need the spec, by name."""
-    jobs, graph, schedules = table.rows.jobs, table.graph, table.rows.schedules
+    jobs = table.rows.jobs
+    graph = table.graph
+    schedules = table.rows.schedules
     in_circles = graph.entangled.union(*(cycle.jobs for cycle in graph.circles))
     found = {}
     for name in names:
-        key, job = (project, name), jobs.get(project, {}).get(name)
+        key = (project, name)
+        job = jobs.get(project, {}).get(name)
         if job is None:
             continue
         schedule = schedules.get(f"{project}/{name}")

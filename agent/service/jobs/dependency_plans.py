@@ -118,7 +118,8 @@ async def plan_dependencies(
     claims = Claims(rows.access)
 
     def compare() -> DependencyPlanView:
-        own_jobs, own_resources = dict(jobs.get(project, {})), dict(resources.get(project, {}))
+        own_jobs = dict(jobs.get(project, {}))
+        own_resources = dict(resources.get(project, {}))
         others = {name for name, job in own_jobs.items() if not reach.has(project, job.namespace)}
         for name in set(deleted) - others:
             own_jobs.pop(name, None)

@@ -45,7 +45,8 @@ async def keep_unchanged(
 
     applied: the applied jobs by name.
     """
-    comparison, kept = Comparison(archives), []
+    comparison = Comparison(archives)
+    kept = []
     paths: dict[str, set[str]] = {}  # by kind of change
     for blob in blobs:
         before = applied[blob.job.name].files if blob.job.name in applied else None

@@ -66,7 +66,8 @@ def follower_notes(
 
 def _followers(table: Table, job: JobKey, left_out: Collection[JobKey]) -> list[JobKey]:
     """Return the applied jobs with an enabled schedule that run after a job, directly or through others."""
-    found, pending = set(), [job]
+    found = set()
+    pending = [job]
     while pending:
         for key in job_names.all_followers(table, key_of(*pending.pop())):
             follower = followed_key("", key)
@@ -104,7 +105,8 @@ def stranded(table: Table, job: JobKey, finder: TickFinder) -> Stranded | None:
 
 def all_stranded(table: Table, reach: Reach) -> Steps[list[Stranded]]:
     """Return all such jobs within a reach, by name."""
-    found, finder = [], TickFinder()
+    found = []
+    finder = TickFinder()
     for key in sorted(chain.from_iterable(table.schedule_changes.followers.values())):
         if reach.has_job(table, key) and (one := stranded(table, followed_key("", key), finder)):
             found.append(one)
@@ -116,7 +118,8 @@ def _stop(table: Table, project: str, job: JobKey, finder: TickFinder, reach: Re
     """Follow `after` from a job to the first one that gets no more ticks. Return it with the cause; "" = none does."""
     for _ in range(FOLLOWED_MAX):
         job = followed_key("", job_names.meant(table, key_of(*job)))
-        name, row = relative_name(project, job), table.rows.schedules.get(key_of(*job))
+        name = relative_name(project, job)
+        row = table.rows.schedules.get(key_of(*job))
         elsewhere = row is None or (row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER)
         if not _is_applied(table, job):
             return job, "" if elsewhere else f"the job {name} was deleted; apply it again, or change schedule.after"

@@ -96,7 +96,8 @@ class Graphs:
             reach: the graph has the jobs within it, and their direct neighbours.
         """
         await paced(self._context.replica.table.graph_steps())
-        table, keys = self._context.replica.table, dict[JobKey, None]()
+        table = self._context.replica.table
+        keys = dict[JobKey, None]()
         reach.require_project(table, project)
         if job is None:
             return await self._of_project(project, reach)
@@ -113,7 +114,8 @@ class Graphs:
             table = self._context.replica.table
             made_of = ref(table), table.job_changes
             if made_of != self._made_of or len(self._whole) > GRAPHS_MAX:
-                self._made_of, self._whole = made_of, {}
+                self._made_of = made_of
+                self._whole = {}
             if (project, reach) not in self._whole:
                 starts = [(project, name) for name in sorted(reach.jobs_of(table, project))]
                 keys = await paced(_reach(reach.edges(table, partial(_above, table)), starts, None))
@@ -180,7 +182,9 @@ def _add(
     table: Table, key: JobKey, awaited: list[JobKey], keys: Collection[JobKey], nodes: dict[str, NodeView], reach: Reach
 ) -> list[EdgeView]:
     """Add the nodes of a job and of its other dependencies than jobs. Return its edges."""
-    graph, row, name = table.graph, table.rows.jobs.get(key[0], {}).get(key[1]), "/".join(key)
+    graph = table.graph
+    row = table.rows.jobs.get(key[0], {}).get(key[1])
+    name = "/".join(key)
     edges: list[EdgeView] = []
     own = reach.has_job(table, key)
     for dependency in row.dependencies if row is not None and own else ():
@@ -190,7 +194,8 @@ def _add(
             edges.append(EdgeView(name, on))
     owner = msgspec.UNSET if own or row is None else row.owner
     nodes[name] = NodeView(name, DependencyKind.JOB, applied=row is not None, owner=owner)
-    inferred, unscheduled = set(graph.inferred(key)), [writer for writer in graph.unscheduled(key) if writer in keys]
+    inferred = set(graph.inferred(key))
+    unscheduled = [writer for writer in graph.unscheduled(key) if writer in keys]
     return edges + [
         EdgeView(
             name,

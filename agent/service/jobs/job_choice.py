@@ -85,7 +85,8 @@ def _all(table: Table, readable: Reach, project: str | None) -> Iterator[JobKey]
 
 def _reached(table: Table, readable: Reach, edges: Edges, starts: Sequence[JobKey]) -> list[JobKey]:
     """Return some jobs, and the readable applied ones that can be reached from them."""
-    line, seen = list(starts), set(starts)
+    line = list(starts)
+    seen = set(starts)
     for key in line:  # grows in the loop
         for other in edges(key):
             if other not in seen and other[1] in table.rows.jobs.get(other[0], ()) and readable.has_job(table, other):

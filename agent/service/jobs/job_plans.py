@@ -124,7 +124,8 @@ class JobPlans:
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
-        self._ticks, self._upcoming = TickFinder(), Upcoming()
+        self._ticks = TickFinder()
+        self._upcoming = Upcoming()
 
     async def plan(
         self,
@@ -232,10 +233,13 @@ class JobPlans:
         if row.spec not in applied:  # its content is missing on all agents, and the apply brings it back
             return Effect.CHANGED, [], {}
         old = applied[row.spec]
-        before, after = _facts(row.namespace, old), _facts(namespace, blob)
-        changes, texts = [], {}
+        before = _facts(row.namespace, old)
+        after = _facts(namespace, blob)
+        changes = []
+        texts = {}
         for key in sorted({*before, *after}):
-            was, now = before.get(key), after.get(key)
+            was = before.get(key)
+            now = after.get(key)
             if was == now:
                 continue
             if any(isinstance(value, str) and "\n" in value for value in (was, now)):
@@ -244,7 +248,8 @@ class JobPlans:
                 changes.append(PlannedValueView(key, was, now))
         for path in sorted({*old.assets, *blob.assets}):
             if old.assets.get(path) != blob.assets.get(path):
-                was, now = await self._text(old.assets.get(path)), _text(file.assets.get(path))
+                was = await self._text(old.assets.get(path))
+                now = _text(file.assets.get(path))
                 if diff := await self._context.renderer.in_thread(project, _asset_diff, path, was, now):
                     texts[f"assets/{path}"] = diff
                 elif old.files == blob.files:
@@ -257,7 +262,8 @@ class JobPlans:
         """Return the changed lines in the `files` of a dbt job. Other jobs can share a folder by the hundred."""
         if LISTING not in new.assets and not any(task.name == "dbt" for task in tasks_of(new.job).values()):
             return {}
-        sides, in_thread = (old.files or {}, new.files or {}), self._context.renderer.in_thread
+        sides = (old.files or {}, new.files or {})
+        in_thread = self._context.renderer.in_thread
         sent = {digest: data for file in files for digest, data in file.archives.items()}
         try:
             texts = await changed_texts(self._catalog.archives, await comparison.changes(*sides), *sides, sent)
@@ -281,8 +287,10 @@ class JobPlans:
         external: bool,
     ) -> NextTickChangeView | None:
         """Return the next tick before and after the apply, None if the schedule does not change."""
-        rows, name = self._context.replica.table.rows, blob.job.name
-        now_ms, terms = self._context.now_ms(), terms_of(project, blob.job)
+        rows = self._context.replica.table.rows
+        name = blob.job.name
+        now_ms = self._context.now_ms()
+        terms = terms_of(project, blob.job)
         row = rows.schedules.get(key_of(project, name))
         if applied is not None and row is not None:
             same = (row.terms.timetable, row.terms.obstacle, row.terms.after)
@@ -307,12 +315,14 @@ class JobPlans:
 
         off: a new schedule begins disabled.
         """
-        row, timetable = rows.schedules.get(key), terms.timetable
+        row = rows.schedules.get(key)
+        timetable = terms.timetable
         if row is None:
             disabled = off or (applied is not None and bool(applied.interval))  # as in `runtable/ticks/schedules.py`
             from_start = timetable.catch_up and timetable.start_date
         else:
-            disabled, from_start = row.off is not None, ""
+            disabled = row.off is not None
+            from_start = ""
         if disabled or terms.obstacle:
             return None
         return self._upcoming.next_ms(timetable, 0 if from_start else now_ms)

@@ -26,7 +26,9 @@ def policy_problems(scope: Scope, job: JobSpec, planned: Iterable[Planned]) -> l
 
 def objections(scope: Scope, job: JobSpec, planned: Iterable[Planned]) -> Iterator[tuple[str, str]]:
     """Yield each key of a job that the policy of the scope does not allow, and why."""
-    policy, pods, scheduler = scope.policy, job.metadata.kubernetes, job.metadata.scheduler
+    policy = scope.policy
+    pods = job.metadata.kubernetes
+    scheduler = job.metadata.scheduler
     if policy is None:
         return
     team = scope_of(scope.project, scope.namespace)
@@ -41,7 +43,8 @@ def objections(scope: Scope, job: JobSpec, planned: Iterable[Planned]) -> Iterat
     if most is not None and scheduler.priority_weight > most:
         why = f"the policy of {team} allows at most {most}, got {scheduler.priority_weight}"
         yield "metadata.scheduler.priority_weight", why
-    resource, most_bytes = job.metadata.resource, size_bytes(policy.max_memory)
+    resource = job.metadata.resource
+    most_bytes = size_bytes(policy.max_memory)
     for key, memory in (("limit", resource.limit.memory), ("request", resource.request.memory)):
         if most_bytes is not None and (size_bytes(memory) or 0) > most_bytes:
             why = f"the policy of {team} allows at most {policy.max_memory}, got {memory}"

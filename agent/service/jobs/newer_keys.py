@@ -43,7 +43,8 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
             yield f"{key}: {value.value}"
     elif dataclasses.is_dataclass(value):
         for field in dataclasses.fields(value):
-            part, path = getattr(value, field.name), f"{key}.{field.name}".lstrip(".")
+            part = getattr(value, field.name)
+            path = f"{key}.{field.name}".lstrip(".")
             if f"{type(value).__name__}.{field.name}" in released_keys():
                 yield from _newer_keys(part, path)
             elif part != (field.default_factory() if callable(field.default_factory) else field.default):

@@ -92,7 +92,9 @@ class Schedules:
     """
 
     def __init__(self, context: Context, catalog: Catalog, queries: Queries) -> None:
-        self._context, self._catalog, self._queries = context, catalog, queries
+        self._context = context
+        self._catalog = catalog
+        self._queries = queries
         self._ticks = TickFinder()
         self.statistics = ScheduleStatistics()
         self._sorted: dict[tuple[str, Namespaces | None], list[str]] = {}  # the names of jobs in a part of a project
@@ -105,7 +107,8 @@ class Schedules:
 
         Raises Refusal("unknown_job", "no_schedule", "feature_level").
         """
-        jobs, replica = await self._switchable(project, names), self._context.replica
+        jobs = await self._switchable(project, names)
+        replica = self._context.replica
         offs = {name: off for name in jobs if (off := self._off(project, name)) is not None}
         terms = {}
         for name in offs:
@@ -116,7 +119,8 @@ class Schedules:
         after_ms = await continues_after(self._context, self._queries, project, taken)
         index = replica.applied_index
         if terms:
-            by, holders = caller.by(self._context.agent), caller.rights.namespaces(Role.OPERATOR, project)
+            by = caller.by(self._context.agent)
+            holders = caller.rights.namespaces(Role.OPERATOR, project)
             command = c.EnableSchedules(self._context.now_ms(), project, terms, by, holders, after_ms)
             index = (await self._context.propose(command)).index
         notes = await first_ticks(replica.table, project, list(terms), self._ticks, self._catalog.windows)
@@ -148,7 +152,8 @@ class Schedules:
         changed = [name for name, off in here.items() if external or off is None or off.text != reason]
         index = self._context.replica.applied_index
         if changed:
-            by, holders = caller.by(self._context.agent), caller.rights.namespaces(Role.OPERATOR, project)
+            by = caller.by(self._context.agent)
+            holders = caller.rights.namespaces(Role.OPERATOR, project)
             command = c.DisableSchedules(self._context.now_ms(), project, tuple(changed), reason, by, external, holders)
             index = (await self._context.propose(command)).index
         notes = list(
@@ -172,7 +177,8 @@ class Schedules:
 
     def _off(self, project: str, name: str) -> Off | None:
         """Return why a schedule or a DAG is disabled, or None. Another scheduler runs the jobs that 0.1.0 stored."""
-        rows, key = self._context.replica.table.rows, key_of(project, name)
+        rows = self._context.replica.table.rows
+        key = key_of(project, name)
         switch = rows.schedules.get(key) or rows.dags.get(key)
         return Off(OffReason.NOT_TAKEN_OVER, NEVER) if switch is None else switch.off
 
@@ -184,7 +190,8 @@ class Schedules:
         row = self._catalog.job(project, name)
         if not JOB_NAME.fullmatch(new_name):
             raise Refusal("invalid_name", f"invalid name {new_name!r}: expected 3 to 220 {CHARACTERS}", 422)
-        context, table = self._context, self._context.replica.table
+        context = self._context
+        table = self._context.replica.table
         if self._catalog.applied(project, new_name) is not None:
             raise Refusal("exists", f"the project {project} has a job {new_name!r} already", 409)
         refuse_foreign_names(table, project, [new_name], caller.rights, Role.USER)
@@ -257,9 +264,11 @@ class Schedules:
         due_within_ms: only schedules with a tick that is due, or will be in this time.
         """
         reach.require_project(self._context.replica.table, project)
-        rows, now_ms = self._context.replica.table.rows, self._context.now_ms()
+        rows = self._context.replica.table.rows
+        now_ms = self._context.now_ms()
         found: list[ScheduleStatus] = []
-        last, number = "", 0
+        last = ""
+        number = 0
         for owner, name in self.jobs_after(cursor, project, reach):
             if len(found) == limit or number == LOOKED_AT_MAX:
                 return SchedulePage(found, last)
@@ -307,7 +316,8 @@ class Schedules:
 
         Raises Refusal("unknown_job", "no_schedule", "feature_level").
         """
-        table, now_ms = self._context.replica.table, self._context.now_ms()
+        table = self._context.replica.table
+        now_ms = self._context.now_ms()
         self._catalog.job(project, name)
         self._context.replica.refuse_newer(levels.PREVIOUS)
         after_ms = NEVER if since_ms is None else max(NEVER, since_ms - 1)
@@ -326,7 +336,8 @@ class Schedules:
         self._catalog.job(project, name)
         scheduled = RunFilter(project=project, job=name, origin=Origin.SCHEDULE.value)
         runs = await self._queries.page(scheduled, limit)
-        row, status = self._context.replica.table.rows.schedules.get(key_of(project, name)), self.status(project, name)
+        row = self._context.replica.table.rows.schedules.get(key_of(project, name))
+        status = self.status(project, name)
         known_from_ms = runs.runs[-1].scheduled_at_ms if runs.next_cursor is not None else NEVER
         missed = [] if row is None else [ticks for ticks in row.missed if ticks.last_ms > known_from_ms]
         past: list[PastTicks] = [

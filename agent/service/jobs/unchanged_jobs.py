@@ -117,10 +117,13 @@ async def unchanged_jobs(
     rows = context.replica.table.rows
     if not {text_digest(plugin.yaml) for plugin in rows.plugins.get(project, {}).values()}.issuperset(plugins):
         return []
-    jobs, surroundings = dict(rows.jobs.get(project, {})), surroundings_of(context, project, namespace)
+    jobs = dict(rows.jobs.get(project, {}))
+    surroundings = surroundings_of(context, project, namespace)
 
     def search() -> list[UnchangedJobView]:
-        wanted, sound, found = set(digests), set[str](), []
+        wanted = set(digests)
+        sound = set[str]()
+        found = []
         for name, job in jobs.items():
             verdict = _verdict(job, surroundings) if job.namespace == namespace else None
             if verdict is None or verdict.digest not in wanted:

@@ -56,7 +56,9 @@ def _has_config(job: JobSpec, key: str) -> bool:
 
 def _age_ms(reader: Bundle, producer: Bundle, now_ms: int) -> int:
     """Return the age of the oldest tick that a job reads: at its next ticks, and just before those of the producer."""
-    own, above, ages = reader.timeline, producer.timeline, [0]
+    own = reader.timeline
+    above = producer.timeline
+    ages = [0]
     key = producer.project, producer.job.name
     job = Reader(DataWindows.of(reader), {key: Link(above, DataWindows.of(producer))})
     before = (own.latest_ms(tick_ms - 1) or 0 for tick_ms in above.listed(now_ms, END_MS, SAMPLES))

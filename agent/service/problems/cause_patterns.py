@@ -79,7 +79,8 @@ def _without_one_word(pattern: Pattern) -> Iterator[Pattern]:
     if len(pattern) - pattern.count(ANY) > VARIANTS_MIN:  # enough words must stay to tell causes apart
         for at, word in enumerate(pattern):
             if word != ANY:
-                before, after = pattern[:at], pattern[at + 1 :]
+                before = pattern[:at]
+                after = pattern[at + 1 :]
                 yield (*before[: at - (before[-1:] == (ANY,))], ANY, *after[after[:1] == (ANY,) :])
 
 

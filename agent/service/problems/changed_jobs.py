@@ -21,12 +21,14 @@ class ChangedJobs:
     """The comparisons that were made."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._catalog = context, catalog
+        self._context = context
+        self._catalog = catalog
         self._known: dict[tuple[str, str], bool] = {}  # by bundle and applied spec
 
     async def since(self, key: str, ending: Ending) -> bool:
         """Return whether spec, assets or files of a job differ from those of a run. False if that is unknown."""
-        context, (project, name) = self._context, job_of(key)
+        context = self._context
+        project, name = job_of(key)
         job = self._catalog.applied(project, name)
         if job is None or not ending.bundle or job.updated_at_ms < ending.made_ms:
             return False

@@ -35,7 +35,8 @@ class Deadline(msgspec.Struct, frozen=True, gc=False):
 
 def deadlines_of(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list[Deadline]]:
     """Return a deadline for each job that has one: those to come first. newest: by job, the last node in a problem."""
-    finder, found = graph.finder, list[Deadline]()
+    finder = graph.finder
+    found = list[Deadline]()
     todo = []
     for key, number in newest.items():
         ticks = graph.nodes[number].ticks

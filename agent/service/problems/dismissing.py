@@ -93,7 +93,10 @@ class Dismissing:
     """The use case."""
 
     def __init__(self, problems: Problems, dismissals: Dismissals, stale: StaleTicks, events: FailedEvents) -> None:
-        self._problems, self._dismissals, self._stale, self._events = problems, dismissals, stale, events
+        self._problems = problems
+        self._dismissals = dismissals
+        self._stale = stale
+        self._events = events
 
     async def dismiss(self, request: DismissRequest, caller: Caller) -> DismissalView:
         """Dismiss the caller's ticks. Raises Refusal, also as `Problems.complete` and `Dismissals.dismiss`."""
@@ -114,7 +117,8 @@ class Dismissing:
             survey = await self._problems.survey(await self._problems.newest_index(), reach=readable)
             roots = _named(survey.census, scopes, survey.census.stale_by) if request.stale else []
             chosen = {} if request.stale else await self._of_jobs(survey.census, scopes, request)
-        finder, index = survey.census.finder, survey.census.index
+        finder = survey.census.finder
+        index = survey.census.index
         parts = {"": chosen} | {root: await self._stale_from(survey.census, root, request) for root in roots}
         if request.problems:
             parts = {root: _within(finder.table, scopes[0], part) for root, part in parts.items()}
@@ -151,7 +155,8 @@ class Dismissing:
         else:
             events, _index = await self._events.of(scopes, caller, await self._problems.newest_index())
         index = await self._events.dismiss(events, caller, dry_run=request.dry_run)
-        jobs, runs = len({(one.project, one.job) for one in events}), [one.run_id for one in events]
+        jobs = len({(one.project, one.job) for one in events})
+        runs = [one.run_id for one in events]
         return DismissalView(dismissed=[], jobs=jobs, ticks=0, unfinished=0, still_blocked=0, index=index, runs=runs)
 
     async def _stale_from(self, census: Census, root: str, request: DismissRequest) -> Chosen:
@@ -187,7 +192,8 @@ def _within(table: Table, scope: Scope, chosen: Chosen) -> Chosen:
 
 def _allowed(graph: WaitGraph, parts: dict[str, Chosen], caller: Caller) -> dict[str, Chosen]:
     """Return the ticks of the jobs of which the caller is an operator. Raises Refusal if only others are chosen."""
-    table, own = graph.finder.table, Reach.of(caller.rights, Role.OPERATOR)
+    table = graph.finder.table
+    own = Reach.of(caller.rights, Role.OPERATOR)
     if own.everywhere:
         return parts
     found = {root: {key: part[key] for key in part if own.has_job(table, key)} for root, part in parts.items()}
@@ -198,14 +204,16 @@ def _allowed(graph: WaitGraph, parts: dict[str, Chosen], caller: Caller) -> dict
 
 
 def _named(census: Census, scopes: Sequence[Scope], keys: Iterable[str]) -> list[str]:
-    names, scope = {each.job for each in scopes}, Scope(scopes[0].project, scopes[0].namespace)
+    names = {each.job for each in scopes}
+    scope = Scope(scopes[0].project, scopes[0].namespace)
     found = (key for key in keys if scope.has(census.finder.table, key))
     return [key for key in found if None in names or key.partition("/")[2] in names]
 
 
 def _of_groups(survey: Survey, ids: Sequence[str]) -> Steps[Chosen]:
     """Return the roots of groups, and the ticks that nothing else holds up."""
-    graph, chosen = survey.graph, Chosen()
+    graph = survey.graph
+    chosen = Chosen()
     roots = [number for number, group in survey.group_of.items() if group.is_selected(number, ids)]
     others = (number for number, group in survey.group_of.items() if not group.is_selected(number, ids))
     kept = set((yield from reach(others, graph.under)))
@@ -245,14 +253,16 @@ def _view(survey: Survey, parts: Iterable[Chosen], index: int, windows: JobWindo
     for part in parts:
         for key, of_job in part.items():
             by_job.setdefault(key, {}).update(of_job)
-    graph, own = survey.graph, list[int]()
+    graph = survey.graph
+    own = list[int]()
     for key, kinds in by_job.items():
         for number in survey.nodes.get(key, ()):
             tick_ms = graph.nodes[number].ticks.last_ms
             own += [number] if any(ticks.first_ms <= tick_ms <= ticks.last_ms for ticks in kinds) else []
             yield
     below = yield from open_below(graph, own)
-    table, listed = survey.census.finder.table, sorted(by_job.items())[:LISTED_MAX]
+    table = survey.census.finder.table
+    listed = sorted(by_job.items())[:LISTED_MAX]
     return DismissalView(
         dismissed=[
             ticks_view(table, kinds, kinds[max(kinds, key=lambda one: one.last_ms)], windows) for _key, kinds in listed

@@ -169,8 +169,10 @@ class Endings:
                 await asyncio.sleep(PAUSE_S)
 
     async def _ending(self, wanted: EndedRun) -> Ending:
-        replica, later_s = self._context.replica, loop_time() + AGAIN_S
-        run, run_id = None, wanted[0]
+        replica = self._context.replica
+        later_s = loop_time() + AGAIN_S
+        run = None
+        run_id = wanted[0]
         try:
             if len(wanted) != 2:
                 found = await asyncio.to_thread(replica.history.run_of_tick, *wanted)
@@ -183,7 +185,8 @@ class Endings:
         if run is None:  # retention has deleted it, or this agent does not have it yet
             return Ending(again_s=later_s if replica.history.missing else None)
         made_ms = 0 if run.replay else run.created_at_ms  # a replay has the job as it was when the replay began
-        inputs, scope = _spans(strict_gates(run)) if run.shut_by is None else (), (run.project, run.namespace)
+        inputs = _spans(strict_gates(run)) if run.shut_by is None else ()
+        scope = (run.project, run.namespace)
         ending = msgspec.structs.replace(
             _from_record(run), run_id=run.id, bundle=run.bundle, made_ms=made_ms, scope=scope, inputs=inputs
         )
@@ -222,7 +225,8 @@ def _shortened(line: str) -> str:
 
 
 def _from_record(run: Run) -> Ending:
-    failed, shut_by = first_failed(run), run.shut_by
+    failed = first_failed(run)
+    shut_by = run.shut_by
     if run.state is RunState.CANCELLED:
         why = f"cancelled by {run.cancelled_by or 'an operator'}{_reason(run, 'cancel')}"
         why = why.removesuffix(f" ({run.cancelled_by})")  # a repair names itself in its reason too
@@ -231,7 +235,8 @@ def _from_record(run: Run) -> Ending:
         why = f"marked as failed{_reason(run, 'mark')}"
         return Ending(why, why, failed.plan.name)
     if failed is not None and failed.plan.kind is InstanceKind.APPROVAL:
-        why, guarded = how_it_failed(failed), run.instance(step_of(failed.plan))
+        why = how_it_failed(failed)
+        guarded = run.instance(step_of(failed.plan))
         step = guarded.plan.name if guarded is not None and is_step(run, guarded) else ""
         return Ending(why, why, failed.plan.name, step=step, unapproved=is_unapproved(failed))
     if failed is not None:

@@ -41,7 +41,8 @@ class UsualDurations:
 
     async def of(self, keys: Iterable[str]) -> dict[str, int]:
         """Return the durations by `project/job`, without jobs that have too little history."""
-        replica, now_s = self._context.replica, loop_time()
+        replica = self._context.replica
+        now_s = loop_time()
         known = {key: self._known.get(key, (0.0, 0)) for key in keys}
         found = {key: usual_ms for key, (until_s, usual_ms) in known.items() if until_s > now_s}
         missing = [key for key in known if key not in found]
@@ -62,12 +63,15 @@ class ExpectedEnds:
 
     def __init__(self, graph: WaitGraph, usual: Mapping[str, int]) -> None:
         """Create an empty set of estimates. usual: the durations of the jobs."""
-        self._graph, self._usual, self._now_ms = graph, usual, graph.finder.now_ms
+        self._graph = graph
+        self._usual = usual
+        self._now_ms = graph.finder.now_ms
         self.of_node: dict[int, End | None] = {}
 
     def compute(self, numbers: Iterable[int]) -> Steps[None]:
         """Add some nodes to `of_node`, with all that they wait for."""
-        path, seen = list(numbers), set[int]()
+        path = list(numbers)
+        seen = set[int]()
         while path:
             number = path[-1]
             if number not in seen:
@@ -103,7 +107,8 @@ class ExpectedEnds:
         return End(start_ms + runs * self._usual[key], any(end.if_repaired for end in known))
 
     def _of_ticks(self, number: int) -> End | None:
-        finder, ticks = self._graph.finder, self._graph.nodes[number].ticks
+        finder = self._graph.finder
+        ticks = self._graph.nodes[number].ticks
         above = [self.of_node.get(other) for other in self._graph.awaited(number)]
         run = finder.tick(ticks).run if ticks.state in UNFINISHED else None
         if run is not None:

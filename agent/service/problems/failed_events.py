@@ -65,7 +65,10 @@ class FailedEvents:
     """The use cases."""
 
     def __init__(self, context: Context, queries: Queries, actions: RunActions, endings: Endings) -> None:
-        self._context, self._queries, self._actions, self._endings = context, queries, actions, endings
+        self._context = context
+        self._queries = queries
+        self._actions = actions
+        self._endings = endings
         self._kept: Kept[list[FailedEvent]] | None = None
         self._reading = asyncio.Lock()
 
@@ -79,7 +82,8 @@ class FailedEvents:
             if self._kept is None or not self._kept.serves(seen, min_index, SHARE):
                 began_s = loop_time()
                 self._kept = Kept(await self._read(), seen, loop_time(), loop_time() - began_s)
-            found, index = self._kept.result, self._kept.seen[0]
+            found = self._kept.result
+            index = self._kept.seen[0]
         places = {
             (project, namespace, job)
             for project, namespace, job in {one.place for one in found}

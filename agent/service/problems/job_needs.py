@@ -45,7 +45,8 @@ class JobNeeds:
     """The needs of all jobs with a schedule."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._catalog = context, catalog
+        self._context = context
+        self._catalog = catalog
         self._known: dict[str, Needs] = {}
         self._specs: dict[str, str] = {}  # from which they were read
         self._presets: Mapping[str, Presets] = {}  # by project
@@ -67,10 +68,12 @@ class JobNeeds:
 
     def _missing(self, changed: Container[str], *, every: bool) -> Steps[list[tuple[str, Job]]]:
         """Forget what is outdated, and return the jobs to read. changed: the projects that have other presets now."""
-        rows, missing = self._context.replica.table.rows, []
+        rows = self._context.replica.table.rows
+        missing = []
         for key in list(rows.records.keys() | self._specs.keys()):
             project, name = job_of(key)
-            job, record = rows.jobs.get(project, {}).get(name), rows.records.get(key)
+            job = rows.jobs.get(project, {}).get(name)
+            record = rows.records.get(key)
             if key in self._specs and (job is None or job.spec != self._specs[key] or project in changed):
                 del self._specs[key], self._known[key]
             if job is not None and record is not None and key not in self._specs and (every or _matter(record)):
@@ -83,7 +86,8 @@ class JobNeeds:
         for key, job in jobs:
             if job.spec in blobs:
                 presets = self._presets.get(key.partition("/")[0], {})
-                self._known[key], self._specs[key] = _needs(blobs[job.spec].job, presets), job.spec
+                self._known[key] = _needs(blobs[job.spec].job, presets)
+                self._specs[key] = job.spec
 
 
 def _matter(record: TickRecord) -> bool:

@@ -18,7 +18,8 @@ def upstream_notes(table: Table, scope: Scope, reach: Reach) -> Steps[list[str]]
     """Return a note for each cause, with the selected jobs that it has stopped."""
     jobs: dict[str, list[str]] = {}
     for one in (yield from all_stranded(table, reach)):
-        source, key = table.rows.jobs.get(one.source[0], {}).get(one.source[1]), "/".join(one.job)
+        source = table.rows.jobs.get(one.source[0], {}).get(one.source[1])
+        key = "/".join(one.job)
         if (source is None or not source.interval) and scope.has(table, key):
             jobs.setdefault(one.cause, []).append(key)
     return [f"no more runs of {listed(keys)}: {cause}" for cause, keys in jobs.items()][:NOTES_MAX]

@@ -135,7 +135,8 @@ class OpenTickFinder:
 
     def __init__(self, table: Table, needs: Mapping[str, Needs], now_ms: int) -> None:
         """Create a finder. needs: by `project/job`."""
-        self.table, self.now_ms = table, now_ms
+        self.table = table
+        self.now_ms = now_ms
         self.timelines = Timelines(table)
         self._needs = needs
         self._upcoming = Upcoming()
@@ -158,7 +159,8 @@ class OpenTickFinder:
         found = [*ended, *self._backlog(key)]
         for tick in map(self.unfinished, going):
             if tick.kind is not None:
-                tick_ms, run_id = tick.ticks.last_ms, tick.run.id if tick.run is not None else ""
+                tick_ms = tick.ticks.last_ms
+                run_id = tick.run.id if tick.run is not None else ""
                 older = tick_ms < self.succeeded_ms(key)
                 found.append(OpenTicks(key, tick_ms, tick_ms, 1, tick.ticks.state, tick.kind, run_id, older))
         return sorted(found, key=lambda ticks: ticks.first_ms)
@@ -176,7 +178,8 @@ class OpenTickFinder:
         """Return those of some ticks that do not wait for their turn in a backfill."""
         if not self._has_backfills:
             return [ticks]
-        queued, first_ms = self.queued_ticks(*job_of(ticks.key)), ticks.first_ms
+        queued = self.queued_ticks(*job_of(ticks.key))
+        first_ms = ticks.first_ms
         parts = []
         for each in queued:
             parts.append(self.timelines.cut(ticks, first_ms, each.first_ms - 1))
@@ -246,12 +249,14 @@ class OpenTickFinder:
     def _from_record(self, key: str, record: TickRecord) -> _Own:
         ended: list[OpenTicks] = []
         going: list[Ticks] = []
-        states, needs = record.states, self._needs.get(key, _ALL)
+        states = record.states
+        needs = self._needs.get(key, _ALL)
         last_success = len(states.states) - 1 - (*states.states[::-1], TickState.SUCCESS).index(TickState.SUCCESS)
         for place, state in enumerate(states.states) if not _CANDIDATES.isdisjoint(states.states) else ():
             if state not in _CANDIDATES or (state in ON_PURPOSE and not needs.incremental):
                 continue
-            after_ms, through_ms = states.ends[place - 1] if place else NEVER, states.ends[place]
+            after_ms = states.ends[place - 1] if place else NEVER
+            through_ms = states.ends[place]
             older = place < last_success and through_ms < self.succeeded_ms(key)
             now = self._counts_as(key, state)
             for times in _unclosed(record, needs, after_ms, through_ms) if needs.all or not older else ():
@@ -268,7 +273,8 @@ class OpenTickFinder:
         """Return the ticks that no backfill is about to run or to close, and remember the others."""
         if not self._has_backfills:
             return ended
-        backfills, left = Backfills(self.table, self.timelines, key), []
+        backfills = Backfills(self.table, self.timelines, key)
+        left = []
         before_ms = NEVER if self._needs.get(key, _ALL).all else backfills.latest_ms()
         for ticks in ended:
             for part, is_queued in backfills.split(ticks, before_ms):
@@ -339,7 +345,8 @@ class OpenTickFinder:
 
     def catches_up_with(self, key: str) -> Ticks | None:
         """Return the unfinished tick before which a schedule that catches up has stopped, or None."""
-        rows, run_ids = self.table.rows, self.table.schedule_changes.catching_up.get(key)
+        rows = self.table.rows
+        run_ids = self.table.schedule_changes.catching_up.get(key)
         row = rows.schedules.get(key) if run_ids and self._record(key) is not None else None
         if not run_ids or row is None or not (row.runs and row.catches_up):
             return None
@@ -354,12 +361,14 @@ class OpenTickFinder:
 
     def _backlog(self, key: str) -> list[OpenTicks]:
         """Return the due ticks that get no run while the schedule, or a followed one, catches up with a blocked one."""
-        schedules, chain = self.table.rows.schedules, (key, *followed_jobs(self.table, key))
+        schedules = self.table.rows.schedules
+        chain = (key, *followed_jobs(self.table, key))
         found = map(self.catches_up_with, takewhile(lambda each: each in schedules and schedules[each].runs, chain))
         last = next((each for each in found if each is not None and self.unfinished(each).held), None)
         if last is None:
             return []
-        row, after_ms = schedules[key], self._decided_ms(last.key, schedules[last.key])
+        row = schedules[key]
+        after_ms = self._decided_ms(last.key, schedules[last.key])
         begun_ms = NEVER if last.key == key else self.table.rows.records[key].begun_ms
         after_ms = max([after_ms, begun_ms, *(one.last_ms for one in self.ended(key) if one.state is _NONE)])
         through_ms = self._undecided_ms(key, row, after_ms, overdue=False)
@@ -390,7 +399,8 @@ class OpenTickFinder:
 
     def decide(self, first: Unfinished) -> Iterator[None]:
         """Decide a tick and those that it waits for, one with each step. A chain can be thousands of ticks long."""
-        path, seen = [first], {id(first)}
+        path = [first]
+        seen = {id(first)}
         while path:
             tick = path[-1]
             above = [self.tick(ticks) for ticks in tick.holders if ticks.state in UNFINISHED]
@@ -401,7 +411,8 @@ class OpenTickFinder:
             else:
                 path.pop()
                 if not tick.decided and self._is_held(tick, above):
-                    tick.held, tick.kind = True, None if self._is_closed(tick.ticks) else OpenKind.BLOCKED
+                    tick.kind = None if self._is_closed(tick.ticks) else OpenKind.BLOCKED
+                    tick.held = True
                 tick.decided = True
             yield
 
@@ -438,12 +449,14 @@ class OpenTickFinder:
         return None
 
     def _is_closed(self, ticks: Ticks) -> bool:
-        key, tick_ms = ticks.key, ticks.last_ms
+        key = ticks.key
+        tick_ms = ticks.last_ms
         return self._record(key) is None or self.is_dismissed(key, tick_ms) or self.is_superseded(key, tick_ms)
 
     def tick(self, ticks: Ticks) -> Unfinished:
         """Return a single unfinished tick, which may not be decided yet."""
-        key, tick_ms = ticks.key, ticks.last_ms
+        key = ticks.key
+        tick_ms = ticks.last_ms
         found = self._unfinished.get((key, tick_ms))
         if found is None:
             runs = self.table.rows.runs
@@ -470,7 +483,9 @@ class OpenTickFinder:
 
         A run waits for its own time if it was created while the awaited job was not applied.
         """
-        key, at_ms, timelines = ticks.key, ticks.last_ms, self.timelines
+        key = ticks.key
+        at_ms = ticks.last_ms
+        timelines = self.timelines
         if ticks.state is not _NONE or self._record(key) is None or timelines.within(key, at_ms - 1, at_ms, _NONE):
             return False
         if at_ms > timelines.of(key).through_ms or self.replay_of(ticks):  # a new run would wait for it too

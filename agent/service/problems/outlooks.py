@@ -46,7 +46,8 @@ class Outlooks:
             key = job_names.known_as(census.finder.table, f"{run.project}/{run.job}", run.created_at_ms)
             return await paced(_of_success(census, run, key, within, await self._problems.data_days.of_jobs([key])))
         finder = await self._problems.finder(all_needs=False)
-        endings, until_s = self._problems.endings, loop_time() + PATIENCE_S
+        endings = self._problems.endings
+        until_s = loop_time() + PATIENCE_S
         while True:
             graph = WaitGraph(finder, endings, within)
             awaited, above = await paced(_starts(graph, run))
@@ -94,7 +95,9 @@ class Outlooks:
         same = await paced(_root_with(survey, root.ticks.key, root.ticks.last_ms))
         if same is None:
             return None, Remedy()
-        found, project, nodes = survey.group_of[same], job_of(root.ticks.key)[0], survey.graph.nodes
+        found = survey.group_of[same]
+        project = job_of(root.ticks.key)[0]
+        nodes = survey.graph.nodes
         below = await paced(open_below(survey.graph, found.roots))
         if found.closed and not graph.finder.is_dismissed(root.ticks.key, root.ticks.last_ms):
             own = [same]  # the command is for one root
@@ -108,7 +111,8 @@ class Outlooks:
 
 def _of_success(census: Census, run: Run, key: str, within: Reach, windows: JobWindows) -> Steps[OutlookView | None]:
     """Return what a success could hide: that its tick is stale, or that other ticks of its job are open."""
-    table, tick_ms = census.finder.table, run.scheduled_at_ms
+    table = census.finder.table
+    tick_ms = run.scheduled_at_ms
     if not within.has_job(table, key):
         return None
     causes = census.stale_by.items() if run.origin in TICK_ORIGINS and key in census.stale else ()
@@ -154,7 +158,8 @@ def _starts(graph: WaitGraph, run: Run) -> Steps[tuple[Sequence[int], Sequence[i
 
 def _own_node(graph: WaitGraph, finder: OpenTickFinder, run: Run) -> Sequence[int]:
     """Return the node of a run that has ended, if it stands for an open tick."""
-    table, tick_ms = finder.table, run.scheduled_at_ms
+    table = finder.table
+    tick_ms = run.scheduled_at_ms
     key = job_names.known_as(table, f"{run.project}/{run.job}", run.created_at_ms)
     newest = tick_run(table, *job_of(key), tick_ms) if run.origin in TICK_ORIGINS else None
     state = next((ticks.state for ticks in finder.ended(key) if ticks.first_ms <= tick_ms <= ticks.last_ms), None)

@@ -241,7 +241,8 @@ def ticks_view(table: Table, ranges: Iterable[Ticks], kind: str, days: JobWindow
     """Return ranges of one job as one entry."""
     found = list(ranges)
     last = max(found, key=lambda ticks: ticks.last_ms)
-    (project, job), first_ms = job_of(last.key), min(ticks.first_ms for ticks in found)
+    project, job = job_of(last.key)
+    first_ms = min(ticks.first_ms for ticks in found)
     return JobTicksView(
         project=project,
         namespace=namespace_of(table, (project, job)),

@@ -25,13 +25,16 @@ class Backfills:
     """The running backfills of one job."""
 
     def __init__(self, table: Table, timelines: Timelines, key: str) -> None:
-        self._table, self._timelines, self._job = table, timelines, job_of(key)
+        self._table = table
+        self._timelines = timelines
+        self._job = job_of(key)
         replays = ((table.rows.replays[one], at) for one, at in table.replaying.of_jobs.get(self._job, {}).items())
         self._parts = [(one, at) for one, at in replays if one.kind == "backfill" and not one.progress[at].exhausted]
 
     def latest_ms(self) -> int:
         """Return the latest tick that they run or may run, or NEVER."""
-        table, index = self._table, self._table.concurrency
+        table = self._table
+        index = self._table.concurrency
         runs = map(table.rows.runs.__getitem__, (*index.active(self._job), *index.held(self._job)))
         lasts = ((replay, at, replay.plan.jobs[at].stretches[-1][1]) for replay, at in self._parts)
         coming = (last_ms for replay, at, last_ms in lasts if is_wanted(table, replay, at, last_ms))

@@ -88,23 +88,29 @@ def remedy_of(
         only: the nodes that count, with at least one of its roots. None = all.
     """
     roots, below = ([each for each in some if only is None or each in only] for some in (group.roots, below))
-    graph, finder, remedy = survey.graph, survey.census.finder, Remedy()
+    graph = survey.graph
+    finder = survey.census.finder
+    remedy = Remedy()
     if group.closed:
         return (yield from _for_closed_roots(graph, [graph.nodes[number] for number in roots], below, windows))
     if graph.is_foreign(graph.nodes[roots[0]].ticks.key):
         return remedy
-    named, stopped, options = list[Ticks](), dict[str, None](), set[str]()
+    named = list[Ticks]()
+    stopped = dict[str, None]()
+    options = set[str]()
     starts: dict[int, Ticks] = {}
     lacks_files = False
     for place, number in enumerate((*roots, *below)):
         node = graph.nodes[number]
-        ticks, is_root = node.ticks, place < len(roots)
+        ticks = node.ticks
+        is_root = place < len(roots)
         stuck = is_stuck(ticks)
         replay = finder.replay_of(ticks) if is_root or stuck else None
         remedy.replay = remedy.replay or replay
         needs_run = stuck or (ticks.state is TickState.RUNNING and finder.tick(ticks).no_tick is not None)
         if node.kind is not None and needs_run and replay is None and (is_root or remedy.replay is None):
-            remedy.repairable, starts[number] = True, ticks
+            remedy.repairable = True
+            starts[number] = ticks
             named += [ticks] if ticks.state in _NAMED else []
             options.update(_options(finder, node))
             lacks_files = lacks_files or _lacks_files(finder, node)
@@ -194,7 +200,8 @@ def _complete(
     elif named:
         times = ((ticks.key, at_ms) for ticks in named for at_ms in finder.timelines.newest(ticks, NAMED_MAX)[::-1])
         options += starmap(_tick_option, times)
-        risk, first = "--tick runs work that may have been done or stopped on purpose", named[0]
+        risk = "--tick runs work that may have been done or stopped on purpose"
+        first = named[0]
         instead = f"use `{_import(first.key, first.first_ms, windows)}`" if first.state in _NO_RUN else "mark it"
         remedy.advice.append(f"{risk}; if its data is there, {instead} instead")
     if stopped:
@@ -220,7 +227,9 @@ def _add_resume(remedy: Remedy, table: Table, named: Sequence[Ticks]) -> Steps[N
 
 def _add_lost_inputs(remedy: Remedy, graph: WaitGraph, roots: Sequence[int], repaired: Container[str]) -> Steps[None]:
     """Name the inputs that have failed after the runs of the roots. repaired: the jobs at which the command begins."""
-    finder, dismissed, others = graph.finder, set[Ticks](), set[str]()
+    finder = graph.finder
+    dismissed = set[Ticks]()
+    others = set[str]()
     for number in roots:
         for ticks in graph.lost_inputs(number):
             times = finder.timelines.of(ticks.key).within(ticks.first_ms - 1, ticks.last_ms)
@@ -268,7 +277,9 @@ def _dismissed(finder: OpenTickFinder, roots: Sequence[Node]) -> Steps[list[Node
     """Return the roots that were dismissed, and that a repair runs if they are named."""
     found = []
     for node in roots:
-        key, tick_ms, (project, job) = node.ticks.key, node.ticks.last_ms, job_of(node.ticks.key)
+        key = node.ticks.key
+        tick_ms = node.ticks.last_ms
+        project, job = job_of(node.ticks.key)
         is_applied = job in finder.table.rows.jobs.get(project, ())
         if is_applied and finder.is_dismissed(key, tick_ms) and not finder.is_superseded(key, tick_ms):
             found.append(node)
@@ -278,7 +289,8 @@ def _dismissed(finder: OpenTickFinder, roots: Sequence[Node]) -> Steps[list[Node
 
 def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> Remedy:
     """Return what lets runs go on that wait for dismissed ticks."""
-    what, count = "the tick was dismissed; to go on without its data", sum(node.ticks.count for node in nodes)
+    what = "the tick was dismissed; to go on without its data"
+    count = sum(node.ticks.count for node in nodes)
     if count > 1:
         what = f"{count} ticks were dismissed; to go on without the data of the last"
     remedy = Remedy("prime repair", advice=[f"{what}: `{_give_up(max(nodes, key=_age), windows)}`"])
@@ -315,7 +327,8 @@ def _give_up(node: Node, windows: JobWindows) -> str:
 
 def _import(key: str, tick_ms: int, windows: JobWindows) -> str:
     """Return the command that gives a success to a tick without a run."""
-    (project, job), days = job_of(key), windows.span([key], tick_ms, tick_ms)
+    project, job = job_of(key)
+    days = windows.span([key], tick_ms, tick_ms)
     when = f"--day {days.first}" if days else f"--at {timestamp(tick_ms)}"
     return f"prime run import {job} --project {project} {when} --state success"
 
@@ -323,7 +336,9 @@ def _import(key: str, tick_ms: int, windows: JobWindows) -> str:
 def _for_closed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> Remedy:
     """Return what lets runs go on that wait for other closed ticks."""
     node = nodes[-1]
-    ticks, (project, job), give_up = node.ticks, job_of(node.ticks.key), _give_up(node, windows)
+    ticks = node.ticks
+    project, job = job_of(node.ticks.key)
+    give_up = _give_up(node, windows)
     if job not in finder.table.rows.jobs.get(project, ()):
         return Remedy(advice=[f"{job} is not applied: apply it again, or cancel the runs that wait for it"])
     if finder.is_superseded(ticks.key, ticks.last_ms):
@@ -349,12 +364,15 @@ def _warn_of_old_runs(remedy: Remedy, graph: WaitGraph, roots: Sequence[Node], b
 
     The graph lacks the runs of closed ticks, so the waits are followed in the table.
     """
-    table, old, seen = graph.finder.table, dict[str, str](), set[str]()
+    table = graph.finder.table
+    old = dict[str, str]()
+    seen = set[str]()
     line = [node.ticks for node in (*roots, *map(graph.nodes.__getitem__, below))]
     for ticks in line:  # grows in the loop
         for run_id in table.awaiting.waiters_within(job_of(ticks.key), ticks.first_ms - 1, ticks.last_ms):
             run = table.rows.runs[run_id]
-            key, needs = f"{run.project}/{run.job}", graph.finder.needs(run.project, run.job)
+            key = f"{run.project}/{run.job}"
+            needs = graph.finder.needs(run.project, run.job)
             if run.origin in TICK_ORIGINS and run_id not in seen and not graph.is_foreign(key):
                 seen.add(run_id)
                 line.append(one_tick(key, run.scheduled_at_ms, TickState.RUNNING))

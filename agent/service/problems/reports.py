@@ -63,16 +63,18 @@ class Reports:
     def __init__(
         self, durations: UsualDurations, changed: ChangedJobs, days: DataDayFinder, affected_by: AffectedBy
     ) -> None:
-        self._durations, self._changed, self._days, self._affected_by = durations, changed, days, affected_by
+        self._durations = durations
+        self._changed = changed
+        self._days = days
+        self._affected_by = affected_by
 
     async def of(self, survey: Survey, scope: Scope, only: str | None, limit: int) -> v.ProblemReport:
         """Return what is wrong with some jobs. only: the id of the one group to show. limit: of groups."""
-        census, listed = survey.census, LISTED if only is None else LISTED_OF_ONE
+        census = survey.census
+        listed = LISTED if only is None else LISTED_OF_ONE
         table = census.finder.table
-        open_ticks, stale_ticks = (
-            await self._chosen(census, census.open, scope),
-            await self._chosen(census, census.stale, scope),
-        )
+        open_ticks = await self._chosen(census, census.open, scope)
+        stale_ticks = await self._chosen(census, census.stale, scope)
         above = await paced(_nodes_above(survey, open_ticks, all_days=scope.days is None))
         groups = [group for group in await paced(_groups_of(survey, above)) if only is None or only in group.ids]
         stale = [
@@ -109,7 +111,8 @@ class Reports:
 
     async def _stale(self, census: Census, root: str, listed: int, scope: Scope) -> v.StaleGroupView:
         by_job = census.stale_by[root]
-        keys, shown = await paced(_stale_above(census.finder.table, by_job, scope)), heapq.nsmallest(listed, by_job)
+        keys = await paced(_stale_above(census.finder.table, by_job, scope))
+        shown = heapq.nsmallest(listed, by_job)
         windows = await self._days.of_jobs([root, *shown, *keys[:JOBS_MAX]])
         return await paced(_stale(census, root, keys, shown, scope, windows, listed))
 
@@ -127,7 +130,8 @@ class Reports:
     ) -> v.ProblemGroupView:
         graph = survey.graph
         below = await paced(open_below(graph, group.roots))
-        roots, blocks = await paced(_by_job(graph, group.roots)), await paced(_by_job(graph, below))
+        roots = await paced(_by_job(graph, group.roots))
+        blocks = await paced(_by_job(graph, below))
         newest = {key: numbers[-1] for key, numbers in (*roots.items(), *blocks.items())}
         deadlines = await paced(deadlines_of(graph, newest))
         first = heapq.nsmallest(listed, roots.values(), key=lambda numbers: _order(graph, numbers, above))
@@ -203,7 +207,8 @@ class Reports:
 
 def _ready_advice(ticks: Ticks, windows: JobWindows) -> str:
     """Return how to run the newest tick of a blocked job that reads no affected model."""
-    (project, job), data = job_of(ticks.key), windows.of(ticks.key, ticks.last_ms)
+    project, job = job_of(ticks.key)
+    data = windows.of(ticks.key, ticks.last_ms)
     when = f"--day {data.label}" if data and data.label == str(data.first) else f"--at {timestamp(ticks.last_ms)}"
     command = f"prime job run {job} {when} -p {project}"
     return f"{job} reads only complete tables: `{command}` runs it now, and the repair runs that day again"
@@ -278,7 +283,8 @@ def open_below(graph: WaitGraph, roots: Sequence[int]) -> Steps[list[int]]:
 
 def cause_of(graph: WaitGraph, number: int) -> Ending:
     """Return the cause of a root. For an unfinished run it has more details than that by which roots are grouped."""
-    node, cause = graph.nodes[number], graph.cause(number)
+    node = graph.nodes[number]
+    cause = graph.cause(number)
     run = graph.finder.table.rows.runs.get(node.run_id) if node.ticks.state in UNFINISHED else None
     if run is not None and node.kind is OpenKind.FAILED:
         return replace(cause, why=f"{cause.why} (the rest of its run goes on)")
@@ -338,7 +344,8 @@ def _order(graph: WaitGraph, numbers: Sequence[int], wanted: Container[int] | No
 
 
 def _deadline(graph: WaitGraph, deadline: Deadline, ends: ExpectedEnds, windows: JobWindows) -> v.DeadlineView:
-    end, (project, job) = ends.of_node[deadline.node], job_of(deadline.key)
+    end = ends.of_node[deadline.node]
+    project, job = job_of(deadline.key)
     for key, tick_ms in deadline.coming:
         end = ends.after(key, tick_ms, [end])
     return v.DeadlineView(
@@ -371,8 +378,10 @@ def _stale(
     census: Census, root: str, keys: Sequence[str], names: Sequence[str], scope: Scope, windows: JobWindows, listed: int
 ) -> Steps[v.StaleGroupView]:
     """Return a stale group. keys: the jobs that its command is for. names: those to list."""
-    table, by_job = census.finder.table, census.stale_by[root]
-    starts, whole = list(chain(census.marked(root), *map(by_job.__getitem__, keys))), len(keys) == len(by_job)
+    table = census.finder.table
+    by_job = census.stale_by[root]
+    starts = list(chain(census.marked(root), *map(by_job.__getitem__, keys)))
+    whole = len(keys) == len(by_job)
     project, job = job_of(root)
     shown = []
     for key in names:

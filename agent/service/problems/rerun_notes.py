@@ -27,7 +27,10 @@ class RerunNotes:
     """The notes. The request has been accepted by then, so no error here refuses it."""
 
     def __init__(self, context: Context, specs: RunSpecs, outlooks: Outlooks, problems: Problems) -> None:
-        self._context, self._specs, self._outlooks, self._problems = context, specs, outlooks, problems
+        self._context = context
+        self._specs = specs
+        self._outlooks = outlooks
+        self._problems = problems
 
     async def added_to(self, done: Accepted, rights: Rights, *, latest: bool = False) -> Accepted:
         """Return the result of a retry or clear with its notes. latest: its run has the applied job."""
@@ -45,7 +48,8 @@ class RerunNotes:
         """Return the result of a mark with the repair of bad data, if it has failed a successful run of a tick."""
         if before.state is not RunState.SUCCESS or before.origin not in TICK_ORIGINS:
             return done
-        project, job = before.project, as_named_now(self._context, before).job
+        project = before.project
+        job = as_named_now(self._context, before).job
         census = await self._problems.census(await self._problems.newest_index())
         ticks = below_mark(census, f"{project}/{job}")
         remedy = await paced(stale_remedy(census.finder, f"{job} --project {project}", ticks))

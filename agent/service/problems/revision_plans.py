@@ -26,8 +26,11 @@ async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes]
     It counts only the ticks of jobs within the reach, by the dependencies that are applied now.
     """
     planned = await asyncio.to_thread(terms_in, drafts)
-    table, read = catalog.table, catalog.readers().of_job
-    plan, links, together = DependencyPlanView([], []), TickLinks(table, read), dict[str, Ranges]()
+    table = catalog.table
+    read = catalog.readers().of_job
+    plan = DependencyPlanView([], [])
+    links = TickLinks(table, read)
+    together = dict[str, Ranges]()
     examination = Examination(table, read, table.rows.results_count)
     for name, terms in planned.items():
         key = key_of(project, name)

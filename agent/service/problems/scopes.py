@@ -62,7 +62,8 @@ def selection(
 
 def _period(starts: Sequence[Ticks], windows: JobWindows) -> Sequence[str]:
     """Return the options for the time of some ticks: their days, unless these have other ticks too."""
-    first_ms, last_ms = min(ticks.first_ms for ticks in starts), max(ticks.last_ms for ticks in starts)
+    first_ms = min(ticks.first_ms for ticks in starts)
+    last_ms = max(ticks.last_ms for ticks in starts)
     days = windows.span({ticks.key for ticks in starts}, first_ms, last_ms)
     return _options(days) if days else ("--since", timestamp(first_ms), "--until", timestamp(last_ms))
 

@@ -45,7 +45,8 @@ class Census:
 
     def revision(self, root: str) -> int | None:
         """Return the revision of a root if that is why its own ticks are stale, else None."""
-        table, own = self.finder.table, self.stale_by[root].get(root)
+        table = self.finder.table
+        own = self.stale_by[root].get(root)
         former = table.rows.records[root].revisions if own and root in table.rows.records else ()
         if not (own and former):
             return None
@@ -125,7 +126,8 @@ def stale_id(root: str) -> str:
 
 def take_census(finder: OpenTickFinder, index: int) -> Steps[Census]:
     """Return the open and the stale ticks of all jobs."""
-    census, table = Census(finder, index, {}, {}, {}), finder.table
+    census = Census(finder, index, {}, {}, {})
+    table = finder.table
     for key, record in list(table.rows.records.items()):
         project, job = job_of(key)
         for tick in map(finder.tick, finder.going(key)):
@@ -148,7 +150,8 @@ def part_of(census: Census, within: Reach) -> Steps[Census]:
     """Return the part of a census that is within a reach, without `kinds`."""
     if within.everywhere:
         return census
-    table, part = census.finder.table, Census(census.finder, census.index, {}, {}, {})
+    table = census.finder.table
+    part = Census(census.finder, census.index, {}, {}, {})
     for key, open_ticks in census.open.items():
         if within.has_job(table, key):
             part.open[key] = open_ticks
@@ -180,9 +183,11 @@ def follow(
 
 def group(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Group], dict[int, Group]]]:
     """Return the groups of some roots, by id and by root. A foreign job shares no group with another job."""
-    lines, heads = [], []
+    lines = []
+    heads = []
     for number in roots:
-        node, cause = graph.nodes[number], graph.cause(number)
+        node = graph.nodes[number]
+        cause = graph.cause(number)
         lines.append((job_of(node.ticks.key)[1], cause.output if cause.explains else cause.how))
         how = node.ticks.key if graph.is_foreign(node.ticks.key) else cause.how if cause.explains else ""
         heads.append((kind_of(node), node.kind is None and is_stuck(node.ticks), how))
@@ -194,7 +199,8 @@ def group(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Group], d
     for number, head, pattern in zip(roots, heads, patterns, strict=True):
         if (head, pattern) not in ids:
             ids[head, pattern] = id_of(*map(str, head), *pattern)
-        by_cause, repair = ids[head, pattern], _repair_of(graph, graph.nodes[number])
+        by_cause = ids[head, pattern]
+        repair = _repair_of(graph, graph.nodes[number])
         own_id = by_cause if repair is None else id_of(OpenKind.REPAIRING, repair)
         found = groups.get(own_id)
         if found is None:
@@ -214,7 +220,8 @@ def group(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Group], d
 
 def _repair_of(graph: WaitGraph, node: Node) -> str | None:
     """Return the repair or replay that runs an open root again, or has yet to come to it."""
-    ticks, finder = node.ticks, graph.finder
+    ticks = node.ticks
+    finder = graph.finder
     is_due = node.kind is OpenKind.REPAIRING or (node.kind is not None and is_stuck(ticks))
     found = finder.replay_of(ticks) if is_due and not graph.is_foreign(ticks.key) else None
     return found if found and finder.replay_of(one_tick(ticks.key, ticks.first_ms, ticks.state)) == found else None

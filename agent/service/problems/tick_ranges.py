@@ -63,7 +63,8 @@ class Timelines:
 
     def _source(self, key: str) -> Timeline | Timetable:
         """Return a job's timetable if it has never had another, else its timeline. The first is much cheaper."""
-        row, record = self._table.rows.schedules.get(key), self._table.rows.records.get(key)
+        row = self._table.rows.schedules.get(key)
+        record = self._table.rows.records.get(key)
         plain = row is not None and record is not None and not record.periods and row.terms.timetable.interval
         return row.terms.timetable if row is not None and plain else self.of(key)
 
@@ -74,7 +75,8 @@ class Timelines:
 
     def cut(self, ticks: Ticks, first_ms: int, last_ms: int) -> Ticks | None:
         """Return those of some ticks that are from one time to another, or None."""
-        first_ms, last_ms = max(first_ms, ticks.first_ms), min(last_ms, ticks.last_ms)
+        first_ms = max(first_ms, ticks.first_ms)
+        last_ms = min(last_ms, ticks.last_ms)
         if (first_ms, last_ms) == (ticks.first_ms, ticks.last_ms):
             return ticks
         return self.within(ticks.key, first_ms - 1, last_ms, ticks.state)

@@ -91,7 +91,10 @@ class WaitGraph:
         self, finder: OpenTickFinder, endings: Endings, reach: Reach = UNLIMITED, apart: int = APART_MAX
     ) -> None:
         """Create an empty graph. apart: how many ticks of a range get a node of their own."""
-        self.finder, self._endings, self.reach, self._apart = finder, endings, reach, apart
+        self.finder = finder
+        self._endings = endings
+        self.reach = reach
+        self._apart = apart
         self.nodes: list[Node] = []
         self.below: dict[int, list[int]] = {}
         self.unread: dict[EndedRun, int] = {}
@@ -163,7 +166,8 @@ class WaitGraph:
     def cause(self, number: int) -> Ending:
         """Return why a root has no success."""
         node = self.nodes[number]
-        state, ending = node.ticks.state, node.ending
+        state = node.ticks.state
+        ending = node.ending
         if self.is_foreign(node.ticks.key):
             why = ask_owner(self.finder.table, job_of(node.ticks.key))
         elif state in UNFINISHED:
@@ -185,7 +189,8 @@ class WaitGraph:
 
     def lost_inputs(self, number: int) -> Iterator[Ticks]:
         """Yield the ticks that the run of a root has read, and that have failed since. They hold up a new run."""
-        node, table = self.nodes[number], self.finder.table
+        node = self.nodes[number]
+        table = self.finder.table
         for name, first_ms, last_ms in node.ending.inputs if node.ending is not None else ():
             key = job_names.meant(table, name)
             if self.is_foreign(key) or job_of(key) not in job_links.upstreams(table, job_of(node.ticks.key)):
@@ -193,7 +198,8 @@ class WaitGraph:
             for ticks in self.finder.unsuccessful(key, first_ms, last_ms):
                 if ticks.state in _WITH_RUN and not self._is_rebuilt(ticks):
                     yield ticks
-        key, tick_ms = node.ticks.key, node.ticks.first_ms
+        key = node.ticks.key
+        tick_ms = node.ticks.first_ms
         previous_ms = self.finder.timelines.of(key).previous_ms(tick_ms) if is_needed(table, key) else None
         before = None if previous_ms is None else tick_before(table, *job_of(key), tick_ms, previous_ms)
         if before is not None and not before.done and before.state in _WITH_RUN:
@@ -281,11 +287,14 @@ class WaitGraph:
 
     def _split(self, ticks: Ticks, kind: OpenKind | None, *, older: bool) -> list[int]:
         """Add nodes for a range, oldest first: one for each of its newest ticks, if these can differ in their cause."""
-        key, state, timelines = ticks.key, ticks.state, self.finder.timelines
+        key = ticks.key
+        state = ticks.state
+        timelines = self.finder.timelines
         if (state not in _WITH_RUN and state not in _HELD_UP) or self.is_foreign(key):
             return [self._add(Node(ticks, kind, older=older))]
         times = timelines.newest(ticks, self._apart + 1) or (ticks.last_ms,)
-        numbers, ending = [], None
+        numbers = []
+        ending = None
         for place, tick_ms in enumerate(times):
             own = one_tick(key, tick_ms, state)
             if place == len(times) - 1:
@@ -297,7 +306,8 @@ class WaitGraph:
 
     def _ending(self, ticks: Ticks, place: int) -> tuple[str, Ending | None, EndedRun]:
         """Return the id of the last tick's run, its ending if that is read, and the name under which it is read."""
-        table, job = self.finder.table, job_of(ticks.key)
+        table = self.finder.table
+        job = job_of(ticks.key)
         run_id, _state = tick_run(table, *job, ticks.last_ms) or ("", None)
         row = table.rows.finished.get(run_id)
         run: EndedRun = (*job, ticks.last_ms, ENDED_AS[ticks.state]) if row is None else (run_id, row.finished_at_ms)
@@ -338,7 +348,8 @@ class WaitGraph:
         They are those of upstream jobs and sources since the tick before, and later ones of builds. Without any it is
         the newest earlier one, as for a long window, or in the job's own past.
         """
-        table, after_ms = self.finder.table, self.finder.timelines.before_ms(ticks.key, ticks.first_ms)
+        table = self.finder.table
+        after_ms = self.finder.timelines.before_ms(ticks.key, ticks.first_ms)
         earlier: list[int] = []
         for job in job_links.across_builds(table, job_of(ticks.key), job_links.upstreams):
             until_ms = self.finder.now_ms if job_links.may_be_build(table, job) else ticks.last_ms
@@ -351,7 +362,8 @@ class WaitGraph:
 
     def _ahead(self, ticks: Ticks, before: Ticks) -> Iterator[int]:
         """Yield the open nodes for which ticks behind a stopped catch-up will wait. before: where it has stopped."""
-        table, run = self.finder.table, self.finder.tick(before).run
+        table = self.finder.table
+        run = self.finder.tick(before).run
         if before.key != ticks.key:
             yield from self._awaited_later(ticks, followed_jobs(table, ticks.key)[0], 0)
         elif run is not None:  # later runs have the same dependencies, and a window of about the same length
@@ -363,7 +375,8 @@ class WaitGraph:
         """Yield the open nodes of a job that some ticks will await. back_ms: how far their window reaches back."""
         numbers = () if self.is_foreign(key) else self.of_job(key)
         for number in _last_up_to(self.nodes, numbers, ticks.last_ms):
-            at_ms, timelines = min(self._last_ms(number), ticks.last_ms), self.finder.timelines
+            at_ms = min(self._last_ms(number), ticks.last_ms)
+            timelines = self.finder.timelines
             reader_ms = max(ticks.first_ms, timelines.next_ms(ticks.key, at_ms - 1))
             if reader_ms < timelines.next_ms(key, at_ms + back_ms):
                 yield number
@@ -374,7 +387,9 @@ class WaitGraph:
 
     def _ended_for(self, node: Node, ending: Ending) -> Iterator[Ticks]:
         """Yield the ticks for which a run has ended as upstream_failed, as far as they still have no success."""
-        table, key, tick_ms = self.finder.table, node.ticks.key, node.ticks.first_ms
+        table = self.finder.table
+        key = node.ticks.key
+        tick_ms = node.ticks.first_ms
         if ending.previous_ms is not None:
             before = tick_before(table, *job_of(key), tick_ms, min(ending.previous_ms, tick_ms - 1))
             if before is not None and not before.done:

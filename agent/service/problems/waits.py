@@ -71,10 +71,12 @@ def strict_gates(run: Run) -> Iterator[GatePlan]:
 
 
 def _at_gate(table: Table, plan: GatePlan) -> Iterator[Ticks]:
-    key, ticks = f"{plan.project}/{plan.job}", counted_ticks(table, plan)
+    key = f"{plan.project}/{plan.job}"
+    ticks = counted_ticks(table, plan)
     if not ticks:
         return
-    record, row = table.rows.records.get(key), table.rows.schedules.get(key)
+    record = table.rows.records.get(key)
+    row = table.rows.schedules.get(key)
     lenient = plan.rule not in (TriggerRule.ALL_SUCCESS, TriggerRule.NONE_FAILED)
     may_open = lenient and decide(plan.rule, awaited_tick_states(table, plan)) is Decision.WAIT
     as_recorded = not lenient and row is not None and not supersedes(table, plan)

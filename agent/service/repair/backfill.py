@@ -20,7 +20,10 @@ from agent.util.text import listed
 
 async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, reach: Reach) -> Selection:
     """Return what a backfill selects. reach: the jobs that may run. Raises Refusal, BlobError."""
-    table, choice, days, readable = catalog.table, request.choice, request.backfill, Reach.of(request.rights)
+    table = catalog.table
+    choice = request.choice
+    days = request.backfill
+    readable = Reach.of(request.rights)
     assert days is not None
     if days.first > days.last:
         raise Refusal("invalid", f"the first day {days.first} is after the last day {days.last}", 422)
@@ -62,7 +65,8 @@ class _DayTicks:
                 self.lacking["no tick is due yet"].append(key)
             return [] if latest_ms is None else [(latest_ms, latest_ms)]
         start_ms, end_ms = windows.period(self.days.first, self.days.last)
-        first_ms, last_ms = timeline.next_ms(-1), timeline.latest_ms(self.now_ms)
+        first_ms = timeline.next_ms(-1)
+        last_ms = timeline.latest_ms(self.now_ms)
         if first_ms is not None and _begins_later(windows, first_ms, start_ms, self.days.first):
             what = f"the days before {windows.days(first_ms)[0]} have no ticks; set an earlier schedule.start_date"
             self.lacking[what].append(key)

@@ -22,7 +22,8 @@ HELD_UP: Final = UNDER_WAY | {TickState.BLOCKED, TickState.UPSTREAM_FAILED, Tick
 
 def tick_for_readers(finder: OpenTickFinder, key: JobKey, *, repeats: bool) -> int | None:
     """Return the newest due tick of an enabled build, if no schedule runs it. repeats: also if it has had a run."""
-    table, text = finder.table, "/".join(key)
+    table = finder.table
+    text = "/".join(key)
     if not (job_links.may_be_build(table, key) and table.rows.schedules[text].runs):
         return None
     tick_ms = finder.timelines.of(text).latest_ms(finder.now_ms)

@@ -84,9 +84,13 @@ class Exclusions:
     """Decides the ticks of one plan. Each must come after those that it awaits."""
 
     def __init__(self, finder: OpenTickFinder, plan: RepairPlan, selection: Selection, rules: Rules) -> None:
-        self._finder, self._table, self._plan = finder, finder.table, plan
-        self._selection, self._rules = selection, rules
-        self._next_ms, self._last_replayed = cache(self._later_result_ms), cache(self._last_of_replays)
+        self._finder = finder
+        self._table = finder.table
+        self._plan = plan
+        self._selection = selection
+        self._rules = rules
+        self._next_ms = cache(self._later_result_ms)
+        self._last_replayed = cache(self._last_of_replays)
 
     def decide(self, case: Candidate, *, again: bool) -> None:
         """Leave a tick out if there is a reason. again: a task that has succeeded would run again."""
@@ -114,14 +118,16 @@ class Exclusions:
 
     def follows(self, tick: PlannedTick) -> bool:
         """Return whether `schedule.after` makes a tick without a run due, once the followed one has succeeded."""
-        row, record = self._table.rows.schedules["/".join(tick.key)], self._table.rows.records["/".join(tick.key)]
+        row = self._table.rows.schedules["/".join(tick.key)]
+        record = self._table.rows.records["/".join(tick.key)]
         if not row.terms.after or stopped(row) is TickState.DISABLED:
             return False
         return tick.tick_ms > record.begun_ms and record.states.at(tick.tick_ms) in WITHOUT_RUN - {TickState.DUE}
 
     def _hold(self, case: Candidate, *, could_begin: bool) -> None:
         """Keep a left-out tick from starting by itself when its inputs succeed, if its run would do harm."""
-        tick, run = case.tick, case.unfinished
+        tick = case.tick
+        run = case.unfinished
         decides = self._rules.retried is None and self._is_own(tick.key)
         if run is None:
             tick.hold = Hold.WITHHOLD if decides and self.follows(tick) else None
@@ -139,7 +145,8 @@ class Exclusions:
 
         Those with a waiting run get one too, unless the job is a build.
         """
-        needed, built = set[tuple[JobKey, int]](), set[JobKey]()
+        needed = set[tuple[JobKey, int]]()
+        built = set[JobKey]()
         for job in reversed([*self._plan.jobs.values()]):
             if job.latest and job.key not in built:
                 self._spare_unread(job)
@@ -174,7 +181,8 @@ class Exclusions:
 
     def _taken(self, case: Candidate) -> Reason | None:
         """Return the replay, repair or run that has a tick."""
-        tick, run = case.tick, case.unfinished
+        tick = case.tick
+        run = case.unfinished
         other = next(self._replays_with(tick, run), None)
         if other is not None:
             if self._is_own(tick.key) and (tick.is_open or self.is_renewed(tick)):
@@ -198,7 +206,8 @@ class Exclusions:
 
     def _is_stalled(self, case: Candidate, *, lacking: bool) -> bool:
         """Return whether the other work that has a tick has failed, or waits for an input that nothing runs."""
-        tick, run = case.tick, case.unfinished
+        tick = case.tick
+        run = case.unfinished
         if run is None:
             return lacking or any(map(self._stands_still, self._replays_with(tick, None)))
         if not run.only_waits:
@@ -227,7 +236,8 @@ class Exclusions:
 
     def _needs_no_repair(self, case: Candidate) -> Reason | None:
         """Return why a tick whose run could begin gets its result without the repair."""
-        tick, run = case.tick, case.unfinished
+        tick = case.tick
+        run = case.unfinished
         if self._rules.retried is not None and self._follows_retry(case):
             return LeftOut.RUNNING, "it follows the retry by itself"
         if self.is_renewed(tick):
@@ -280,7 +290,8 @@ class Exclusions:
 
     def _danger(self, case: Candidate, *, again: bool) -> Reason | None:
         """Return how a run could damage data, with all that the operator must add to run it anyway."""
-        job, tick = case.job, case.tick
+        job = case.job
+        tick = case.tick
         older = self._is_older(job, tick)
         if older and job.latest:
             return LeftOut.SUPERSEDED, "a later tick has run or is next, and the job needs only its latest one"
@@ -353,7 +364,8 @@ class Exclusions:
 
     def _lacking(self, case: Candidate) -> Reason | None:
         """Return the input that keeps a run from beginning, even if all planned and unfinished ticks succeed."""
-        tick, text = case.tick, "/".join(case.tick.key)
+        tick = case.tick
+        text = "/".join(case.tick.key)
         missing = next(filter(None, map(self._shut_by, case.above.needs)), None) or self._unbuilt(case)
         if missing is None and past.is_needed(self._table, text):
             previous_ms = self._finder.timelines.of(text).previous_ms(tick.tick_ms)
@@ -366,7 +378,9 @@ class Exclusions:
 
     def _unbuilt(self, case: Candidate) -> Tick | None:
         """Return the tick of a build that would have to run again before a tick, and does not."""
-        reader, rebuilt, outdated = case.above.reader, {each.key for each in case.tick.builds}, []
+        reader = case.above.reader
+        rebuilt = {each.key for each in case.tick.builds}
+        outdated = []
         for key, build in (each for each in reader.upwards if each[0] not in rebuilt):
             timeline = build.own.timeline
             due_ms = timeline.latest_ms(self._finder.now_ms)
@@ -383,7 +397,8 @@ class Exclusions:
 
     def _shut_by(self, gate: GatePlan) -> Tick | None:
         """Return an awaited tick because of which a gate cannot open, or None."""
-        key, stood_for_ms = (gate.project, gate.job), self._stood_for_ms(gate)
+        key = (gate.project, gate.job)
+        stood_for_ms = self._stood_for_ms(gate)
         rest = tuple(at for at in gate.ticks_ms if at >= stood_for_ms and not self._may_succeed(*key, at))
         states = awaited_tick_states(self._table, replace(gate, ticks_ms=rest))
         if len(rest) < len(gate.ticks_ms):
@@ -448,7 +463,8 @@ class Exclusions:
     def _advice(self, tick: PlannedTick, missing: Tick) -> str:
         """Return why an input of a tick gets no fresh data, and what to do."""
         project, job, tick_ms = missing
-        key, what = f"{project}/{job}", self._name(tick, missing)
+        key = f"{project}/{job}"
+        what = self._name(tick, missing)
         if not self._is_own((project, job)):
             return f"{what} is not repaired with it; {ask_owner(self._table, (project, job))}"
         if self._finder.is_superseded(key, tick_ms):

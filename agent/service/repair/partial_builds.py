@@ -49,11 +49,9 @@ def nodes_to_run(old: Graph, new: Graph, state: Callable[[Model | Node], str], t
 
     state: returns the letter of a node in the failed run. touched: the nodes that a selection has run since.
     """
-    before, above, below = (
-        {one.id: one for one in _nodes(old)},
-        dict[str, list[str]](),
-        defaultdict[str, list[str]](list),
-    )
+    before = {one.id: one for one in _nodes(old)}
+    above = dict[str, list[str]]()
+    below = defaultdict[str, list[str]](list)
     for model in new.models:
         above[model.table.lower()] = _inputs(model)
         for table in _inputs(model):
@@ -90,7 +88,9 @@ class PartialBuilds:
     """Compares a failed dbt run with its job as it is now, and with what has run since."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._catalog, self._queries = context, catalog, Queries(context)
+        self._context = context
+        self._catalog = catalog
+        self._queries = Queries(context)
         self._listings = Listings(context, catalog)
         self._outcomes = Outcomes(context, self._listings)
 

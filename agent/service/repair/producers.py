@@ -35,7 +35,8 @@ class Producers:
     """The successful ticks whose gone values the plans of one request need."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._catalog = context, catalog
+        self._context = context
+        self._catalog = catalog
         self._seen: set[NamedTick] = set()
         self._read: set[tuple[NamedTick, str]] = set()  # each with the namespace of its reader
         self._gone: dict[NamedTick, tuple[Run, str]] = {}
@@ -50,7 +51,8 @@ class Producers:
             for project, job, tick_ms in self._gone if rules.stale else ():
                 selection.named.setdefault((project, job), set()).add(tick_ms)
                 selection.gone.add(((project, job), tick_ms))
-            plan, known = await make(), len(self._gone)
+            plan = await make()
+            known = len(self._gone)
             async for job_plan in in_slices([*plan.jobs.values()]):
                 await self._examine(plan, job_plan)
             if rules.stale and len(self._gone) == known:
@@ -102,13 +104,16 @@ class Producers:
             return (_tick_of(held), held.namespace) in self._read and _tick_of(held) not in self._gone
 
         first_ms = min((held.tick_ms for held in filter(is_read, values.local.stored)), default=0)
-        of_runs, least, most = Counter[tuple[tuple[str, str], str]](), 0, 0
+        of_runs = Counter[tuple[tuple[str, str], str]]()
+        least = 0
+        most = 0
         for held in values.local.stored:
             of_runs[(held.project, held.job), held.run] += held.size
         for key, size in {key: size for (key, _run), size in reversed(of_runs.most_common())}.items():
             ticks = plan.jobs[key].ticks.values() if key in plan.jobs else ()
             if earlier := sum(tick.runs and tick.tick_ms < first_ms for tick in ticks):
-                least, most = least + min(earlier, parallel) * size, most + parallel * size
+                least = least + min(earlier, parallel) * size
+                most = most + parallel * size
         # The displaced ticks run too, and fill all places.
         for held in (
             await values.local.displaced(most, is_read)
@@ -129,7 +134,8 @@ class Producers:
 
     async def _notes_on_steps(self, plan: RepairPlan) -> AsyncIterator[str]:
         """Yield a note for each cause for which successful steps must run again."""
-        earlier, by_cause = EarlierRuns(self._context, self._catalog), dict[str, list[str]]()
+        earlier = EarlierRuns(self._context, self._catalog)
+        by_cause = dict[str, list[str]]()
         for job in plan.jobs.values():
             if job.prepared is None or len(wanted_in(job.prepared.bundle)) < 2:
                 continue

@@ -160,7 +160,9 @@ def select(
         matching: the ticks of the problems that have its text; None = it has none.
         role: what the caller needs for the jobs that run.
     """
-    readable, reach, choice = Reach.of(request.rights), Reach.of(request.rights, role), request.choice
+    readable = Reach.of(request.rights)
+    reach = Reach.of(request.rights, role)
+    choice = request.choice
     readable.require_namespace(table, choice.project, choice.namespace)
     period = (
         NEVER if request.since_ms is None else request.since_ms,

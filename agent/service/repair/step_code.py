@@ -34,13 +34,15 @@ def changed_functions(
         old, new: the Python files, by their paths.
         paths: all files and folders that differ.
     """
-    before, after = _Version(old), _Version(new)
+    before = _Version(old)
+    after = _Version(new)
     of_code = {str(one) for path in (*old, *new) for one in (path, *PurePosixPath(path).parents)}
     data = {PurePosixPath(path).name for path in {*paths} - of_code}
 
     def has_changed(function: str) -> bool:
         try:
-            was, now = before.code_of(function), after.code_of(function)
+            was = before.code_of(function)
+            now = after.code_of(function)
             return [*map(ast.dump, was)] != [*map(ast.dump, now)] or not data.isdisjoint(_named_files(now))
         except (SyntaxError, ValueError, RecursionError, MemoryError):  # such as the syntax of a newer Python
             return old != new
@@ -52,7 +54,8 @@ class _Version:
     """The Python files of one version of a job. Its methods raise what `ast.parse` does."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
-        self._files, self._statements = files, cache(self._parse)
+        self._files = files
+        self._statements = cache(self._parse)
 
     def code_of(self, function: str) -> list[ast.stmt]:
         """Return the statements on which the result of a function depends."""
@@ -106,7 +109,8 @@ def _needed(statements: list[_Statement], name: str) -> list[ast.stmt]:
     for statement in statements:
         for one in statement.sets:
             setting.setdefault(one, []).append(statement)
-    line, found = [name, _ANY], set[ast.stmt]()
+    line = [name, _ANY]
+    found = set[ast.stmt]()
     for one in line:  # grows in the loop
         for statement in setting.pop(one, ()):
             found.add(statement.node)

@@ -26,7 +26,8 @@ _TRIED: Final = WROTE | {
 
 async def inputs_at(table: Table, upstreams: Upstreams, tick_ms: int, *, backfill: bool) -> TickInputs:
     """Return the inputs of a tick. Raises Refusal, ValueError."""
-    reader, gates = upstreams.reader, await gates_at(upstreams, moment(tick_ms), strict=False, scheduled=True)
+    reader = upstreams.reader
+    gates = await gates_at(upstreams, moment(tick_ms), strict=False, scheduled=True)
     of_jobs = [gate for gate in gates if gate.kind is GateKind.TICKS]
     if sum(len(gate.ticks_ms) for gate in of_jobs) > INLINE_TICKS_MAX:
         found = await asyncio.to_thread(reads, reader, tick_ms, TICKS_MAX)

@@ -40,7 +40,8 @@ def jobs_in_repair(table: Table) -> set[JobKey]:
 
 def _unfinished(table: Table, days: Backfill | None) -> list[list[Replay]]:
     """Return the parts of each unfinished repair, or of each unfinished backfill of these days."""
-    wanted, found = days and (days.first.isoformat(), days.last.isoformat()), {}
+    wanted = days and (days.first.isoformat(), days.last.isoformat())
+    found = {}
     for replay in table.rows.replays.values():
         if replay.final or (terms := replay.plan.repair) is None:
             continue

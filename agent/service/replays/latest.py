@@ -47,11 +47,14 @@ class LatestJobs:
     """The comparison of replays with the applied jobs."""
 
     def __init__(self, context: Context, catalog: Catalog, runs: Runs) -> None:
-        self._context, self._catalog, self._runs = context, catalog, runs
+        self._context = context
+        self._catalog = catalog
+        self._runs = runs
 
     async def changed(self, parts: Sequence[Replay], reach: Reach) -> list[ChangedJob]:
         """Return the applied jobs within a reach that differ from those of some replays. Raises Refusal("gone")."""
-        scope, found = cache(self._runs.scope), []
+        scope = cache(self._runs.scope)
+        found = []
         async for replay, position in in_slices((one, at) for one in parts for at in range(len(one.plan.jobs))):
             job = replay.plan.jobs[position]
             row = self._catalog.applied(job.project, job.job)
@@ -70,9 +73,13 @@ class LatestJobs:
 
     async def renewed(self, changed: Sequence[ChangedJob], caller: Caller) -> tuple[ReplayJob, ...]:
         """Return `ResumeReplay.latest`, and store what its runs need. Raises Refusal."""
-        context, scope, jobs, contents = self._context, cache(self._runs.scope), [], []
+        context = self._context
+        scope = cache(self._runs.scope)
+        jobs = []
+        contents = []
         for each in changed:
-            plan, job = each.replay.plan, each.replay.plan.jobs[each.position]
+            plan = each.replay.plan
+            job = each.replay.plan.jobs[each.position]
             with naming_job(job.project, job.job):
                 prepared = await self._prepared(each, scope, caller)
                 _check_same_plan(each, prepared.bundle)
@@ -90,9 +97,11 @@ class LatestJobs:
 
     async def _prepared(self, changed: ChangedJob, scope: Callable[[str, str], Scope], caller: Caller) -> Prepared:
         """Prepare the applied job. A plain replay keeps the config and the params of its request."""
-        own, job = changed.bundle, changed.replay.plan.jobs[changed.position]
+        own = changed.bundle
+        job = changed.replay.plan.jobs[changed.position]
         row = self._catalog.job(job.project, job.job)
-        blob, within = await self._catalog.job_blob(row), scope(job.project, row.namespace)
+        blob = await self._catalog.job_blob(row)
+        within = scope(job.project, row.namespace)
         if changed.replay.plan.repair is not None:
             return await self._runs.prepare_scheduled(within, blob)
         set_params = {name: value for name, value in own.params.items() if value != own.job.params[name].default}

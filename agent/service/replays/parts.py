@@ -85,7 +85,8 @@ class ReplayParts:
         def day_of(run: Run) -> str | None:
             return data.label if (data := days.of(f"{run.project}/{run.job}", run.scheduled_at_ms)) else None
 
-        parts, others = parts_of(self._table, replay), "it also has jobs of other namespaces"
+        parts = parts_of(self._table, replay)
+        others = "it also has jobs of other namespaces"
         runs = [run for part in parts for run in self.unfinished(part, reach)]
         asking = [run for run in runs if run.id in self._table.asking]
         if asking and self._table.rows.pause is None:

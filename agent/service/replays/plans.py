@@ -108,7 +108,9 @@ class ReplayPlans:
     """Makes plans and dry runs of replays."""
 
     def __init__(self, context: Context, catalog: Catalog, runs: Runs) -> None:
-        self._context, self._catalog, self._runs = context, catalog, runs
+        self._context = context
+        self._catalog = catalog
+        self._runs = runs
 
     async def draft(self, request: ReplayRequest, rights: Rights) -> ReplayDraft:
         """Make a plan and check each job for its first tick by a trial. Raises Refusal like `Replays.create`.
@@ -145,12 +147,14 @@ class ReplayPlans:
 
     def _notes_on_past(self, prepared: Prepared, at: datetime) -> Iterator[str]:
         """Yield a hint if the run of the replay's first tick would wait for a run that has failed."""
-        table, bundle = self._context.replica.table, prepared.bundle
+        table = self._context.replica.table
+        bundle = prepared.bundle
         tick = (bundle.project, bundle.job.name, milliseconds(at))
         before = tick_before(table, *tick, previous_ms(table, *tick))
         if _depends_on_past(prepared) and before is not None and before.state in ENDED_AS and not before.done:
             run = f"run {before.run_id}" if before.run_id else "the run"
-            when, state = text_of(moment(before.tick_ms)), ENDED_AS[before.state]
+            when = text_of(moment(before.tick_ms))
+            state = ENDED_AS[before.state]
             yield f"its first run waits for {run} of {when}, which ended as {state}; begin with that tick"
 
     async def _check_gates(self, draft: ReplayDraft, at: datetime) -> None:
@@ -173,7 +177,8 @@ class ReplayPlans:
 
         namespace_scope: returns the scope of a project's namespace. reach: it stops at other jobs, and names them.
         """
-        table, (requested,) = self._context.replica.table, draft.plan.jobs
+        table = self._context.replica.table
+        (requested,) = draft.plan.jobs
         key = (requested.project, requested.job)
         below = partial(job_links.downstreams, table)
         keys = reached(lambda job: [other for other in below(job) if reach.has_job(table, other)], key, JOBS_MAX)
@@ -226,7 +231,8 @@ class ReplayPlans:
         draft = await self.draft(request, rights)
         trial = _TickJudge(draft.plan)
         for position in range(len(draft.prepared)):
-            upstreams, ticks = await self._upstreams(draft, position), ticks_after(draft.plan, position, None)
+            upstreams = await self._upstreams(draft, position)
+            ticks = ticks_after(draft.plan, position, None)
             while trial.left and (batch := await asyncio.to_thread(_next_ticks, upstreams, ticks, trial.left)):
                 async for tick in in_slices(batch):
                     trial.judge(self._context.replica.table, position, tick)
@@ -297,7 +303,8 @@ def _requested_job(request: ReplayRequest, bundle: Bundle, now: datetime) -> tup
 
 def _add_job(plan: ReplayPlan, added: ReplayJob) -> tuple[ReplayPlan, datetime | None]:
     """Add a job to a plan. Returns the plan and the job's first tick, None if it has none. Raises Refusal."""
-    position, ticks_left = len(plan.jobs), TICKS_MAX - plan.total
+    position = len(plan.jobs)
+    ticks_left = TICKS_MAX - plan.total
     plan = replace(plan, jobs=(*plan.jobs, added))
     ticks = list(islice(ticks_after(plan, position, None), ticks_left + 1))
     if len(ticks) > ticks_left:
@@ -382,7 +389,8 @@ class _TickJudge:
 
     def judge(self, table: Table, position: int, tick: TickGates) -> None:
         """Judge the next tick of a job."""
-        job, (tick_ms, window, gates) = self._plan.jobs[position], tick
+        job = self._plan.jobs[position]
+        tick_ms, window, gates = tick
         own = own_ticks(self._plan, position, gates)
         renewed = not self._planned_runs.isdisjoint(own)
         needed = position == 0 or bool(own)
@@ -394,7 +402,8 @@ class _TickJudge:
 
     def _note_missing(self, table: Table, position: int, gates: Sequence[GatePlan]) -> None:
         """Note ticks that a run would wait for although they have not succeeded and are not part of the replay."""
-        requested, job = self._plan.jobs[0], self._plan.jobs[position]
+        requested = self._plan.jobs[0]
+        job = self._plan.jobs[position]
         for gate in gates:
             self._awaited += len(gate.ticks_ms)
             upstream = self._plan.position(gate.project, gate.job)

@@ -182,7 +182,8 @@ class Replays:
 
         It has a job within the reach. If a replay of a repair has none, the first one with such a job stands for it.
         """
-        table, begin = self._context.replica.table, replay_id.lower()
+        table = self._context.replica.table
+        begin = replay_id.lower()
         rows = table.rows.replays
 
         def seen_as(row: Replay) -> Replay | None:
@@ -220,7 +221,8 @@ class Replays:
         self, replay_id: str, caller: Caller, *, assume_stopped: bool = False, why: str = ""
     ) -> AcceptedReplay:
         """Cancel a replay and its unfinished runs. It ends when they have ended."""
-        replay, context = self._to_change(replay_id, caller), self._context
+        replay = self._to_change(replay_id, caller)
+        context = self._context
         command = c.CancelReplay(
             context.now_ms(),
             replay.id,
@@ -246,7 +248,8 @@ class Replays:
 
         latest: with the jobs as they are applied now. Without it, a note names those that have changed.
         """
-        replay, context = self._to_change(replay_id, caller), self._context
+        replay = self._to_change(replay_id, caller)
+        context = self._context
         table = context.replica.table
         for job in (job for part in parts_of(table, replay) for job in part.plan.jobs):  # one may have moved since
             refuse_foreign_names(table, job.project, [job.job], caller.rights, Role.OPERATOR)

@@ -82,7 +82,8 @@ def past_period_of(
     spec = job.schedule if job.schedule.interval else timeline.parts[-1].spec
     starts = [schedule_dates(each)[0] for each in (spec, *(part.spec for part in timeline.parts))]
     start = None if None in starts else min(filter(None, starts))
-    end, last_tick = schedule_dates(spec)[1], None
+    end = schedule_dates(spec)[1]
+    last_tick = None
     if job.schedule.interval and end is not None:
         last_tick = max(schedule_bounds(job)[1] or end, moment(timeline.latest_ms(END_MS) or 0))
     first, last = _checked_range(request, spec, start, end, last_tick, now)

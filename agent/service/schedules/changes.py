@@ -108,10 +108,12 @@ async def schedule_changes(
 def _change(
     table: Table, project: str, job: JobSpec, planned: Mapping[str, ScheduleTerms], now_ms: int
 ) -> _Change | None:
-    key, rows = key_of(project, job.name), table.rows
+    key = key_of(project, job.name)
+    rows = table.rows
     if key not in rows.records:  # it was renamed meanwhile
         return None
-    before, after = period_of(table, rows.schedules[key].terms), period_of(table, planned[key])
+    before = period_of(table, rows.schedules[key].terms)
+    after = period_of(table, planned[key])
     if before == after:
         return None
     terms = planned[key]
@@ -146,20 +148,25 @@ def _view(
     project: str, change: _Change, presets: Mapping[str, Mapping[str, str]], now_ms: int
 ) -> ScheduleChangeView | None:
     """Return what a change means; None = no tick up to the next one changes, and only dates do."""
-    old, later = change.old, change.later
+    old = change.old
+    later = change.later
     new = reaching_back((*old.cut(BEGINNING_MS, now_ms), *([] if later is None else [later])))
-    last_ms, first_ms = old.latest_ms(now_ms), new.next_ms(now_ms)
+    last_ms = old.latest_ms(now_ms)
+    first_ms = new.next_ms(now_ms)
     oldest_ms = old.next_ms(BEGINNING_MS)
     added_ms = now_ms if oldest_ms is None else min(now_ms, oldest_ms - 1)
     past = [(BEGINNING_MS, added_ms, "added"), *((one.after_ms, one.through_ms, "unfollowed") for one in change.left)]
     replays = [found for ticks in past if (found := _replay(project, change.job.name, new, *ticks)) is not None]
     if change.only_dates and first_ms == old.next_ms(now_ms) and not replays:
         return None
-    window, seam, (job, spec) = None, "", _window_of(change.job, presets)
+    window = None
+    seam = ""
+    job, spec = _window_of(change.job, presets)
     if later is not None and first_ms is not None and not is_incremental(job, spec):
         seam = "" if last_ms is None else _seam(job, spec, last_ms, later.before_ms(first_ms), first_ms)
     elif later is not None and first_ms is not None:
-        start_ms, usual_ms = new.previous_ms(first_ms), later.before_ms(first_ms)
+        start_ms = new.previous_ms(first_ms)
+        usual_ms = later.before_ms(first_ms)
         if start_ms is not None and start_ms != usual_ms:
             window = FirstWindowView(moment(start_ms), moment(first_ms), moment(usual_ms))
     last, first = (None if at_ms is None else moment(at_ms) for at_ms in (last_ms, first_ms))

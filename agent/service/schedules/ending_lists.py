@@ -35,11 +35,13 @@ class EndingScheduleView(msgspec.Struct, frozen=True, kw_only=True):
 
 def ending_lists(table: Table, now_ms: int) -> Steps[dict[str, EndingScheduleView]]:
     """Return those of all enabled schedules by `project/job`, the earliest end first."""
-    rows, found = table.rows, {}
+    rows = table.rows
+    found = {}
     for key, row in [each for each in rows.schedules.items() if time_lists.is_list(each[1].terms.timetable.interval)]:
         yield
         project, _, name = key.partition("/")
-        job, last_ms = rows.jobs.get(project, {}).get(name), open_end_ms(row.terms.timetable)
+        job = rows.jobs.get(project, {}).get(name)
+        last_ms = open_end_ms(row.terms.timetable)
         if job is None or row.off is not None:
             continue
         if last_ms is not None and last_ms - NOTICE_MS <= now_ms:

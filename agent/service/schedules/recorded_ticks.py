@@ -88,7 +88,8 @@ def newest_ranges(
 
 def ranges_within(table: Table, key: str, timeline: Timeline, after_ms: int, through_ms: int) -> Iterator[TickRange]:
     """Yield the ranges of a job's record that have ticks, newest first. key: `project/job`."""
-    record, (project, _, job) = table.rows.records[key], key.partition("/")
+    record = table.rows.records[key]
+    project, _, job = key.partition("/")
     for span in reversed(list(record.states.within(after_ms, through_ms))):
         for first_ms, last_ms, state, stale, dismissed in reversed(list(_parts(table, key, span))):
             ticks = _ticks(timeline, first_ms, last_ms, own=span.state not in WITHOUT_RUN)

@@ -54,7 +54,8 @@ class ScheduleStatistics:
                 self._ticks.clear()
                 self.counts = Counter(dict.fromkeys(Group, 0))
                 keys = [f"{project}/{name}" for project, jobs in table.rows.jobs.items() for name in jobs]
-            self._table, self._seen = ref(table), changes.count
+            self._table = ref(table)
+            self._seen = changes.count
             for number, key in enumerate(dict.fromkeys(keys), 1):
                 self._place(table.rows, key, now_ms)
                 if number % AT_ONCE == 0:
@@ -76,7 +77,8 @@ class ScheduleStatistics:
     def _look_at(self, rows: TableImage, key: str, now_ms: int) -> tuple[Group | None, int | None]:
         """Return the group of a schedule, and its oldest tick without a run or a reason."""
         project, _, name = key.partition("/")
-        job, row = rows.jobs.get(project, {}).get(name), rows.schedules.get(key)
+        job = rows.jobs.get(project, {}).get(name)
+        row = rows.schedules.get(key)
         if job is None or not job.interval:
             return None, None
         if row is None or (row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER):

@@ -88,11 +88,13 @@ class TickFinder:
     """Finds the ticks of schedules. It remembers them, because many jobs have the same timetable."""
 
     def __init__(self) -> None:
-        self._next, self._last = Upcoming(), Upcoming()
+        self._next = Upcoming()
+        self._last = Upcoming()
 
     def status(self, rows: TableImage, project: str, name: str, now_ms: int) -> ScheduleStatus | None:
         """Return the status of a job's schedule, or None if the job has none or is not applied."""
-        job, row = rows.jobs.get(project, {}).get(name), rows.schedules.get(key_of(project, name))
+        job = rows.jobs.get(project, {}).get(name)
+        row = rows.schedules.get(key_of(project, name))
         if job is None or not job.interval:
             return None
         if row is None:
@@ -105,7 +107,9 @@ class TickFinder:
     def _status(
         self, rows: TableImage, project: str, name: str, job: Job, row: Schedule, now_ms: int
     ) -> ScheduleStatus:
-        timetable, off, mark_ms = row.terms.timetable, row.off, schedule_ticks.mark_ms(rows, project, name)
+        timetable = row.terms.timetable
+        off = row.off
+        mark_ms = schedule_ticks.mark_ms(rows, project, name)
         last_ms = self._last_ms(row, mark_ms)
         run_id = rows.ticks.get(tick_key(project, name, last_ms, Origin.SCHEDULE), "") if last_ms is not None else ""
         if off is not None:
@@ -113,7 +117,8 @@ class TickFinder:
             return ScheduleStatus(project, name, job, timetable, *why, last_ms, run_id)
         if row.terms.obstacle:
             return ScheduleStatus(project, name, job, timetable, INVALID, row.terms.obstacle, None, "", last_ms, run_id)
-        due_ms, next_ms = min(row.pending, default=None), self.undecided_ms(row, mark_ms)
+        due_ms = min(row.pending, default=None)
+        next_ms = self.undecided_ms(row, mark_ms)
         if next_ms is not None and next_ms <= now_ms:
             due_ms, next_ms = next_ms, self._next.next_ms(timetable, now_ms)
         return ScheduleStatus(project, name, job, timetable, "", "", None, "", last_ms, run_id, due_ms, next_ms)

@@ -12,7 +12,8 @@ from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
 
 def terms_of(project: str, job: JobSpec, *, builds: bool = False) -> ScheduleTerms:
     """Return what a job says about its schedule. project: the job's project. builds: all agents know builds."""
-    schedule, behavior = job.schedule, job.behavior
+    schedule = job.schedule
+    behavior = job.behavior
     timetable = Timetable(
         schedule.interval, schedule.location, schedule.start_date, schedule.end_date, behavior.catch_up
     )

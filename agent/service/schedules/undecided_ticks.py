@@ -34,7 +34,8 @@ def stopped(row: Schedule) -> TickState | None:
 
 def reasons(table: Table, key: str, span: Span) -> Iterator[tuple[int, int, str]]:
     """Yield the parts of a job's span without a state, each with its reason."""
-    record, rows = table.rows.records[key], with_followed(table, key)
+    record = table.rows.records[key]
+    rows = with_followed(table, key)
     elsewhere = any(row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER for row in rows)
     begun = (begins_ms(table, each) for each in (key, *followed_jobs(table, key)) if each in table.rows.schedules)
     since_ms = min(max(span.after_ms, *begun), span.through_ms)

@@ -56,8 +56,10 @@ class Examination:
 
     def __init__(self, table: Table, read: ReadJob, after: int) -> None:
         """Begin after the result with this number."""
-        self._table, self._links = table, TickLinks(table, read)
-        self._present, self._released = self._links, TickLinks(table, read, all_rules=False)
+        self._table = table
+        self._links = TickLinks(table, read)
+        self._present = self._links
+        self._released = TickLinks(table, read, all_rules=False)
         self.through = self._listed = after
         self.edits: list[StaleEdit] = []
         self.matters = False
@@ -171,7 +173,8 @@ class Examination:
 
     async def _refresh_newest(self, key: str, result: TickResult) -> None:
         """Make a build's newest tick fresh, if the run of an older tick has rebuilt the tables from current inputs."""
-        job, states = await self._links.job(key), self._table.rows.records[key].states
+        job = await self._links.job(key)
+        states = self._table.rows.records[key].states
         newest_ms = (job and newest_tick(self._table, job_of(key), job.own.timeline)) or NEVER
         is_older = newest_ms > result.tick_ms and states.at(result.tick_ms) is TickState.SUCCESS
         if is_older and not await self._causes(key, replace(result, tick_ms=newest_ms), stale=True):
@@ -179,7 +182,8 @@ class Examination:
 
     async def _causes(self, key: str, result: TickResult, *, stale: bool) -> list[str]:
         """Return the roots of a result's stale inputs, and the jobs whose data has changed since its run read it."""
-        table, roots = self._table, [key] if await self._is_outdated(key, result) else []
+        table = self._table
+        roots = [key] if await self._is_outdated(key, result) else []
         in_doubt = result.resumed and result.changed and may_have_forgotten(table, result.read_index, stale=stale)
         inputs: list[tuple[JobKey, Sequence[int]]] = []
         changed: list[JobKey] = []
@@ -230,7 +234,8 @@ class Examination:
 
     def _with_data(self, span: JobSpan) -> Ranges:
         """Return the ticks whose task has done work, and that no later result will judge."""
-        table, found = self._table, Ranges()
+        table = self._table
+        found = Ranges()
         job = job_of(span.key)
         for after_ms, through_ms, state in table.rows.records.get(span.key, _NO_RECORD).states.within(*span[1:]):
             if not can_be_stale(table, span.key, state):
@@ -265,7 +270,8 @@ class Examination:
         """
         job = await self._links.job(span.key)
         assert job is not None
-        timeline, ticks = job.own.timeline, self._with_data(span)
+        timeline = job.own.timeline
+        ticks = self._with_data(span)
         for own, row in self._ended(span) if imported else ():
             ticks = ticks.put(own._replace(state=TickState.NONE)) if row.origin is Origin.EXTERNAL else ticks
         return [
@@ -279,7 +285,8 @@ class Examination:
         if not roots:
             return []
         self.matters = True
-        first_ms, new = max(span.after_ms, await self._superseded_ms(span.key)), Ranges()
+        first_ms = max(span.after_ms, await self._superseded_ms(span.key))
+        new = Ranges()
         for root in roots:
             known = next((each.ticks for each in self._stale(span.key).stale_by if each.root == root), Ranges())
             for part in parts(known, span.after_ms, span.through_ms, inside=False):
@@ -312,5 +319,6 @@ class Examination:
     def _edit(self, edit: StaleEdit) -> None:
         old = self._stale(edit.key)
         if edit.after_ms < edit.through_ms and (new := stale_ticks.edited(old, edit)).stale_by != old.stale_by:
-            self._edited[edit.key], self.matters = new, True
+            self._edited[edit.key] = new
+            self.matters = True
             self.edits.append(edit)

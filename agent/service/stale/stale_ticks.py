@@ -41,7 +41,8 @@ class StaleTicks:
     """The use cases."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._catalog = context, catalog
+        self._context = context
+        self._catalog = catalog
         self._passed: tuple[ref[Table], int] | None = None  # the results up to this one have no consequence
         self._examining = asyncio.Lock()
         self._failed = False
@@ -58,7 +59,8 @@ class StaleTicks:
 
     async def below(self, root: str, after_ms: int, through_ms: int) -> dict[str, list[tuple[int, int]]]:
         """Return the ticks that are stale because of a span of a job, as spans by job. Raises Refusal, BlobError."""
-        table, found = self._context.replica.table, dict[str, Ranges]()
+        table = self._context.replica.table
+        found = dict[str, Ranges]()
 
         async def visit(span: JobSpan) -> list[tuple[int, int]]:
             for each in table.rows.records.get(span.key, TickRecord()).stale_by:
@@ -66,7 +68,8 @@ class StaleTicks:
                     found[span.key] = found.get(span.key, Ranges()).put(part)
             return [span[1:]]
 
-        starts, links = [JobSpan(root, after_ms, through_ms)], TickLinks(table, self._catalog.readers().of_job)
+        starts = [JobSpan(root, after_ms, through_ms)]
+        links = TickLinks(table, self._catalog.readers().of_job)
         if table.rows.records.get(root, TickRecord()).revisions:  # it can be the root of its own ticks
             starts += (JobSpan(key, after_ms, through_ms) for key in await links.readers_of_build(root))
             for span in starts:
@@ -123,11 +126,14 @@ class StaleTicks:
     async def _examine(self, count: int) -> None:
         """Examine results up to a number, or enough for one command, and propose what follows from them."""
         table = self._context.replica.table
-        after, jobs = examined(table), table.job_changes
+        after = examined(table)
+        jobs = table.job_changes
         found = Examination(table, self._catalog.readers().of_job, self._last())
-        through, edits = found.through, 0
+        through = found.through
+        edits = 0
         while through < count and await found.examine_next() and not (edits and len(found.edits) > EDITS_MAX):
-            through, edits = found.through, len(found.edits)
+            through = found.through
+            edits = len(found.edits)
             if through % SLICE == 0:
                 await asyncio.sleep(0)
         oldest = table.rows.results.get(after + 1)

@@ -59,7 +59,9 @@ class TickLinks:
 
     def __init__(self, table: Table, read: ReadJob, *, all_rules: bool = True) -> None:
         """all_rules: as in `Reader`."""
-        self._table, self._read, self._all_rules = table, read, all_rules
+        self._table = table
+        self._read = read
+        self._all_rules = all_rules
         self._jobs: dict[str, Reader] = {}
         self._spans: dict[Hashable, list[tuple[int, int]]] = {}  # many jobs have the same window and schedule
 
@@ -92,7 +94,8 @@ class TickLinks:
             visit: gets ticks, and returns the spans among them with which to go on.
         """
         self._spans.clear()  # later ticks may be due by now
-        todo, seen = deque((span, cause) for span in starts), dict[str, Ranges]()
+        todo = deque((span, cause) for span in starts)
+        seen = dict[str, Ranges]()
         while todo:
             above, cause = todo.popleft()
             own = [above.key] if past.is_needed(self._table, above.key) else []
@@ -111,7 +114,8 @@ class TickLinks:
 
     async def _later(self, above: JobSpan) -> list[tuple[int, int]]:
         """Return the span of the past ticks of a job after the first of these, if there are any."""
-        job, now_ms = await self.job(above.key), self._table.rows.time_ms
+        job = await self.job(above.key)
+        now_ms = self._table.rows.time_ms
         bounds = None if job is None else job.own.timeline.bounds(above.after_ms, min(above.through_ms, now_ms))
         return [(bounds[0], now_ms)] if bounds is not None and bounds[0] < now_ms else []
 
@@ -119,7 +123,8 @@ class TickLinks:
         self, key: str, above: JobSpan, cause: Cause, wanted: Callable[[str, int], bool]
     ) -> list[tuple[int, int]]:
         """Return the spans of the past ticks of a job that some ticks outdate."""
-        upstream, has_later = job_of(above.key), wanted(key, above.after_ms)
+        upstream = job_of(above.key)
+        has_later = wanted(key, above.after_ms)
         if not has_later and (cause is Cause.NEW or not wanted(key, NEVER)):  # an earlier reader has waited for them
             return []
         await asyncio.sleep(0)  # it takes up to milliseconds
@@ -136,7 +141,8 @@ class TickLinks:
             return []
 
     def _reading(self, job: Reader, above: JobSpan) -> list[tuple[int, int]]:
-        upstream, own = job_of(above.key), job.own
+        upstream = job_of(above.key)
+        own = job.own
         way = (upstream, own.latest, *job.links, *job.builds) if upstream in job.behind else job.links[upstream]
         case = (own, own.bundle.job.behavior.wait_for_window, way, above.after_ms, above.through_ms)
         if case not in self._spans:

@@ -87,7 +87,8 @@ class Upstreams:
             ticks_max: how many ticks all gates may have together.
         """
         gates: list[GatePlan] = []
-        at_ms, ticks_left = milliseconds(at), ticks_max
+        at_ms = milliseconds(at)
+        ticks_left = ticks_max
         for dependency in self.bundle.dependencies:
             if dependency.command is not None:  # an instance of the run, see `runtable.sensors`
                 continue
@@ -121,11 +122,13 @@ class Upstreams:
     def _of_sources(self, gates: Sequence[GatePlan], at_ms: int) -> Iterator[GatePlan]:
         """Yield the gates for the ticks that a run reads through builds, as far as the limits of gates allow."""
         own = {(gate.project, gate.job): gate for gate in gates}
-        gates_left, ticks_left = GATES_MAX - len(gates), TICKS_MAX - sum(len(gate.ticks_ms) for gate in gates)
+        gates_left = GATES_MAX - len(gates)
+        ticks_left = TICKS_MAX - sum(len(gate.ticks_ms) for gate in gates)
         for read in sources(self.reader, at_ms, TICKS_MAX):
             ticks = tuple(sorted({*read.awaited} - {*(own[read.job].ticks_ms if read.job in own else ())}))
             if gates_left > 0 and 0 < len(ticks) <= ticks_left:
-                gates_left, ticks_left = gates_left - 1, ticks_left - len(ticks)
+                gates_left = gates_left - 1
+                ticks_left = ticks_left - len(ticks)
                 first = own[self.reader.needed[read.job]]
                 plan = GatePlan(GateKind.TICKS, *read.job, ticks_ms=ticks, rule=TriggerRule.NONE_FAILED, on_source=True)
                 terms = replace(plan, on_failure=first.on_failure, timeout_ms=first.timeout_ms)

@@ -91,7 +91,8 @@ def _is_result(job: JobSpec, planned: Planned) -> bool:
 
 def _labels(job: JobSpec, scheduler: SchedulerSpec, executor: str) -> tuple[tuple[str, str], ...]:
     """Return the labels that an agent needs to run an instance with this executor, sorted."""
-    labels, template = labels_of(scheduler), template_of(job, executor)
+    labels = labels_of(scheduler)
+    template = template_of(job, executor)
     return tuple(sorted({*labels, label_of(template)})) if template else labels
 
 

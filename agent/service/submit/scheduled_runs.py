@@ -89,7 +89,9 @@ class ScheduledRuns:
     """Makes the runs of ticks for the leader's scheduler."""
 
     def __init__(self, context: Context, catalog: Catalog, runs: Runs) -> None:
-        self._context, self._catalog, self._runs = context, catalog, runs
+        self._context = context
+        self._catalog = catalog
+        self._runs = runs
         self._alerts = TickAlerts(context, catalog, runs)
         self._scopes: dict[tuple[str, str], tuple[ScopeRows, Scope]] = {}
         self._prepared: dict[JobKey, _Prepared] = {}
@@ -134,7 +136,8 @@ class ScheduledRuns:
             except Exception as error:  # an error in one job must not stop the schedules of all others
                 log.exception("no gates for a scheduled run", extra={"project": tick.project, "job": tick.job})
                 return await self._with_rules(tick, Refusal("internal", f"{type(error).__name__}: {error}", 422))
-        now_ms, wants = self._context.now_ms(), with_deadlines(prepared.run.wants, tick.at_ms, prepared.location)
+        now_ms = self._context.now_ms()
+        wants = with_deadlines(prepared.run.wants, tick.at_ms, prepared.location)
         run = replace(
             prepared.run,
             time_ms=now_ms,
@@ -171,7 +174,8 @@ class ScheduledRuns:
             if isinstance(prepared, Refusal):
                 refused[key] = prepared
             else:
-                made[key], contents[prepared.digest] = self._shared(origin, prepared), prepared.bundle
+                made[key] = self._shared(origin, prepared)
+                contents[prepared.digest] = prepared.bundle
         assets = {digest for bundle in contents.values() for digest in bundle.blobs}
         encoded = [bundles.encode(bundle) async for bundle in in_slices(contents.values())]
         try:

@@ -39,7 +39,8 @@ def refuse_old_plugins(bundle: Bundle) -> None:
 
 
 def _resolved(project: str, asset: bytes, select: Sequence[str]) -> list[str]:
-    ids, names = defaultdict[str, set[str]](set), set[str]()
+    ids = defaultdict[str, set[str]](set)
+    names = set[str]()
     for model in dbt_models.decode(asset).models:
         name = model.id.split(".", 2)[-1]  # `orders`, or `orders.v2`
         names |= {name, model.table}

@@ -19,7 +19,9 @@ class TickAlerts:
     """Makes the notification rules of ticks that have no run, even if none can be made of the job."""
 
     def __init__(self, context: Context, catalog: Catalog, runs: Runs) -> None:
-        self._context, self._catalog, self._runs = context, catalog, runs
+        self._context = context
+        self._catalog = catalog
+        self._runs = runs
 
     async def rules_of(self, tick: Tick) -> c.SubmitRun:
         """Return a run without instances that has the rules of a job for a tick. Its bundle is on disk.

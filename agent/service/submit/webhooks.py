@@ -50,7 +50,9 @@ class Webhooks:
     """The use case."""
 
     def __init__(self, context: Context, catalog: Catalog, runs: Runs) -> None:
-        self._context, self._catalog, self._runs = context, catalog, runs
+        self._context = context
+        self._catalog = catalog
+        self._runs = runs
 
     async def sender_of(self, delivery: Delivery) -> Sender | str:
         """Return the sender whose proof a delivery has, or why it is not proven. That is for the agent's log only."""

@@ -25,9 +25,11 @@ async def affected_by(
     shared: Shared, finder: OpenTickFinder, reach: Reach, roots: Mapping[str, Sequence[Ticks]], blocked: Sequence[str]
 ) -> Affected:
     """Return what the root ticks of a problem affect. All jobs are `project/job`, and the caller may read them."""
-    models, spared = dict[str, ProblemModelView](), dict[str, set[str]]()
+    models = dict[str, ProblemModelView]()
+    spared = dict[str, set[str]]()
     for key, listing in (await shared.listings.of_jobs(roots)).items():
-        damage, is_spared = await shared.failed.of_ticks(finder, roots[key]), dict[tuple[int, ...], bool]()
+        damage = await shared.failed.of_ticks(finder, roots[key])
+        is_spared = dict[tuple[int, ...], bool]()
         async for table in in_slices(listing.of):
             if (ticks := tuple(tick_ms for tick_ms, one in damage.items() if table in one.spared)) not in is_spared:
                 is_spared[ticks] = not without(finder, roots[key], ticks)
@@ -36,7 +38,8 @@ async def affected_by(
         async for model in in_slices(model for one in damage.values() for model in one.models):
             if model.table not in models and identity(model.table) not in spared.get(key, ()):
                 models[model.table] = model
-    first, tables = sorted(models.values(), key=urgency), dict[str, None]()
+    first = sorted(models.values(), key=urgency)
+    tables = dict[str, None]()
     written = ((job, name) for job in (*roots, *blocked) for name in written_by(finder.table, job_of(job)))
     async for key, name in in_slices(written):
         if key not in spared or identity(name) not in spared[key]:
@@ -48,7 +51,9 @@ async def affected_by(
 
 async def _built_from(shared: Shared, finder: OpenTickFinder, reach: Reach, keys: Sequence[str]) -> list[str]:
     """Return the tables of the builds that lack data of some jobs. Such a build need not be blocked by them."""
-    table, causes, line = finder.table, {*keys}, [*map(job_of, keys)]
+    table = finder.table
+    causes = {*keys}
+    line = [*map(job_of, keys)]
     seen = {*line}
     async for job in in_slices(line):  # grows in the loop
         below = [one for one in downstreams(table, job) if one not in seen and may_be_build(table, one)]

@@ -42,7 +42,8 @@ class Columns:
     """The facts that one caller may see: only its own jobs contribute. written: what some of these have reported."""
 
     def __init__(self, look: Look, written: Mapping[str, Written]) -> None:
-        self._look, self._written = look, written
+        self._look = look
+        self._written = written
         self._declared: dict[str, dict[str, Description]] = {}  # by job and table
 
     async def of(self, entry: Entry) -> Facts:

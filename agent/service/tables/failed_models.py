@@ -49,14 +49,18 @@ class FailedModels:
     """The reader of the runs of missing ticks."""
 
     def __init__(self, catalog: Catalog, listings: Listings, outcomes: Outcomes, runs: TickRuns) -> None:
-        self._catalog, self._listings, self._outcomes, self._runs = catalog, listings, outcomes, runs
+        self._catalog = catalog
+        self._listings = listings
+        self._outcomes = outcomes
+        self._runs = runs
         self._known = Recent[object, Damage](TABLES_MAX)
 
     async def of_ticks(self, finder: OpenTickFinder, ranges: Iterable[Ticks]) -> dict[int, Damage]:
         """Return the damage of the newest of some missing ticks of one job, the newest first."""
         ranges = sorted((one for one in ranges if one.state is not TickState.MARKED_FAILED), key=lambda r: -r.last_ms)
         ticks = ((one.key, tick_ms) for one in ranges for tick_ms in finder.timelines.newest(one, TICKS_MAX))
-        runs, found = await self._runs.runs([*islice(ticks, TICKS_MAX)], UNLIMITED), {}
+        runs = await self._runs.runs([*islice(ticks, TICKS_MAX)], UNLIMITED)
+        found = {}
         for (key, tick_ms), run in sorted(runs.items(), reverse=True):
             damage = await self.of_run(run)
             is_valid = bool(damage.spared) and await self._is_current(key, run)
@@ -65,7 +69,8 @@ class FailedModels:
 
     async def _is_current(self, key: str, run: Run) -> bool:
         """Return whether the work of a failed run would be fresh, by its inputs and by the revision of its job."""
-        table, tick_ms = self._catalog.table, run.scheduled_at_ms
+        table = self._catalog.table
+        tick_ms = run.scheduled_at_ms
         began = min((one.read_index for one in run.instances if one.read_index), default=0)
         try:
             reader = await self._catalog.readers().of_job(job_of(key))
@@ -116,7 +121,8 @@ def _damage(listing: Listing, builders: _Builders) -> Steps[Damage]:
         found = builders.get((node.instance, node.item), ABSENT)
         return found if isinstance(found, str) else found.state(node)
 
-    spared, models = set(), []
+    spared = set()
+    models = []
     for table, own in listing.of.items():
         result = model_result([*map(state, own)])
         undone = [test for test in listing.tests.get(table, ()) if state(test) not in DONE]

@@ -67,7 +67,8 @@ def build_index(table: Table) -> Steps[TableIndex]:
     """Return the index of a run table's jobs."""
     projects = sorted(name for name, project in table.rows.projects.items() if not project.for_tests)
     rows = {f"{one}/{name}": row for one in projects for name, row in sorted(table.rows.resources.get(one, {}).items())}
-    index, spellings = TableIndex(), Writers(MATCHES_MAX)
+    index = TableIndex()
+    spellings = Writers(MATCHES_MAX)
     kinds = set()
     for row in rows.values():
         kinds |= {(read.any_case, read.partitions) for read in _reads(row)}
@@ -98,7 +99,8 @@ def build_index(table: Table) -> Steps[TableIndex]:
             yield
         index.read[key] = tuple(entries)
     for entry in index.by_identity.values():
-        entry.writers, entry.readers = tuple(writers.get(entry, ())), tuple(readers.get(entry, ()))
+        entry.writers = tuple(writers.get(entry, ()))
+        entry.readers = tuple(readers.get(entry, ()))
         yield
     index.entries = sorted(index.by_identity.values(), key=lambda entry: place_of(entry.name))
     return index

@@ -38,24 +38,30 @@ class LastTicks:
 
     async def of(self, look: Look, key: str, entry: Entry) -> list[TableTickView]:
         """Return the newest ticks of a table's writer (`project/job`), the newest first."""
-        finder, reach, spared = look.finder, look.reach, look.spared(key, entry)
+        finder = look.finder
+        reach = look.reach
+        spared = look.spared(key, entry)
         ticks = list(islice(_newest(finder, key), TICKS)) if key in finder.table.rows.records else []
-        missing, stale = finder.open_ticks(*job_of(key)), finder.stale_ticks(*job_of(key))
+        missing = finder.open_ticks(*job_of(key))
+        stale = finder.stale_ticks(*job_of(key))
         open_ticks = without(finder, missing, spared)
         runs = await look.shared.runs.runs([(key, tick_ms) for tick_ms, _range in ticks], reach)
         rows = await _rows(look, key, entry, runs)
         failed = {run.id: (run.id, run.finished_at_ms) for run in runs.values() if run.state in RUN_UNSUCCESSFUL}
         await self._endings.read(list(failed.values()), TICKS, PATIENCE_S)
-        windows, found = await look.shared.ends.windows(finder, key), []
+        windows = await look.shared.ends.windows(finder, key)
+        found = []
         asking = asking_ticks(finder.table, *job_of(key))
         for tick_ms, recorded in ticks:
-            run, end = runs.get((key, tick_ms)), windows and end_of(windows, tick_ms)
+            run = runs.get((key, tick_ms))
+            end = windows and end_of(windows, tick_ms)
             ending = self._ending(run, reach) if run is not None and run.id in failed else Ending()
             cell = _cell(recorded.state, is_open=_has(open_ticks, tick_ms), is_stale=_has(stale, tick_ms))
             cell = "running" if _has(finder.queued_ticks(*job_of(key)), tick_ms) else cell
             ending = Ending(ASKING) if tick_ms in asking else ending
             if tick_ms in spared:
-                cell, ending = "complete", Ending(SPARED)
+                cell = "complete"
+                ending = Ending(SPARED)
             view = TableTickView(
                 job=key,
                 scheduled_at=moment(tick_ms),
@@ -80,7 +86,8 @@ class LastTicks:
 
 
 async def _rows(look: Look, key: str, entry: Entry, runs: Mapping[Tick, Run]) -> dict[Tick, int | None]:
-    listing, shared = (await look.listings([key]))[key], look.shared
+    listing = (await look.listings([key]))[key]
+    shared = look.shared
     if entry.identity in listing.of:
         histories = {tick: History(listing, [run], shared.outcomes, shared.reports) for tick, run in runs.items()}
         return {tick: await one.rows(entry.identity) for tick, one in histories.items()}

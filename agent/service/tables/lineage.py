@@ -23,7 +23,8 @@ class Lineage:
     """The links between the tables that one caller may see."""
 
     def __init__(self, look: Look) -> None:
-        self._look, self._index = look, look.index
+        self._look = look
+        self._index = look.index
         self._others: dict[str, list[Entry]] = {}  # the tables of each job that are no models
 
     async def above(self, entry: Entry) -> list[Link]:
@@ -36,7 +37,8 @@ class Lineage:
 
     async def below(self, entry: Entry) -> list[Link]:
         """Return the tables that are made directly from a table."""
-        readers, links = dict.fromkeys(self._look.readers(entry)), list[Link]()
+        readers = dict.fromkeys(self._look.readers(entry))
+        links = list[Link]()
         listings = await self._look.listings((*self._look.own(entry.writers), *readers))
         async for key, listing in in_slices(listings.items()):
             if key not in self._others:
@@ -53,7 +55,9 @@ class Lineage:
 
     async def whole(self, entry: Entry) -> v.LineageView:
         """Return the ancestors and the descendants of a table, the nearest first."""
-        tables, edges, is_cut = {entry: None}, dict[v.LineageEdgeView, None](), False
+        tables = {entry: None}
+        edges = dict[v.LineageEdgeView, None]()
+        is_cut = False
         seen = {*(todo := deque([(entry, True), (entry, False)]))}
         while todo and len(edges) < EDGES_MAX:
             near, is_up = todo.popleft()

@@ -46,7 +46,8 @@ class Listing:
     """
 
     def __init__(self, project: str, graph: Graph) -> None:
-        self.project, self.graph = project, graph
+        self.project = project
+        self.graph = graph
         self.of: dict[str, list[Model]] = {}
         self.above: dict[str, list[str]] = {}
         self.below: dict[str, list[str]] = {}
@@ -100,7 +101,8 @@ class Listings:
     """The reader. A job whose content is on no reachable agent has no models meanwhile."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._catalog = context, catalog
+        self._context = context
+        self._catalog = catalog
         self._assets = Recent[str, Mapping[str, str]](NAMES_MAX)  # by the hash of a job or a bundle
         self._listings = Recent[tuple[str, str], Listing](BYTES_MAX)
         self._descriptions = Recent[str, Mapping[str, Description]](BYTES_MAX)

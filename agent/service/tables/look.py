@@ -43,9 +43,13 @@ class Shared:
     """The readers that all requests share, each with what it keeps in memory."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self.queries = context, Queries(context)
-        self.ends, self.runs, self.listings = DataEnds(catalog), TickRuns(context, catalog), Listings(context, catalog)
-        self.outcomes, self.reports = Outcomes(context, self.listings), StoredReports(context)
+        self._context = context
+        self.queries = Queries(context)
+        self.ends = DataEnds(catalog)
+        self.runs = TickRuns(context, catalog)
+        self.listings = Listings(context, catalog)
+        self.outcomes = Outcomes(context, self.listings)
+        self.reports = StoredReports(context)
         self.failed = FailedModels(catalog, self.listings, self.outcomes, self.runs)
         self._index = TableIndex()
         self._made_of: tuple[ref[Table], int] | None = None  # the run table, and its `job_changes`
@@ -56,7 +60,8 @@ class Shared:
         async with self._making:
             table = self._context.replica.table
             if (made_of := (ref(table), table.job_changes)) != self._made_of:
-                self._index, self._made_of = await paced(build_index(table)), made_of
+                self._index = await paced(build_index(table))
+                self._made_of = made_of
                 self.ends.keep_only(self._index.written)
             return self._index
 
@@ -65,7 +70,10 @@ class Look:
     """The view of one request. Jobs are `project/job`."""
 
     def __init__(self, shared: Shared, index: TableIndex, finder: OpenTickFinder, reach: Reach) -> None:
-        self.shared, self.index, self.finder, self.reach = shared, index, finder, reach
+        self.shared = shared
+        self.index = index
+        self.finder = finder
+        self.reach = reach
         self._progress: dict[tuple[str, tuple[int, ...]], Progress] = {}
         self._listings: dict[str, Listing] = {}
         self._damage: dict[str, dict[int, Damage]] = {}
@@ -83,7 +91,8 @@ class Look:
     async def read(self, entries: Iterable[Entry]) -> None:
         """Read what the states of some tables need. Call it before `progress` and `state`."""
         keys = {key async for entry in in_slices(entries) for key in entry.writers if key not in self._damage}
-        above, line = dict[str, list[str]](), [*keys]
+        above = dict[str, list[str]]()
+        line = [*keys]
         async for key in in_slices(line):  # grows in the loop
             if key not in above and key not in self._damage:
                 line += above.setdefault(key, self._above(key))
@@ -96,7 +105,8 @@ class Look:
 
     def _above(self, key: str) -> list[str]:
         """Return the upstream jobs of a build, whose missing days its tables lack too. Other jobs wait for theirs."""
-        table, job = self.finder.table, job_of(key)
+        table = self.finder.table
+        job = job_of(key)
         return [*map("/".join, job_links.upstreams(table, job))] if job_links.may_be_build(table, job) else []
 
     async def _sources_of(self, key: str, listing: Listing, upstreams: set[str]) -> dict[_Parts, int]:

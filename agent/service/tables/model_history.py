@@ -54,7 +54,9 @@ class StoredReports:
 
     async def nodes(self, ended: Ended) -> list[dbt_report.Node]:
         """Return the nodes in the report of an attempt. Raises ValueGone, BlobError."""
-        run, place, values = ended.run, ended.outcome.report, self._context.values
+        run = ended.run
+        place = ended.outcome.report
+        values = self._context.values
         if values is None or place is None or not place.is_whole:
             raise ValueGone("its attempt has left none")
         origin = run.project, run.namespace, run.job, run.id, run.scheduled_at_ms
@@ -81,7 +83,9 @@ class History:
     """The last runs of a job, for one request. It reads only the outputs that it needs. Tables are identities."""
 
     def __init__(self, listing: Listing, runs: Sequence[Run], outcomes: Outcomes, reports: StoredReports) -> None:
-        self._listing, self._outcomes, self._reports = listing, outcomes, reports
+        self._listing = listing
+        self._outcomes = outcomes
+        self._reports = reports
         self._attempts = defaultdict[tuple[str, str], list[tuple[int, Run, str]]](list)  # by builder, the newest first
         self._read: dict[tuple[str, str], Outcome | None] = {}
         self._columns: dict[tuple[str, int], Mapping[str, tuple[Column, ...]]] = {}
@@ -154,7 +158,8 @@ class History:
     async def _builds(self, model: Model) -> AsyncIterator[v.ModelBuildView]:
         for attempt in self._attempts[model.instance, model.item]:
             if (ended := await self._ended(*attempt)) is not None and ended.outcome.has_met(model):
-                (seconds, rows), result = ended.outcome.numbers(model), model_result([ended.outcome.state(model)])
+                seconds, rows = ended.outcome.numbers(model)
+                result = model_result([ended.outcome.state(model)])
                 at = moment(ended.at_ms)
                 yield v.ModelBuildView(run=ended.run.id, finished_at=at, result=result, seconds=seconds, rows=rows)
 

@@ -89,7 +89,8 @@ class Outcomes:
     """The reader of outputs."""
 
     def __init__(self, context: Context, listings: Listings) -> None:
-        self._context, self._listings = context, listings
+        self._context = context
+        self._listings = listings
         self._known = Recent[tuple[str, str], tuple[Results, Place | None]](NODES_MAX)  # by bundle and outputs
 
     async def of(self, run: Run, outputs: str | None) -> Outcome | None:
@@ -119,7 +120,8 @@ def inferred(graph: Graph, outputs: Outputs) -> Iterator[str]:
     letters = [letter for node, letter in named.items() if not node.startswith("operation.")]
     has_all_errors = letters.count(ERROR) + letters.count(FAILED) >= outputs.errors
     has_all_undone = bool(outputs.again) or (has_all_errors and letters.count(SKIPPED) >= outputs.skipped)
-    again, digests = {*outputs.again.split()}, {one.id: one.digest for one in graph.models}
+    again = {*outputs.again.split()}
+    digests = {one.id: one.digest for one in graph.models}
     for node in graph.order:
         if node in named or len(letters) >= outputs.nodes:
             yield named.get(node, ABSENT)

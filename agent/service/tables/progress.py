@@ -55,12 +55,15 @@ class DataEnd(NamedTuple):
 def progress_of(finder: OpenTickFinder, key: str, spared: Sequence[int] = ()) -> Progress:
     """Return the progress of a job (`project/job`). spared: missing ticks that count as successful."""
     project, name = job_of(key)
-    job, record = finder.table.rows.jobs.get(project, {}).get(name), finder.table.rows.records.get(key)
+    job = finder.table.rows.jobs.get(project, {}).get(name)
+    record = finder.table.rows.records.get(key)
     if job is None or record is None or not job.interval:
         return Progress(TableState.UNSCHEDULED)
-    missing, going = finder.open_ticks(project, name), finder.going(key)
+    missing = finder.open_ticks(project, name)
+    going = finder.going(key)
     outdated = [*finder.stale_ticks(project, name), *(one for one in going if _is_stale(finder, one))]
-    open_ticks, stale = without(finder, missing, spared), without(finder, outdated, spared)
+    open_ticks = without(finder, missing, spared)
+    stale = without(finder, outdated, spared)
     first_runs = (one for one in going if _has_first_run(finder, one) and one.last_ms not in spared)
     lacking_ms = min(
         (ticks.first_ms for ticks in (*open_ticks, *stale, *first_runs, *finder.queued_ticks(project, name))),

@@ -76,7 +76,8 @@ class TickRuns:
     """Reads the runs of ticks from the history, and their outputs."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._catalog = context, catalog
+        self._context = context
+        self._catalog = catalog
         self._reports = Recent[tuple[str, str], _Report](KEPT_MAX)  # by project and the hash of outputs
 
     async def runs(self, ticks: Iterable[Tick], reach: Reach) -> dict[Tick, Run]:
@@ -88,7 +89,8 @@ class TickRuns:
         return {tick: run for tick, run in found.items() if reach.has(run.project, run.namespace)}
 
     def _ended(self, ticks: dict[Tick, tuple[str, RunState]]) -> dict[Tick, Run]:
-        history, found = self._context.replica.history, {}
+        history = self._context.replica.history
+        found = {}
         for (key, tick_ms), (known_id, state) in ticks.items():
             run_id = known_id or history.run_of_tick(*job_of(key), tick_ms, state)
             if run_id and (row := history.get(run_id)) is not None:
@@ -144,8 +146,10 @@ def _steps_with_table(job: JobSpec) -> list[str]:
 
 def _report_in(project: str, blob: bytes) -> _Report:
     """Return the outputs `rows` and `tables`, and what `prime.wrote` has added to a value."""
-    outputs, header = decode_outputs(blob), header_of(blob)
-    named, found = outputs.get("tables"), {"": _Table(_count(outputs.get("rows")))}
+    outputs = decode_outputs(blob)
+    header = header_of(blob)
+    named = outputs.get("tables")
+    found = {"": _Table(_count(outputs.get("rows")))}
     for name, entry in {**(named if isinstance(named, dict) else {}), **(header.tables if header else {})}.items():
         with suppress(msgspec.ValidationError):  # any task may have an output of this name
             table = msgspec.convert(entry, _Table)

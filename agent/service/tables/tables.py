@@ -59,14 +59,19 @@ class Tables:
     """The use case. Its methods raise Refusal unless the cluster keeps tick records."""
 
     def __init__(self, context: Context, catalog: Catalog, problems: Problems, shared: Shared) -> None:
-        self._context, self._catalog, self._problems = context, catalog, problems
-        self._shared, self._ticks = shared, LastTicks(problems.endings)
+        self._context = context
+        self._catalog = catalog
+        self._problems = problems
+        self._shared = shared
+        self._ticks = LastTicks(problems.endings)
         self._measured: tuple[Census, dict[str, float], int] | None = None
 
     async def page(self, wanted: TableFilter, limit: int, cursor: str = "") -> tuple[list[v.TableView], str | None]:
         """Return tables by name, and the cursor of the next ones. Raises Refusal for an unknown name."""
         wanted.reach.require_namespace(self._context.replica.table, wanted.project, wanted.namespace)
-        look, words, found = await self._look(wanted.reach), wanted.search.lower().split(), dict[Entry, list[str]]()
+        look = await self._look(wanted.reach)
+        words = wanted.search.lower().split()
+        found = dict[Entry, list[str]]()
         entries = look.index.entries
         start = bisect_right(entries, place_of(cursor), key=lambda entry: place_of(entry.name)) if cursor else 0
         in_names = {word async for one in in_slices(entries if words else ()) for word in _in_name(look, one, words)}
@@ -111,9 +116,13 @@ class Tables:
         """Return a table by its whole or its short name. Raises Refusal("unknown_table", "ambiguous_table")."""
         reach.require_project(self._context.replica.table, project)
         look = await self._look(reach)
-        entry, lineage = await _find(look, name, project), Lineage(look)
-        (view,), writers = await self._views(look, {entry: []}), look.own(entry.writers)[:WRITERS_MAX]
-        above, below, builder = await lineage.above(entry), await lineage.below(entry), await look.builder(entry)
+        entry = await _find(look, name, project)
+        lineage = Lineage(look)
+        (view,) = await self._views(look, {entry: []})
+        writers = look.own(entry.writers)[:WRITERS_MAX]
+        above = await lineage.above(entry)
+        below = await lineage.below(entry)
+        builder = await look.builder(entry)
         ticks = [tick for key in writers for tick in await self._ticks.of(look, key, entry)]
         facts = await Columns(look, {} if builder else await self._written_last(look, writers)).of(entry)
         links_below = await _links(look, below)
@@ -142,10 +151,12 @@ class Tables:
         The age is infinite for an open or stale table without complete data. These tables come first, then the oldest.
         """
         if self._measured is None or self._measured[0] is not census:
-            look, found = Look(self._shared, await self._shared.index(), census.finder, UNLIMITED), []
+            look = Look(self._shared, await self._shared.index(), census.finder, UNLIMITED)
+            found = []
             await look.read(look.index.entries)
             async for entry in in_slices(look.index.entries):
-                ticks, is_well = complete_ticks(look.progress(entry)), look.state(entry) not in LACKING
+                ticks = complete_ticks(look.progress(entry))
+                is_well = look.state(entry) not in LACKING
                 if ticks or not is_well:
                     found.append((is_well, min(ticks.values(), default=NEVER), entry.name, ticks))
             ends_ms: dict[str, float] = {}
@@ -153,7 +164,8 @@ class Tables:
                 end = await look.end(ticks)
                 ends_ms[name] = end.until_ms if end else tick_ms if ticks else -math.inf
             self._measured = census, ends_ms, len(found) - len(ends_ms)
-        now_ms, (_census, ends_ms, left_out) = self._context.now_ms(), self._measured
+        now_ms = self._context.now_ms()
+        _census, ends_ms, left_out = self._measured
         return {name: max(0, now_ms - end_ms) / 1000 for name, end_ms in ends_ms.items()}, left_out
 
     async def _look(self, reach: Reach) -> Look:
@@ -201,7 +213,8 @@ class Tables:
         return views
 
     def _job(self, look: Look, key: str) -> v.TableJobView:
-        job, state = self._catalog.applied(*job_of(key)), look.progress_of(key).state
+        job = self._catalog.applied(*job_of(key))
+        state = look.progress_of(key).state
         return v.TableJobView(
             job=key, namespace=job.namespace if job else "", owner=job.owner if job else "", state=state
         )

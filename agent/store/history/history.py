@@ -317,7 +317,8 @@ class History:
         """
         with self._write() as sql:
             history_gaps.clip(sql, snapshot_index)
-        last, covered = self.last()[0], history_gaps.covered(self._gaps, self.covered_index)
+        last = self.last()[0]
+        covered = history_gaps.covered(self._gaps, self.covered_index)
         if covered < snapshot_index and snapshot_index > 1:
             raise HistoryError(
                 f"{self._path}: has finished runs up to {covered}, and the log begins after {snapshot_index}: "
@@ -358,7 +359,8 @@ class History:
             bytes_max: maximum size of the records. One record is always returned.
         """
         with self._read() as sql:
-            at, stop = max(after, pruned(sql)), end_of(up_to_index)
+            at = max(after, pruned(sql))
+            stop = end_of(up_to_index)
             for gap in history_gaps.read(sql):
                 if gap.covers(at):
                     at = gap.to

@@ -45,7 +45,8 @@ def within_term(within: Namespaces) -> tuple[str, list[str]]:
     by_project: dict[str, list[str]] = {}
     for project, namespace in within:
         by_project.setdefault(project, []).append(namespace)
-    terms, values = [], []
+    terms = []
+    values = []
     for project, names in by_project.items():
         whole = "" in names
         terms.append("+project = ?" if whole else f"+project = ? AND namespace IN ({', '.join('?' * len(names))})")
@@ -86,7 +87,8 @@ def select_columns(
     cursor: str | None = None,
 ) -> sqlite3.Cursor:
     """Return some columns of the rows of `select`."""
-    terms, values = ["latest = 1"], list[str | int]()
+    terms = ["latest = 1"]
+    values = list[str | int]()
     for column in ("project", "namespace", "job", "state", "origin"):
         if (value := getattr(filter, column)) is not None:
             terms.append(f"{column} = ?")

@@ -108,7 +108,8 @@ class StoredRun(msgspec.Struct, array_like=True, frozen=True):
 def pack(run: HistoryRow) -> StoredRun:
     """Return a run in its stored form."""
     *facts, record, pipeline = astuple(run)
-    facts, packed = [*facts, pipeline], zlib.compress(record)
+    facts = [*facts, pipeline]
+    packed = zlib.compress(record)
     values = [*facts, packed, _checksum(facts, packed)]
     return StoredRun(*values)
 

@@ -45,7 +45,8 @@ def newest(
     any_origin = f"{select} AND created_at_ms < ? ORDER BY {order}"
     own = f"{select} AND origin <> 'replay' ORDER BY {order}"
     replayed = f"{select} AND +origin = 'replay' AND created_at_ms >= ? ORDER BY scheduled_at_ms DESC, {order}"
-    end_ms, found = 2**62 if before_ms is None else before_ms, []
+    end_ms = 2**62 if before_ms is None else before_ms
+    found = []
     for key in jobs:
         runs = [RunSummary(*row) for row in sql.execute(any_origin, (*key, end_ms, limit))]
         if before_ms is None and len(runs) == limit and any(run.origin == "replay" for run in runs):
@@ -108,7 +109,8 @@ def counts(
     scope, values = ("", []) if project is None else ("AND project = ? ", [project])
     if within is not None:
         term, names = within_term(within)
-        scope, values = f"{scope}AND {term} ", [*values, *names]
+        scope = f"{scope}AND {term} "
+        values = [*values, *names]
     return sql.execute(
         "SELECT (created_at_ms - ?) / ? AS step, state, count(*) FROM finished_run "  # noqa: S608 - constants only
         f"WHERE latest = 1 AND created_at_ms >= ? {scope}GROUP BY step, state",

@@ -441,7 +441,8 @@ async def run(
     """
     thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="mirror")
     step = partial(mirror.step, history, generation=generation, term=term, batch=batch)
-    backoff_s, working = backoff_first_s, None
+    backoff_s = backoff_first_s
+    working = None
     missing: HistoryGap | None = None
     try:
         while True:
@@ -468,7 +469,9 @@ async def run(
             if progress.missing != missing and progress.missing is not None:
                 reason = _waiting_for(progress.missing)
                 log.warning("the mirror waits for missing runs", extra={"database": mirror.name, "error": reason})
-            backoff_s, working, missing = backoff_first_s, True, progress.missing
+            backoff_s = backoff_first_s
+            working = True
+            missing = progress.missing
             if progress.missing is not None or not progress.behind:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(idle_s):  # `wait_for` of 3.11 may lose a cancellation at the wake-up

@@ -62,10 +62,13 @@ class PackFile:
 
     def __init__(self, path: Path, form: Format) -> None:
         """Raises OSError if a later release has written the file."""
-        self.path, self._format = path, form
+        self.path = path
+        self._format = form
         self.damaged = False
         self._open: list[sqlite3.Connection] = []  # writer and reader, or nothing
-        self._opening, self._writing, self._reading = threading.Lock(), threading.Lock(), threading.Lock()
+        self._opening = threading.Lock()
+        self._writing = threading.Lock()
+        self._reading = threading.Lock()
         weakref.finalize(self, _close, self._open)
         with suppress(PackDamaged), self._errors():
             self._connect(create=False)
@@ -109,7 +112,8 @@ class PackFile:
 
         The damaged file stays beside it. After a crash the next use finds the damage again.
         """
-        new, aside = self.path.with_suffix(".new"), self.path.with_suffix(".damaged")
+        new = self.path.with_suffix(".new")
+        aside = self.path.with_suffix(".damaged")
         with self._writing, self._errors():
             try:
                 rows = self._copy_to(new)
@@ -132,7 +136,8 @@ class PackFile:
         _remove(new, "", "-wal", "-shm")
         if shutil.disk_usage(new.parent).free < (size := self.path.stat().st_size):
             raise OSError(errno.ENOSPC, f"it is damaged, and its repair needs {size} free bytes", str(self.path))
-        count, table = 0, self._format.table
+        count = 0
+        table = self._format.table
         with closing(_writer(new, self._format)) as target, closing(_connection(self.path)) as source:
             target.execute("PRAGMA journal_mode = OFF")  # an unfinished copy is discarded
             with transaction(target):
@@ -227,7 +232,8 @@ def _readable(sql: sqlite3.Connection, table: str) -> Iterator[Row]:
         if rows is None:  # find the end of the damage: with growing steps, then by halving the last one
             step = 1
             while step < _ID_MAX and after(at + step) is None:
-                at, step = at + step, step * 2
+                at = at + step
+                step = step * 2
             while step := step // 2:
                 at += step if after(at + step) is None else 0
             at += 1

@@ -82,7 +82,9 @@ def publish(attempt: Attempt, update: Update) -> None:
 
     A task starts a DAG once, and once more after each clear.
     """
-    run, instance, counts = attempt.runs.own, os.environ["PRIME_INSTANCE"], {}
+    run = attempt.runs.own
+    instance = os.environ["PRIME_INSTANCE"]
+    counts = {}
     for dag_id in attempt.task["consumers"]:
         consumer = attempt.dag["consumers"][dag_id]
         is_due = not (attempt.task["aliases"] and _assets_of([update]).isdisjoint(consumer["assets"]))
@@ -121,7 +123,8 @@ def _start(attempt: Attempt, dag_id: str, updates: Sequence[Update], name: str, 
 def newest_that_fit(events: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the events that fit into a param, in their order. The newest event of each asset goes first."""
     newest = {event["asset"]["uri"]: at for at, event in enumerate(events)}.values()
-    room, kept = BYTES_MAX, []
+    room = BYTES_MAX
+    kept = []
     for at in dict.fromkeys((*newest, *reversed(range(len(events))))):
         if (room := room - _size(events[at]) - 1) < 0:
             break
@@ -145,7 +148,8 @@ def complete_sets(condition: Any, updates: Iterable[Stamped]) -> Iterator[tuple[
         updated |= _assets_of(together)
         if holds(condition, updated):
             yield at_ms, pending
-            pending, updated = [], set()
+            pending = []
+            updated = set()
 
 
 def _assets_of(updates: Iterable[Update]) -> set[str]:
@@ -154,7 +158,8 @@ def _assets_of(updates: Iterable[Update]) -> set[str]:
 
 def start_sets(attempt: Attempt) -> int:
     """Run the step after a task whose updates belong to sets, and return its exit code. Raises Failure."""
-    runs, own = attempt.runs, attempt.runs.own
+    runs = attempt.runs
+    own = attempt.runs.own
     updates = [one.update for one in own.records(attempt.task_id).values() if one.update]
     if not (consumers := sorted({dag_id for one in updates for dag_id, counts in one["counts"].items() if counts})):
         say(f"skipped: {attempt.task_id} has made no update for a DAG that runs on several assets")
@@ -186,7 +191,8 @@ def _last_set_ms(attempt: Attempt, dag_id: str) -> int:
 
 def _start_sets(attempt: Attempt, dag_id: str, after_ms: int, before_ms: int) -> int | None:
     """Start a run for each complete set between two times. If another step was faster, return where that set begins."""
-    consumer, span = attempt.dag["consumers"][dag_id], range(after_ms + 1, before_ms)
+    consumer = attempt.dag["consumers"][dag_id]
+    span = range(after_ms + 1, before_ms)
     sources = [_updates(attempt, dag_id, producer, task_id, span) for producer, task_id in consumer["producers"]]
     firsts: list[Stamped] = []
     for source in sources:  # the newest update of a task has all its assets, unless it has an alias

@@ -48,7 +48,8 @@ class Attempt:
         self.index = int(os.environ.get(DAG_INDEX, "-1"))
         found = (pair for pair in self.secrets.items() if re.search(self.dag["sensitive"], "=".join(pair)))
         self.hidden = {**dict(found), **values["hidden"], "PRIME_API": os.environ.get("PRIME_API", "")}
-        self.is_stopped, self.warning = False, ""
+        self.is_stopped = False
+        self.warning = ""
         self._warned: set[str] = set()
         self.runs = Runs(self.dag["dag_id"], self.dag["major"], self.hidden)
         left = inputs / LEFT_FILE
@@ -96,7 +97,8 @@ class Attempt:
 
     def ask(self, question: TaskQuestion) -> int:
         """Write the record with a question, and return the exit code that waits for a person. Raises Failure."""
-        self.record.state, self.record.not_before = WAITING, ""
+        self.record.state = WAITING
+        self.record.not_before = ""
         record.write(self.record, self.hidden, question)
         return ASKS
 
@@ -112,13 +114,15 @@ class Attempt:
 
     def begin_callbacks(self) -> dict[str, str]:
         """Show the run as ended, and take the place of its last task with that state. Return result and reason."""
-        run, result = self.runs.own, self.result_of_run()
+        run = self.runs.own
+        result = self.result_of_run()
         run.state = "success" if result == "success" else "failed"
         run.detail["run"]["finished_at"] = now().isoformat()
         rows = (row for task_id in self.dag["tasks"] for row in run.rows(task_id))
         if ended := [row for row in rows if row["state"] == run.state and row["end_date"]]:
             last = max(ended, key=lambda row: time_of(row["end_date"]))
-            self.task_id, self.index = last["task_id"], last["map_index"]
+            self.task_id = last["task_id"]
+            self.index = last["map_index"]
             self.task = self.dag["tasks"][self.task_id]
         cause = "timed_out" if run.detail["run"].get("reason") == "timeout" else "task_failure"
         return {"result": result, "reason": "success" if result == "success" else cause}

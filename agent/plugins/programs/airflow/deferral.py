@@ -38,7 +38,9 @@ class _Slot:
         from prime._client import Client
 
         self._client = Client() if os.environ.get("PRIME_API") else None
-        self._began_s, self._has_asked, self._is_lent = time.monotonic(), False, False
+        self._began_s = time.monotonic()
+        self._has_asked = False
+        self._is_lent = False
 
     def may_stay(self) -> bool:
         """Lend the slot if the agent allows it. Return whether the trigger may go on in this process."""

@@ -112,7 +112,8 @@ def find_templates_in_home() -> None:
         real(loader, *arguments, **named)
         loader.searchpath += [own + (one[1] or "") for one in map(_OF_IMAGES.fullmatch, loader.searchpath) if one]
 
-    real, own = FileSystemLoader.__init__, os.environ["AIRFLOW_HOME"]
+    real = FileSystemLoader.__init__
+    own = os.environ["AIRFLOW_HOME"]
     FileSystemLoader.__init__ = create  # type: ignore[method-assign,assignment]
 
 

@@ -15,9 +15,15 @@ from typing import Final
 
 from prime._dag_contract import IMAGE_HOMES
 
-_NEW_MOUNTS, _NEW_USER = 0x20000, 0x10000000
-_READ_ONLY, _REMOUNT, _BIND, _RECURSIVE, _SLAVE = 1, 32, 4096, 16384, 1 << 19
-_NO_NEW_PRIVILEGES, _CAPABILITIES_V3 = 38, 0x20080522
+_NEW_MOUNTS = 0x20000
+_NEW_USER = 0x10000000
+_READ_ONLY = 1
+_REMOUNT = 32
+_BIND = 4096
+_RECURSIVE = 16384
+_SLAVE = 1 << 19
+_NO_NEW_PRIVILEGES = 38
+_CAPABILITIES_V3 = 0x20080522
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
@@ -50,7 +56,8 @@ def is_free(path: str, needed: Iterable[str]) -> bool:
 
 def enter() -> bool:
     """Give this process its own mounts. Return whether that took a user namespace. Raises OSError."""
-    user, group = os.geteuid(), os.getegid()
+    user = os.geteuid()
+    group = os.getegid()
     if is_unprivileged := _libc.unshare(_NEW_MOUNTS) != 0:
         _check(_libc.unshare(_NEW_MOUNTS | _NEW_USER), "unshare")
         for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
@@ -94,7 +101,8 @@ def show(tree: Path, paths: Collection[str]) -> None:
 
 def _cover(parent: Path, added: dict[Path, Path]) -> None:
     """Replace a folder by one that has its entries, and further empty ones. Nothing else can be added to it later."""
-    descriptor, here = os.open(parent, os.O_RDONLY | os.O_DIRECTORY), Path.cwd()
+    descriptor = os.open(parent, os.O_RDONLY | os.O_DIRECTORY)
+    here = Path.cwd()
     cover = parent if parent.name else Path("/..")  # only this path leads to a mount on top of the root
     try:
         mount_memory(parent, 0o755)

@@ -47,7 +47,10 @@ class Tree:
     """
 
     def __init__(self, layout: Layout, inputs: Path, kept: Path | None) -> None:
-        self._table, self._keep, self._inputs, self._kept = layout["mounts"], layout["keep"] or (), inputs, kept
+        self._table = layout["mounts"]
+        self._keep = layout["keep"] or ()
+        self._inputs = inputs
+        self._kept = kept
         paths = sorted({layout["home"], *self._table})
         self.roots = [path for path in paths if not any(path.startswith(f"{other}/") for other in paths)]
         self.entries = [Entry(layout["home"])]
@@ -90,7 +93,8 @@ class Tree:
             place = Path(entry.path)
             if entry.kept and place.resolve() == Path(entry.kept):  # the image has the link
                 continue
-            real, replaces = str(place.parent.resolve() / place.name), bool(entry.file or entry.kept)
+            real = str(place.parent.resolve() / place.name)
+            replaces = bool(entry.file or entry.kept)
             touched = [next((one for one in points if is_within(real, one)), "/")]
             touched += [one for one in points if replaces and is_within(one, real)]
             if foreign := {*touched} - own:
@@ -111,7 +115,9 @@ class Tree:
         for path, file, kept in self.entries:
             content = Path(file).read_bytes() if file else b""
             digest.update(repr((path, kept, len(content), os.access(file, os.X_OK))).encode() + content)
-        own, current, newest = folder / f"tree-{digest.hexdigest()[:32]}", folder / CURRENT, folder / "newest-run"
+        own = folder / f"tree-{digest.hexdigest()[:32]}"
+        current = folder / CURRENT
+        newest = folder / "newest-run"
         folder.mkdir(parents=True, exist_ok=True)
         with (folder / "lock").open("a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
@@ -125,7 +131,8 @@ class Tree:
         return True
 
     def _switch(self, current: Path, own: Path) -> None:
-        new, link = own.with_name("new"), own.with_name("link")
+        new = own.with_name("new")
+        link = own.with_name("link")
         if not own.exists():
             shutil.rmtree(new, ignore_errors=True)
             self.build(new, links=False)

@@ -106,12 +106,14 @@ class MountedView(View):
 
     def __init__(self, layout: Layout, folder: Path, inputs: Path, lasting: Path | None, *, is_server: bool) -> None:
         super().__init__(layout, folder, inputs, [], [])
-        self._tree, self._folder = Tree(layout, inputs, lasting), folder
+        self._tree = Tree(layout, inputs, lasting)
+        self._folder = folder
         in_container = CACHE not in os.environ and os.environ.get("JOB_DIR") == "/data"
         volumes = os.environ.get(MOUNTS, "").split(":")[1:]
         shown = self._in_container(volumes) if in_container else self._on_host(lasting, is_server=is_server)
         self.private = {root: f"{folder}{root}" for root in self._tree.roots if root not in shown}
-        self.home, self.folders = Path(self.local(layout["home"])), [*map(self.local, self._tree.roots)]
+        self.home = Path(self.local(layout["home"]))
+        self.folders = [*map(self.local, self._tree.roots)]
         if in_container:  # the rest of an image's home can be large, such as a virtual environment
             watched = [Path(self.local(path)) for path in sorted(volumes, key=layout["home"].__eq__)]
         else:  # the mounts of kept folders are not visible there
@@ -160,7 +162,8 @@ class MountedView(View):
         """Serve the other roots through the operator's links, and log the missing ones. run: as the API has it."""
         name = "@".join(run.get(key) or os.environ[key.upper()] for key in ("project", "namespace"))
         created = time_of(run["created_at"]) if run.get("created_at") else now()  # `prime job exec` has no run
-        shared, has_link = Path(os.environ.get(CACHE, self._folder), "mounts", name), False
+        shared = Path(os.environ.get(CACHE, self._folder), "mounts", name)
+        has_link = False
         for root in sorted(self.private.keys() - self.missing.keys()):
             if os.path.realpath(root) == os.path.realpath(wanted := f"{shared / CURRENT}{root}"):
                 has_link = True

@@ -48,7 +48,10 @@ class Queries:
         copy: Callable[[Any, str, Scope, list[str] | None], None],
         refuse: Callable[[str], object],
     ) -> None:
-        self._own, self._numbers, self._copy, self._refuse = own, numbers, copy, refuse
+        self._own = own
+        self._numbers = numbers
+        self._copy = copy
+        self._refuse = refuse
 
     def listen(self) -> None:
         """Look at all statements from now on."""
@@ -148,7 +151,8 @@ def _caller(frame: FrameType | None) -> tuple[bool, bool]:
         package = name.partition(".")[0]
         if package not in _PASSING_ON and package not in sys.stdlib_module_names:
             return not name.startswith(f"{__package__}."), is_direct
-        is_direct, frame = is_direct and package != "airflow", frame.f_back
+        is_direct = is_direct and package != "airflow"
+        frame = frame.f_back
     return False, False
 
 

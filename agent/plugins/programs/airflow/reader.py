@@ -51,7 +51,8 @@ _DAG_OPTIONS: Final = ("sla_miss_callback", "deadline", "fail_stop", "fail_fast"
 
 def main() -> None:
     """Read the DAGs in the current folder. Arguments: the file for the result, and that with the request."""
-    result, request = Path(sys.argv[1]), json.loads(Path(sys.argv[2]).read_bytes())
+    result = Path(sys.argv[1])
+    request = json.loads(Path(sys.argv[2]).read_bytes())
     result.write_bytes(_read(request, result.parent))
     os._exit(0)  # a thread that a DAG file has started must not keep this process
 
@@ -59,7 +60,8 @@ def main() -> None:
 def as_attempt() -> None:
     """Read the DAGs of this attempt, and leave the result as its output."""
     values, request = (json.loads((job_folder("in") / name).read_bytes()) for name in (VALUES_FILE, DAG_FILE))
-    result, own = job_folder("out") / OUTPUTS_FILE, Path(os.environ["JOB_DIR"])
+    result = job_folder("out") / OUTPUTS_FILE
+    own = Path(os.environ["JOB_DIR"])
     packed = zlib.compress(_read(values | request, own if os.access(own, os.W_OK) else None))
     data = json.dumps({FACTS: "".join(chr(FACTS_OFFSET + byte) for byte in packed)}, ensure_ascii=False).encode()
     if len(data) > OUTPUTS_BYTES_MAX:
@@ -70,7 +72,8 @@ def as_attempt() -> None:
 
 def _read(request: Any, scratch: Path | None) -> bytes:
     """Return the facts as JSON. scratch: a folder that is removed after this process."""
-    version, supported = home.installed_version(), (*version2.SUPPORTED, *version3.SUPPORTED)
+    version = home.installed_version()
+    supported = (*version2.SUPPORTED, *version3.SUPPORTED)
     found: dict[str, Any] = {"version": version, "supported": supported}
     if ".".join(version.split(".")[:2]) not in supported:
         return json.dumps(found).encode()
@@ -92,8 +95,10 @@ def _read(request: Any, scratch: Path | None) -> bytes:
 
 
 def _read_folder(view: mounts.View, version: Any, watched: Collection[str]) -> dict[str, Any]:
-    folder, names = Path(os.environ["AIRFLOW__CORE__DAGS_FOLDER"]), view.asset_names()
-    reads, keys = importing.Reads(view.folders, watched), dict[str, str]()
+    folder = Path(os.environ["AIRFLOW__CORE__DAGS_FOLDER"])
+    names = view.asset_names()
+    reads = importing.Reads(view.folders, watched)
+    keys = dict[str, str]()
 
     def note(prefix: str, key: str, value: str | None) -> None:
         keys[secret_name(prefix, key)] = key
@@ -132,7 +137,8 @@ def _classes(task: Any) -> tuple[type, ...]:
 def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any], roots: Collection[str]) -> dict[str, Any]:
     file = Path(dag.fileloc)
     file = next((above for above in file.parents if above.is_file()), file)  # a zip file
-    sources, dates = dict(_sources(dag, roots)), _dates(dag)
+    sources = dict(_sources(dag, roots))
+    dates = _dates(dag)
     text = sources.get(str(file), "")
     named = re.search(rf"""(?:["']|def ){re.escape(dag.dag_id)}["'(]""", text)
     return {
@@ -271,7 +277,9 @@ def _read_schedule(dag: Any, dates: Mapping[str, Any], defined: Mapping[str, Any
         return next(found, None)
 
     parts = field(table, "timetables") or [table]
-    zone, delta, size = field(parts[0], "timezone") or dag.timezone, field(table, "delta"), field(parts[0], "interval")
+    zone = field(parts[0], "timezone") or dag.timezone
+    delta = field(table, "delta")
+    size = field(parts[0], "interval")
     on_assets = "Triggered" in _kind(whole) or table is not whole
     start, end = dates.values()
     is_own = not all(type(one).__module__.startswith("airflow.") for one in (whole, table))

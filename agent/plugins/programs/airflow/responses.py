@@ -64,7 +64,9 @@ class Responder:
     """
 
     def __init__(self, attempt: Attempt) -> None:
-        self._attempt, self._record, self._runs = attempt, attempt.record, attempt.runs
+        self._attempt = attempt
+        self._record = attempt.record
+        self._runs = attempt.runs
         self._variables = Variables(attempt)
         self._asset_states: dict[str, dict[str, Any]] = {}  # of `prime job exec`, which has no agent
         self._request: Message | None = None  # for human input
@@ -88,7 +90,8 @@ class Responder:
     # -- the course of the task ----------------------------------------------------------------------------------------
 
     def begin(self, message: Message) -> None:
-        self.began, self.interval = True, message.get("interval", [])
+        self.interval = message.get("interval", [])
+        self.began = True
         if new := sorted({*message.get("tasks", ())} - {*self._attempt.dag["tasks"]}):
             named = ", ".join(new[:3]) + (f" and {len(new) - 3} more" if len(new) > 3 else "")
             cure = "run `prime job apply`" if self._attempt.dag["mounts"] else "add airflow.mounts, and apply it again"
@@ -110,7 +113,8 @@ class Responder:
                 self.events = assets.events_of(self._attempt, message.get("outlet_events") or ())
 
     def reschedule(self, message: Message) -> None:
-        self.state, self._record.not_before = WAITING, time_of(message["reschedule_date"]).isoformat()
+        self._record.not_before = time_of(message["reschedule_date"]).isoformat()
+        self.state = WAITING
         self._record.first_poke = self._record.first_poke or self._record.since
         self._record.pokes += 1
         self._record.deferral = {}
@@ -124,7 +128,8 @@ class Responder:
         self._record.deferral = {key: message[key] for key in ("classpath", "trigger_kwargs", "next_method")}
         self._record.deferral["next_kwargs"] = message["next_kwargs"]
         self._record.deferral["deadline"] = None if seconds is None else now().timestamp() + seconds
-        self.state, self._record.not_before = WAITING, now().isoformat()
+        self._record.not_before = now().isoformat()
+        self.state = WAITING
 
     def request_input(self, message: Message) -> Message:
         with self._required():  # before the task's notifiers announce it
@@ -136,7 +141,8 @@ class Responder:
         if self._request is None:
             self.refusal = "the task waits for human input without a question; call upsert_hitl_detail before each wait"
             return
-        self.state, self.question = WAITING, human_input.question_of(self._request, self._attempt.hidden)
+        self.question = human_input.question_of(self._request, self._attempt.hidden)
+        self.state = WAITING
         self.question["within_s"] = _seconds(message["timeout"])
         self._record.deferral = {key: message[key] for key in ("next_method", "next_kwargs")}
         self._record.deferral |= {"asked": human_input.to_remember(self.question, self._request), "deadline": None}
@@ -148,12 +154,14 @@ class Responder:
         until = time_of(message["until"]) if message["until"] else self._attempt.next_look()
         if (deadline := self._record.deferral["deadline"]) is not None:
             until = min(until, now() + timedelta(seconds=deadline - now().timestamp()))
-        self.state, self._record.not_before = WAITING, until.isoformat()
+        self._record.not_before = until.isoformat()
+        self.state = WAITING
 
     def skip(self, message: Message) -> None:
         named = (task if isinstance(task, str) else task[0] for task in message["tasks"])
         self._record.skips = sorted({*self._record.skips, *named})
-        own, tasks = self._attempt.task_id, self._attempt.dag["tasks"]
+        own = self._attempt.task_id
+        tasks = self._attempt.dag["tasks"]
         if others := [one for one in self._record.skips if own not in tasks.get(one, {"skippers": ()})["skippers"]]:
             self.refusal = f"{own} cannot skip {others[0]}: only a branch or a SkipMixin can, and only tasks after it"
             raise Failure(self.refusal)
@@ -167,7 +175,9 @@ class Responder:
         return run is self._runs.own and task_id == self._attempt.task_id and self._attempt.role == "task"
 
     def set_xcom(self, message: Message) -> None:
-        attempt, key, value = self._attempt, message["key"], message["value"]
+        attempt = self._attempt
+        key = message["key"]
+        value = message["value"]
         if (message["dag_id"], message["task_id"]) != (attempt.dag["dag_id"], attempt.task_id):
             self.refusal = f"a task can store only its own XCom values, not those of {message['task_id']}"
             raise Failure(self.refusal)
@@ -250,7 +260,8 @@ class Responder:
 
     def run_rows(self, _message: Message) -> Message:
         """Respond to Airflow 2 with the instances of its run, and the lengths of the lists of `expand()`."""
-        run, attempt = self._runs.own, self._attempt
+        run = self._runs.own
+        attempt = self._attempt
         rows = [row for task_id in attempt.dag["tasks"] for row in run.rows(task_id)]
         if attempt.role == "task":
             rows = [
@@ -282,7 +293,8 @@ class Responder:
     # -- the state of assets -------------------------------------------------------------------------------------------
 
     def get_asset_state(self, message: Message) -> Message:
-        name, key = self.asset(message)["name"], message["key"]
+        name = self.asset(message)["name"]
+        key = message["key"]
         with self._required():
             path = f"asset-state?{urlencode({'asset': name})}"
             state = self._runs.request(path)["value"] if self._runs.has_agent else self._asset_states.get(name, {})
@@ -364,11 +376,13 @@ class Responder:
         return {"type": "PrevSuccessfulDagRunResult", **{key: run and run.dag_run[key] for key in keys}}
 
     def previous_instance(self, message: Message) -> Message:
-        dag_id, date = message["dag_id"], time_of(message["logical_date"] or self._runs.own.logical_date)
+        dag_id = message["dag_id"]
+        date = time_of(message["logical_date"] or self._runs.own.logical_date)
         for _ in range(PRIOR_RUNS_MAX):
             if (run := self._runs.before(dag_id, date)) is None:
                 break
-            date, state = run.logical_date, run.states(message["task_id"]).get(message["map_index"], "absent")
+            date = run.logical_date
+            state = run.states(message["task_id"]).get(message["map_index"], "absent")
             if state != "absent" and message["state"] in (None, state):
                 row = next(one for one in run.rows(message["task_id"]) if one["map_index"] == message["map_index"])
                 own = {"dag_id": dag_id, "run_id": run.run_id, "logical_date": date.isoformat(), "state": state}
@@ -376,7 +390,8 @@ class Responder:
         return {"type": "PreviousTIResult", "task_instance": None}
 
     def breadcrumbs(self, message: Message) -> Message:
-        run, tasks = self._named_run(message), self._attempt.dag["tasks"]
+        run = self._named_run(message)
+        tasks = self._attempt.dag["tasks"]
         if run.dag_id != self._attempt.dag["dag_id"]:
             raise Failure(f"a task can list only the task instances of its own DAG, not those of {run.dag_id}")
         rows = (row for task_id in sorted(tasks) for row in run.rows(task_id) if row["state"] in _ENDED)
@@ -392,7 +407,8 @@ class Responder:
 
     def other_rows(self, message: Message) -> Message:
         """Respond to Airflow 2 with the runs that a query names. With `task_ids`, even none, they have their tasks."""
-        dag, named = self._attempt.dag, message["task_ids"]
+        dag = self._attempt.dag
+        named = message["task_ids"]
         ids = {step_name(one): one for one in (*(named or ()), *dag["tasks"])}
 
         def instances(run: Run) -> list[Message]:

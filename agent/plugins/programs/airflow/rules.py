@@ -10,7 +10,10 @@ from prime._dag_contract import TaskDescription
 
 from .runs import Run
 
-SUCCESS, FAILED, SKIPPED, UPSTREAM_FAILED = "success", "failed", "skipped", "upstream_failed"
+SUCCESS = "success"
+FAILED = "failed"
+SKIPPED = "skipped"
+UPSTREAM_FAILED = "upstream_failed"
 BAD: Final = frozenset({FAILED, UPSTREAM_FAILED})
 _COMBINED: Final[dict[str, Callable[[list[int]], int]]] = {"min": min, "max": max, "sum": sum, "product": math.prod}
 
@@ -20,7 +23,9 @@ Tasks = Mapping[str, TaskDescription]
 def by_rule(rule: str, states: Iterable[str | None]) -> str | None:
     """Return the state that a trigger rule gives a task whose upstreams have ended; None = it runs."""
     found = set(states)
-    bad, good, skipped = bool(found & BAD), SUCCESS in found, SKIPPED in found
+    bad = bool(found & BAD)
+    good = SUCCESS in found
+    skipped = SKIPPED in found
     fails, skips = {
         "all_success": (bad, skipped),
         "all_failed": (False, good or skipped),

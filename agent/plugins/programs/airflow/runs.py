@@ -37,7 +37,9 @@ class Run:
     """A run of a DAG. summary: as the route `states` has it. Only a run of the own namespace has more than that."""
 
     def __init__(self, runs: Runs, dag_id: str, summary: Mapping[str, Any]) -> None:
-        self._runs, self.dag_id, self._summary = runs, dag_id, summary
+        self._runs = runs
+        self.dag_id = dag_id
+        self._summary = summary
         self.outputs: dict[str, dict[str, Any]] = {}  # by instance, as far as they have been read
         self.id: str | None = summary["id"]
         self.scheduled_at = time_of(summary["scheduled_at"])
@@ -45,7 +47,8 @@ class Run:
         self.by_task: bool = summary["by_task"]
         self.state = view.run_state(summary["state"])
         window = summary["window"] or dict.fromkeys(("start", "end"), self.scheduled_at)
-        self.start, self.end = time_of(window["start"]), time_of(window["end"])
+        self.start = time_of(window["start"])
+        self.end = time_of(window["end"])
         is_dated = bool(summary.get("dated"))  # Airflow's API has given it all its dates
         self.is_between_ticks = self.start < self.scheduled_at < self.end and not is_dated
         self.logical_date = view.logical_date(
@@ -80,7 +83,8 @@ class Run:
 
     @cached_property
     def _identity(self) -> view.Identity:
-        major, params = self._summary.get("major") or self._runs.major, self._facts["params"] or {}
+        major = self._summary.get("major") or self._runs.major
+        params = self._facts["params"] or {}
         try:
             return view.identity(
                 major, self.scheduled_at, (self.start, self.end), params, is_manual=self.is_manual, by_task=self.by_task
@@ -96,7 +100,8 @@ class Run:
     @property
     def row(self) -> dict[str, Any]:
         """The fields of Airflow's DagRun that a list of runs has."""
-        facts, dates = self._facts, self._identity.dates._asdict()
+        facts = self._facts
+        dates = self._identity.dates._asdict()
         return {
             "dag_id": self.dag_id,
             "run_id": self.run_id,
@@ -134,7 +139,8 @@ class Run:
 
     def succeeded_ms(self, task_id: str) -> dict[int, int]:
         """Return by map index when the attempts of a task have succeeded. The run was listed with `ended_since`."""
-        step, times = step_name(task_id), self._summary["succeeded_ms"]
+        step = step_name(task_id)
+        times = self._summary["succeeded_ms"]
         if not any(step in (name, name.rpartition(".")[0]) for name in times):
             return {}
         return {at: times[one["name"]] for at, one in self._instances.get(step, {}).items() if one["name"] in times}
@@ -152,7 +158,8 @@ class Run:
 
     def states(self, task_id: str) -> dict[int, str | None]:
         """Return the states of a task by map index; nothing if the run lacks it."""
-        step, names = step_name(task_id), self._summary["instances"]
+        step = step_name(task_id)
+        names = self._summary["instances"]
         if not names:  # another scheduler has reported only the result
             return {-1: self.state} if self._summary["origin"] == "external" else {}
         has_attempts = self.id is not None and names.get(step) in ("scheduled", "running", "up_for_retry")
@@ -198,7 +205,8 @@ class Run:
         return {at: decode(self._outputs(one), self._runs.secrets) for at, one in sorted(found.items())}
 
     def _outputs(self, instance: Mapping[str, Any]) -> dict[str, Any]:
-        name, last = instance["name"], instance["attempts"][-1] if instance["attempts"] else None
+        name = instance["name"]
+        last = instance["attempts"][-1] if instance["attempts"] else None
         if name not in self.outputs and instance["state"] not in ("pending", "upstream_failed"):
             if last is not None and last["outputs"]:
                 self._read(f"instance={name}&attempt={last['number']}")
@@ -221,7 +229,8 @@ def _consumed(event: Mapping[str, Any]) -> dict[str, Any]:
 
 def _state_of(instance: Mapping[str, Any]) -> str | None:
     last = instance["attempts"][-1] if instance["attempts"] else {}
-    is_open, lends_pool = bool(last) and last.get("finished_at", "") is None, bool(last.get("lends_pool"))
+    is_open = bool(last) and last.get("finished_at", "") is None
+    lends_pool = bool(last.get("lends_pool"))
     waited = bool(last.get("waited"))
     return view.task_state(instance["state"], instance["reason"], waited=waited, is_open=is_open, lends_pool=lends_pool)
 
@@ -230,7 +239,9 @@ class Runs:
     """The runs that one attempt can reach."""
 
     def __init__(self, dag_id: str, major: int, secrets: Mapping[str, str]) -> None:
-        self._dag_id, self.major, self.secrets = dag_id, major, secrets
+        self._dag_id = dag_id
+        self.major = major
+        self.secrets = secrets
         self._warned: set[str] = set()
         self.has_agent = "PRIME_API" in os.environ
 
@@ -344,7 +355,8 @@ class Runs:
         return [run for run in found if run is not None]
 
     def _recent(self, dag_id: str) -> list[Run]:
-        found, ended = list[Run](), 0
+        found = list[Run]()
+        ended = 0
         for run in self.listed(dag_id):
             if (ended := ended + (run.state in _ENDED)) > SEARCHED_MAX:
                 self.warn_once(
@@ -387,9 +399,11 @@ class Runs:
 
 def _without_agent() -> tuple[dict[str, Any], dict[str, dict[str, Any]]]:
     """Return the run of `prime job exec`, and the outputs by instance. A list has those of a mapped task."""
-    file, variables = job_folder("in") / EARLIER_FILE, os.environ
+    file = job_folder("in") / EARLIER_FILE
+    variables = os.environ
     usual = {"state": "success", "reason": None, "dropped": False, "attempts": [{"outputs": "given", "state": ""}]}
-    instances, outputs = [], {}
+    instances = []
+    outputs = {}
     for step, given in (json.loads(file.read_bytes()) if file.exists() else {}).items():
         instances.append({**usual, "name": step, "item_of": None})
         outputs[step] = given

@@ -53,10 +53,13 @@ class StandIn:
     """The supervisor of one attempt."""
 
     def __init__(self, attempt: Attempt, view: mounts.View, start_child: StartChild) -> None:
-        self._attempt, self._view, self._start_child = attempt, view, start_child
+        self._attempt = attempt
+        self._view = view
+        self._start_child = start_child
         self._variables = {**view.environment(attempt.variables), **attempt.secrets}  # of its children
         self._files = changes.ProjectCopy(view.watched, attempt.dag["scratch"])
-        self._lasting, self._assets = view.lasting(), view.asset_names()
+        self._lasting = view.lasting()
+        self._assets = view.asset_names()
         self._child: Child | None = None
         signal.signal(signal.SIGTERM, self._stop)
         signal.signal(signal.SIGINT, lambda *_: None)  # a terminal sends it to the child too
@@ -69,7 +72,8 @@ class StandIn:
 
     def run(self) -> int:
         """Run the attempt, and return its exit code. Raises Failure."""
-        attempt, record = self._attempt, self._attempt.record
+        attempt = self._attempt
+        record = self._attempt.record
         file = Path(self._variables["AIRFLOW__CORE__DAGS_FOLDER"], attempt.dag["file"])
         if lack := self._fatal(self._view.lack_in_file(file)):
             raise Failure(lack, attempt.dag["exit_codes"]["failed"])
@@ -80,7 +84,9 @@ class StandIn:
                 raise Failure(cause or f"the callbacks of the DAG have ended with exit code {code}")
             return 0
         if not record.deferral:
-            record.since, record.xcom, record.not_before = now().isoformat(), {}, ""
+            record.since = now().isoformat()
+            record.xcom = {}
+            record.not_before = ""
             attempt.save(RETRY)  # in case this process is killed
         if omitted := attempt.runs.own.param(EVENTS).get("omitted"):
             warn(f"warning: this run lacks the {omitted} oldest of the events that have started it, for their size")
@@ -95,13 +101,17 @@ class StandIn:
         failure = RETRY if attempt.may_retry else "failed"
         if not responder.state:
             how = f"was killed by {signal.Signals(-code).name}" if code < 0 else f"has ended with exit code {code}"
-            responder.state, responder.cause = failure, responder.cause or f"the process of the task {how}"
+            responder.cause = responder.cause or f"the process of the task {how}"
+            responder.state = failure
             if responder.began and attempt.task["reports"]:
                 self._supervise(failure=responder.cause)
         if responder.refusal:
-            responder.state, responder.cause = failure, responder.refusal
+            responder.cause = responder.refusal
+            responder.state = failure
         if lost := self._lost_files(may_fail=responder.state in ("success", WAITING)):
-            responder.state, responder.cause = "failed", lost  # a retry would repeat the work, and lose the file again
+            # a retry would repeat the work, and lose the file again
+            responder.state = "failed"
+            responder.cause = lost
             attempt.task["retries"] = record.failures  # so Airflow reports a failure, and no retry
             if attempt.task["reports"]:
                 self._supervise(failure=lost)
@@ -109,7 +119,8 @@ class StandIn:
 
     def _run_task(self) -> tuple[Responder, int]:
         """Start or resume the task, as `_supervise`. Without an agent, its questions get their answers at once."""
-        attempt, event = self._attempt, self._attempt.event
+        attempt = self._attempt
+        event = self._attempt.event
         while True:
             responder, code = self._supervise(deferral=attempt.record.deferral, event=event)
             if responder.question is None or responder.refusal or attempt.runs.has_agent:
@@ -136,7 +147,8 @@ class StandIn:
 
     def _lost_files(self, *, may_fail: bool) -> str:
         """Warn of files that end with this attempt. Return an error instead if later tasks would read an old one."""
-        attempt, (changed, added) = self._attempt, self._files.changes()
+        attempt = self._attempt
+        changed, added = self._files.changes()
         is_followed = any(attempt.task_id in task["after"] for task in attempt.dag["tasks"].values())
         if added and is_followed and attempt.dag["mounts"]:  # the run shows why the next task may miss a file
             attempt.warn(changes.sentence("added", added))
@@ -150,7 +162,8 @@ class StandIn:
         return ""
 
     def _end(self, responder: Responder) -> int:
-        attempt, state = self._attempt, responder.state
+        attempt = self._attempt
+        state = responder.state
         if state == WAITING and responder.question is not None:
             return attempt.ask(responder.question)
         if state == WAITING:
@@ -169,9 +182,11 @@ class StandIn:
 
     def _supervise(self, **order: object) -> tuple[Responder, int]:
         """Run a child to its end, and respond to its messages. Return what it has reported, and its exit code."""
-        attempt, responder = self._attempt, Responder(self._attempt)
+        attempt = self._attempt
+        responder = Responder(self._attempt)
         encode, decode = _codec(attempt.dag["major"])
-        details, terminal = self._startup_details(), os.dup(0)
+        details = self._startup_details()
+        terminal = os.dup(0)
         infers = attempt.runs.own.is_between_ticks and not attempt.runs.own.param("data_interval")
         ours, theirs = socket.socketpair()
         own = {**order, "major": attempt.dag["major"], "stdin": terminal, "infers_interval": infers}
@@ -220,7 +235,9 @@ class StandIn:
         return thread
 
     def _startup_details(self) -> dict[str, Any]:
-        attempt, record, dag_run = self._attempt, self._attempt.record, self._attempt.runs.own.dag_run
+        attempt = self._attempt
+        record = self._attempt.record
+        dag_run = self._attempt.runs.own.dag_run
         name = f"{os.environ['PRIME_RUN_ID']}/{os.environ['PRIME_INSTANCE']}/{record.failures}"
         own_id = str(uuid.uuid5(uuid.NAMESPACE_URL, name))
         return {

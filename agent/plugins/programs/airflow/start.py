@@ -60,7 +60,8 @@ def _become_fork_server() -> NoReturn:
         sys.stderr.write(warnings.getvalue())
         raise
     inputs = environment.enter_inputs()
-    layout, folder = described(json.loads((inputs / DAG_FILE).read_bytes())), inputs.with_name(WARM_HOME)
+    layout = described(json.loads((inputs / DAG_FILE).read_bytes()))
+    folder = inputs.with_name(WARM_HOME)
     folder.mkdir()
     view = mounts.view_of(layout, folder, inputs, is_server=True)
     variables = view.environment({})
@@ -80,7 +81,9 @@ def without_airflow(attempt: Attempt) -> int | None:
     if attempt.role == "callbacks":
         is_cancelled = attempt.runs.own.detail["run"]["cancelled_by"] is not None
         return None if attempt.result_of_run() in attempt.dag["callbacks"] and not is_cancelled else 0
-    record, task, runs = attempt.record, attempt.task, attempt.runs
+    record = attempt.record
+    task = attempt.task
+    runs = attempt.runs
     if record.not_before and time_of(record.not_before) > now():
         say(f"waiting until {record.not_before}")
         return attempt.wait(time_of(record.not_before))
@@ -101,7 +104,8 @@ def without_airflow(attempt: Attempt) -> int | None:
 
 def _expand(attempt: Attempt) -> int:
     """Write the map indexes of a task. In a mapped group, each item applies the trigger rule by itself."""
-    tasks, run = attempt.dag["tasks"], attempt.runs.own
+    tasks = attempt.dag["tasks"]
+    run = attempt.runs.own
     if not attempt.task["group"] and (decided := rules.without_start(tasks, attempt.task_id, -1, lambda: run)):
         return _not_started(attempt, *decided)
     length = rules.length(tasks, attempt.task["length"], run)

@@ -76,7 +76,8 @@ class _Masked:
     """A stream that masks what Airflow knows to be secret."""
 
     def __init__(self, stream: TextIO, redact: Callable[[str], str]) -> None:
-        self._stream, self.redact = stream, redact
+        self._stream = stream
+        self.redact = redact
 
     def write(self, text: str) -> int:
         self._stream.write(self.redact(text))
@@ -88,7 +89,8 @@ class _Masked:
 
 def mask_output(redact: Callable[[str], str]) -> None:
     """Mask what a task prints, as Airflow does. prime does not know the values of a secrets backend."""
-    sys.stdout, sys.stderr = _Masked(sys.stdout, redact), _Masked(sys.stderr, redact)
+    sys.stdout = _Masked(sys.stdout, redact)
+    sys.stderr = _Masked(sys.stderr, redact)
 
 
 def cause_of(error: object) -> str:
@@ -107,7 +109,8 @@ def own_part(error: BaseException) -> tuple[type[BaseException], BaseException, 
 
 def call_back(dag: Any, context: Any, result: str, reason: str) -> str:
     """Call the DAG's callbacks for `success` or `failure`. Return the last error, "" if there is none."""
-    callbacks, cause = getattr(dag, f"on_{result}_callback"), ""
+    callbacks = getattr(dag, f"on_{result}_callback")
+    cause = ""
     context["reason"] = reason
     for callback in callbacks if isinstance(callbacks, list) else [callbacks]:
         try:

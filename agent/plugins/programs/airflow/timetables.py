@@ -27,11 +27,14 @@ class _Listing:
     def __init__(self, timetable: Any, start: datetime | None, end: datetime | None) -> None:
         import pendulum
 
-        self._timetable, self._now = timetable, datetime.now(timezone.utc)
+        self._timetable = timetable
+        self._now = datetime.now(timezone.utc)
         self._start, self._end = (at and pendulum.instance(at) for at in (start, end))
 
     def facts(self, *, catchup: bool) -> dict[str, Any]:
-        runs, final, year = list[Any](), True, self._now.year
+        runs = list[Any]()
+        final = True
+        year = self._now.year
         for run in self._runs():
             has_next = bool(runs) and runs[-1].run_after.year > year  # or a new apply could not end the warning
             if len(runs) == TIMES_MAX or (has_next and run.run_after.year > year + 2):

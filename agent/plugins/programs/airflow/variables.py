@@ -29,7 +29,8 @@ class Variables:
     """
 
     def __init__(self, attempt: Attempt) -> None:
-        self._attempt, self._shares = attempt, not attempt.dag["mounts"]
+        self._attempt = attempt
+        self._shares = not attempt.dag["mounts"]
         self._local: dict[str, str | None] = {}
         named = {secret_name(VARIABLE, key): value for key, value in attempt.variables.items()}
         self._applied = {**named, **os.environ}  # from optimus.yaml; a secret takes precedence
@@ -46,7 +47,8 @@ class Variables:
         return secret_name(VARIABLE, key) if self._shares else key
 
     def _stored(self, name: str, key: str) -> str | None:
-        runs, at_start = self._attempt.runs, self._attempt.secrets.get(name)
+        runs = self._attempt.runs
+        at_start = self._attempt.secrets.get(name)
         try:
             found = runs.request(_path(name)) if runs.has_agent else {"value": at_start}
         except Failure as failure:
@@ -68,7 +70,8 @@ class Variables:
 
     def put(self, key: str, value: str | None, *, lasts: bool) -> None:
         """Set a Variable, or delete it if the value is None. lasts: False = only for this process. Raises Failure."""
-        name, runs = secret_name(VARIABLE, key), self._attempt.runs
+        name = secret_name(VARIABLE, key)
+        runs = self._attempt.runs
         if lasts and not runs.has_agent:
             warn(f"the change of the Variable {key} ends with this task, because `prime job exec` has no agent")
         if not (lasts and runs.has_agent):
@@ -85,7 +88,9 @@ class Variables:
 
     def _send(self, name: str, key: str, value: str | None) -> None:
         """Write the secret of a key. The agent leaves that of another key alone."""
-        request, sent, spare = self._attempt.runs.request, {"value": value, "key": key}, _spare(name, key)
+        request = self._attempt.runs.request
+        sent = {"value": value, "key": key}
+        spare = _spare(name, key)
         try:
             request(_path(name), sent, key=name)
         except Failure as failure:
@@ -127,7 +132,9 @@ def read_from_stand_in() -> Callable[[], bool]:
     """
     from airflow.secrets.environment_variables import EnvironmentVariablesBackend as Backend
 
-    in_environment, given, pid = Backend.get_variable, dict(os.environ), os.getpid()
+    in_environment = Backend.get_variable
+    given = dict(os.environ)
+    pid = os.getpid()
 
     def is_fork() -> bool:
         return os.getpid() != pid
@@ -177,4 +184,6 @@ def replace_writes(variable: Any, write: Write) -> None:
         write(key, None)
         return int(existed)
 
-    variable.set, variable.update, variable.delete = staticmethod(put), staticmethod(update), staticmethod(delete)
+    variable.set = staticmethod(put)
+    variable.update = staticmethod(update)
+    variable.delete = staticmethod(delete)

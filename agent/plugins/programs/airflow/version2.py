@@ -136,7 +136,8 @@ class _Channel:
 
     def __init__(self) -> None:
         self._socket = socket.socket(fileno=os.dup(0))
-        self._stream, self._lock = self._socket.makefile("rb"), threading.Lock()
+        self._stream = self._socket.makefile("rb")
+        self._lock = threading.Lock()
         os.dup2(sys.stdin.fileno(), 0)
 
     def receive(self) -> Any:
@@ -201,7 +202,8 @@ class _Task:
         from airflow.utils.dag_parsing_context import _airflow_parsing_context_manager
 
         settings.MASK_SECRETS_IN_LOGS = True
-        self._ask, self._own = channel.ask, details["ti"]
+        self._ask = channel.ask
+        self._own = details["ti"]
         file = str(Path(settings.DAGS_FOLDER, details["dag_rel_path"]))
         _create_scratch_file()
         home.find_secrets_by_name()
@@ -212,7 +214,8 @@ class _Task:
             why = "".join(bag.import_errors.values()).strip().rpartition("\n")[2]
             self._ask("Failed", cause=f"{details['dag_rel_path']} gives no DAG {self._own['dag_id']} here: {why}")
             sys.exit(1)
-        self.dag, self._session = bag.dags[self._own["dag_id"]], settings.Session
+        self.dag = bag.dags[self._own["dag_id"]]
+        self._session = settings.Session
         self._runs: dict[tuple[str, str], int] = {}
         self._loaded: set[object] = set()
         self._events: list[dict[str, Any]] = []
@@ -268,7 +271,8 @@ class _Task:
             usual = TaskInstance.insert_mapping(run_id, self.dag.get_task(given["task_id"]), -1)
         else:
             usual = {"dag_id": dag_id, "run_id": run_id, "pool": ""}
-        start, end = _time(given.get("start_date")), _time(given.get("end_date"))
+        start = _time(given.get("start_date"))
+        end = _time(given.get("end_date"))
         duration = (end - start).total_seconds() if start and end else None
         return {**usual, **given, "start_date": start, "end_date": end, "duration": duration}
 
@@ -292,7 +296,8 @@ class _Task:
         named = {"run_ids": [*scope.get("run_id", ())], "logical_dates": [*scope.get("execution_date", ())]}
         found = self._ask("GetOtherRows", dag_id=dag_id, task_ids=tasks, **named)["runs"]
         was_writing = connection.connection.in_transaction
-        runs, instances = DagRun.__table__, TaskInstance.__table__
+        runs = DagRun.__table__
+        instances = TaskInstance.__table__
         own_id = self._own["run_id"] if dag_id == self.dag.dag_id else ""
         for table in (runs,) if tasks is None else (runs, instances):
             is_old = table.c.run_id.in_([run["run_id"] for run in found])
@@ -367,7 +372,8 @@ class _Task:
         query = {**self._key, "task_id": task_id, "key": "return_value", "map_index": None, **query}
         if (known := json.dumps(query, sort_keys=True, default=str)) in self._loaded:
             return
-        found, where = self._ask("GetXComRows", **query), {name: query[name] for name in ("dag_id", "task_id")}
+        found = self._ask("GetXComRows", **query)
+        where = {name: query[name] for name in ("dag_id", "task_id")}
         self._loaded.add(known)
         if found["dag_run"]:
             where |= {"run_id": found["dag_run"]["run_id"], "dag_run_id": self._add_run(found["dag_run"])}
@@ -379,10 +385,12 @@ class _Task:
         """Fetch each XCom value when Airflow first asks for it, and report each new one at once."""
         from airflow.models.xcom import BaseXCom
 
-        get_many, set_value = BaseXCom.get_many, BaseXCom.set.__func__
+        get_many = BaseXCom.get_many
+        set_value = BaseXCom.set.__func__
 
         def load_and_get(*arguments: Any, **named: Any) -> Any:
-            tasks, index = named.get("task_ids"), named.get("map_indexes")
+            tasks = named.get("task_ids")
+            index = named.get("map_indexes")
             query = {name: named.get(name) for name in ("key", "run_id", "execution_date", "include_prior_dates")}
             for dag_id in _listed(named.get("dag_ids") or self.dag.dag_id):
                 for task_id in _listed(tasks) if tasks is not None else self._task_ids(dag_id, query["run_id"]):
@@ -395,7 +403,8 @@ class _Task:
             set_value(cls, key, value, *arguments, **named)
             self._report_xcom(key, task_id=named.get("task_id", self._own["task_id"]))
 
-        BaseXCom.get_many, BaseXCom.set = staticmethod(load_and_get), classmethod(set_and_report)
+        BaseXCom.get_many = staticmethod(load_and_get)
+        BaseXCom.set = classmethod(set_and_report)
 
     def _task_ids(self, dag_id: str, run_id: str | None) -> Iterable[str]:
         """Return the tasks of a DAG. For another one, the names of instances such as `load_1` stand for both tasks."""
@@ -569,7 +578,8 @@ def _count(
     **_named_session: object,
 ) -> float:
     """Return how many runs of another DAG are in some states. With tasks, each run counts by its share of them."""
-    where, wanted = {"dag_id": external_dag_id, "logical_dates": list(dttm_filter)}, [str(state) for state in states]
+    where = {"dag_id": external_dag_id, "logical_dates": list(dttm_filter)}
+    wanted = [str(state) for state in states]
     if not dttm_filter:
         return 0
     if not (external_task_ids or external_task_group_id):
@@ -607,6 +617,7 @@ def _reach_triggered_dags(operators: Any, ask: Any) -> None:
         if count(context["ti"], operator.trigger_dag_id, operator.failed_states):
             raise AirflowException(f"{operator.trigger_dag_id} has ended in one of the states {operator.failed_states}")
 
-    operators.trigger_dag, operators.TriggerDagRunOperator.execute_complete = trigger_dag, execute_complete
+    operators.trigger_dag = trigger_dag
+    operators.TriggerDagRunOperator.execute_complete = execute_complete
     operators.DagModel = SimpleNamespace(get_current=lambda dag_id: SimpleNamespace(**ask("GetDag", dag_id=dag_id)))
     operators.DagStateTrigger.count_dags = sync_to_async(lambda one: count(one.task_instance, one.dag_id, one.states))

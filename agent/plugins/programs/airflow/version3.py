@@ -162,6 +162,7 @@ def _resume(instance: Any, deferred: Mapping[str, Any], event: dict[str, Any] | 
         _ask("Resumed")
         if "responded_at" in event:
             event["responded_at"] = time_of(event["responded_at"])
-        method, arguments = deferred["next_method"], {**deserialize(deferred["next_kwargs"] or {}), "event": event}
+        method = deferred["next_method"]
+        arguments = {**deserialize(deferred["next_kwargs"] or {}), "event": event}
     instance._ti_context_from_server.next_method = method
     instance._ti_context_from_server.next_kwargs = serialize(arguments)

@@ -25,7 +25,8 @@ class _Forked:
     """A `stand_in.Child` that is a fork of this process."""
 
     def __init__(self, pid: int) -> None:
-        self._pid, self._lock = pid, threading.Lock()
+        self._pid = pid
+        self._lock = threading.Lock()
         self._code: int | None = None
 
     def wait(self) -> int:

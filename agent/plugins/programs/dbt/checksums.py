@@ -30,14 +30,18 @@ class Checksums:
     def __init__(
         self, manifest: _Node, nodes: Mapping[str, _Node], tables: Mapping[str, str], project: Path, inputs: Path
     ) -> None:
-        self._manifest, self._nodes, self._tables = manifest, nodes, tables
-        self._inputs, self._folder = inputs, project.relative_to(inputs)
+        self._manifest = manifest
+        self._nodes = nodes
+        self._tables = tables
+        self._inputs = inputs
+        self._folder = project.relative_to(inputs)
         self._known: dict[str, str] = {}
         self._entries: dict[str, dict[str, list[_Node]]] = {}  # by file and name
 
     def _paths(self, node_id: str) -> list[str]:
         """Return the file of a node and that of its properties, below `in/`. Those of packages are left out."""
-        node, root = self._nodes[node_id], self._manifest["metadata"]["project_name"]
+        node = self._nodes[node_id]
+        root = self._manifest["metadata"]["project_name"]
         package, _, patch = (node.get("patch_path") or "").rpartition("://")
         files = ((node["package_name"], node["original_file_path"]), (package or root, patch))
         return [(self._folder / path).as_posix() for owner, path in files if path and owner == root]
@@ -72,7 +76,8 @@ class Checksums:
     @cached_property
     def _graph_macros(self) -> set[str]:
         """The macros that can read the properties of any node."""
-        macros, found = self._manifest["macros"], set[str]()
+        macros = self._manifest["macros"]
+        found = set[str]()
         while more := {name for name in macros.keys() - found if _reads_graph(macros[name], "macro_sql", found)}:
             found |= more
         return found

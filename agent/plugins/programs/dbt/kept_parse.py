@@ -28,7 +28,8 @@ class KeptParse:
     """The place of one parse. scratch: the attempt's own folder, with `in/` and `target/`."""
 
     def __init__(self, scratch: Path, files: Iterable[Path], arguments: Sequence[str]) -> None:
-        self._scratch, self._own = scratch, scratch / "target" / "partial_parse.msgpack"
+        self._scratch = scratch
+        self._own = scratch / "target" / "partial_parse.msgpack"
         self._variables = {"PROJECT", "NAMESPACE", "DIR", *(name for name in os.environ if name.startswith("DBT_"))}
         self._is_reusable = self._is_parsing = False
         key = hashlib.sha256()
@@ -82,7 +83,8 @@ class KeptParse:
         folders = (Path(folder).resolve() for folder in (flags.PROJECT_DIR, flags.PROFILES_DIR))
         if {*manifest.env_vars} - self._variables or not all(one.is_relative_to(self._scratch) for one in folders):
             return
-        data, secrets = self._own.read_bytes(), _secrets()
+        data = self._own.read_bytes()
+        secrets = _secrets()
         if secrets.keys() & {"ARGS", *manifest.env_vars} or any(os.fsencode(one) in data for one in secrets.values()):
             return
         try:

@@ -56,7 +56,10 @@ _WITH_VALUE: Final = frozenset(
 
 def selection_of(arguments: Sequence[str]) -> tuple[str, list[str]]:
     """Return dbt's command, and those of its arguments that decide what it selects. Raises Failure."""
-    command, kept, option = "", list[str](), ""  # option: the one to which the next word belongs
+    # option: the one to which the next word belongs
+    command = ""
+    kept = list[str]()
+    option = ""
     for word in arguments:
         name, equals, value = word.partition("=")
         if option in _WITH_VALUE or (option and not word.startswith("-")):
@@ -66,7 +69,8 @@ def selection_of(arguments: Sequence[str]) -> tuple[str, list[str]]:
             kept += [_WITH_VALUES.get(name, name), *([value] if equals else [])]
             option = "" if equals and name in _WITH_VALUE else name
         else:
-            command, option = command or (word if word in _BUILDS else ""), ""
+            command = command or (word if word in _BUILDS else "")
+            option = ""
     if not command:
         raise Failure(f"expected one of dbt's commands {', '.join(_BUILDS)} in ARGS", WRONG_CONFIG)
     return command, kept
@@ -94,7 +98,8 @@ def graph_of(
 
     folders: the project and `in/`, if only the job's files decide what dbt does. Otherwise there are no checksums.
     """
-    kinds, parents = ("nodes", "sources", "unit_tests", "functions"), manifest["parent_map"]
+    kinds = ("nodes", "sources", "unit_tests", "functions")
+    parents = manifest["parent_map"]
     nodes = {name: node for kind in kinds for name, node in (manifest.get(kind) or {}).items()}
     tables = _table_names({name: node for name, node in nodes.items() if name.partition(".")[0] in _RELATIONS})
 
@@ -102,7 +107,8 @@ def graph_of(
         return bool(nodes[node_id]["config"].get("materialized") == "ephemeral")
 
     def above(node_id: str) -> Iterator[str]:
-        todo, seen = list(parents[node_id]), set()
+        todo = list(parents[node_id])
+        seen = set()
         for parent in todo:  # grows in the loop
             if parent not in seen and parent.partition(".")[0] in _RELATIONS:
                 seen.add(parent)
@@ -113,7 +119,8 @@ def graph_of(
         {one for one in selected if one.startswith(("test.", "unit_test."))} if command in {"build", "test"} else set()
     )
     built = sorted(one for one in selected if one.partition(".")[0] in _BUILDS[command] and not is_ephemeral(one))
-    checksums, nearest = folders and Checksums(manifest, nodes, tables, *folders), _nearest(parents, {*built})
+    checksums = folders and Checksums(manifest, nodes, tables, *folders)
+    nearest = _nearest(parents, {*built})
 
     def entry(one: str, reads: set[str]) -> dict[str, Any]:
         after = {*above(one), *map(tables.__getitem__, nearest[one])} - reads
@@ -178,7 +185,8 @@ def _list(arguments: Sequence[str], scratch: Path) -> dict[str, Any]:
     own += ["--target-path", str(scratch / "target"), "--log-path", str(scratch / "logs")]
     check("dbt ls", ending := dbtRunner().invoke(["ls", *selection, *own]))
     selected = {json.loads(line)["unique_id"] for line in ending.result or ()}
-    manifest, inputs = json.loads((scratch / "target" / "manifest.json").read_bytes()), scratch / "in"
+    manifest = json.loads((scratch / "target" / "manifest.json").read_bytes())
+    inputs = scratch / "in"
     project, profiles = (Path(folder).resolve() for folder in (get_flags().PROJECT_DIR, get_flags().PROFILES_DIR))
     is_whole = project.is_relative_to(inputs) and profiles.is_relative_to(inputs)
     return {

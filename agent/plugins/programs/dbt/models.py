@@ -53,7 +53,8 @@ class Listed:
 
         kept: the nodes that an earlier attempt has done. resumable, host: as for `outputs_of`.
         """
-        by_id, known = {one.node: one for one in ended}, {*self.order}
+        by_id = {one.node: one for one in ended}
+        known = {*self.order}
         others = [one for one in ended if one.node not in known]
         has_other_failure = any(one.failed for one in others)
         is_whole = not has_other_failure and not any(one.node.startswith(_LISTED) for one in others)

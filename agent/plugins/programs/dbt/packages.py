@@ -50,7 +50,8 @@ def _update(project: Path, folder: Path, declared: _Entries, deps: Callable[...,
     installed = {
         str(_setting(file, "name")): str(_setting(file, "version")) for file in folder.glob(f"*/{PROJECT_FILE}")
     }
-    reason, proof = f"{_LOCK_FILE} may not match the declared packages", ""
+    reason = f"{_LOCK_FILE} may not match the declared packages"
+    proof = ""
     try:
         if locked:
             deps("--lock", "--quiet")  # needs the network only if the lock file is out of date

@@ -31,7 +31,8 @@ class TableStats:
         """Ask the database, with as many connections as dbt has used."""
         from dbt.adapters.factory import get_adapter_by_type
 
-        adapter, todo = get_adapter_by_type(manifest.metadata.adapter_type), iter(built)
+        adapter = get_adapter_by_type(manifest.metadata.adapter_type)
+        todo = iter(built)
 
         def work() -> None:
             for one in todo:
@@ -74,7 +75,8 @@ def report_of(sql: Mapping[str, str], columns: Mapping[str, object], results: ob
 
     results: that output, if the outputs have no room for it. Otherwise None.
     """
-    head, ids = REPORT_MARK + json.dumps(results).encode() + b"\n", {**sql, **columns}
+    head = REPORT_MARK + json.dumps(results).encode() + b"\n"
+    ids = {**sql, **columns}
     nodes = ({"id": one, "sql": sql.get(one, ""), "columns": columns.get(one, [])} for one in ids)
     lines = [*_within((json.dumps(one).encode() + b"\n" for one in nodes), REPORT_BYTES_MAX - len(head))]
     return b"".join((head, *lines)), len(ids) - len(lines)

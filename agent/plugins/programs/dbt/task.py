@@ -97,7 +97,9 @@ class Attempt:
     """One invocation of dbt, and what is observed of it."""
 
     def __init__(self, scratch: Path, before: Progress, listed: Listed | None) -> None:
-        self._scratch, self._before, self._listed = scratch.resolve(), before, listed
+        self._scratch = scratch.resolve()
+        self._before = before
+        self._listed = listed
         self._choices: list[str] = json.loads(os.environ.get(SELECT) or "[]")
         self._wants_stats = environment.flag("TABLE_STATS", default=False)
         self._parse: KeptParse | None = None
@@ -373,7 +375,9 @@ def main() -> int:
     gc.set_threshold(50_000, 20, 100)  # with the defaults, the collector takes a fifth of dbt's start
     arguments = environment.words("ARGS")
     arguments = (arguments[1:] if arguments[:1] == ["dbt"] else arguments) or ["build"]
-    file, listed, host = job_folder("in") / LEFT_FILE, Listed.of_attempt(), socket.gethostname()
+    file = job_folder("in") / LEFT_FILE
+    listed = Listed.of_attempt()
+    host = socket.gethostname()
     left = json.loads(file.read_bytes()) if file.exists() else {}
     before = progress_of(left, host) if listed is None or left.get("again") else listed.progress(left, host)
     try:

@@ -103,7 +103,8 @@ class Other(Database):
             raise
 
     def sample(self, statement: Statement, rows: int) -> Sample | None:
-        cursor, sample = self._run(statement), None
+        cursor = self._run(statement)
+        sample = None
         while True:  # each query of a batch has its own result
             sample = sample_of(cursor, rows) or sample
             if (sample and sample.rows) or not self._next_result(cursor):

@@ -58,7 +58,9 @@ class Database(ABC):
     """A connection. One thread uses it, and another one may call `cancel`."""
 
     def __init__(self, url: Url, stop: threading.Event, *, transaction: bool) -> None:
-        self._url, self._stop, self._transaction = url, stop, transaction
+        self._url = url
+        self._stop = stop
+        self._transaction = transaction
         self._connection: Any = None
 
     @abstractmethod

@@ -29,7 +29,8 @@ class WrittenFiles:
     """The changes in a folder since this object was made."""
 
     def __init__(self, folder: Path, statements: Sequence[Statement]) -> None:
-        self._folder, self._statements = folder, statements
+        self._folder = folder
+        self._statements = statements
         self._writers = [statement for statement in statements if statement.verb in ("ATTACH", "COPY", "EXPORT")]
         self._before = dict(self._walk("", None))
 
@@ -44,7 +45,8 @@ class WrittenFiles:
 
     def _is_move(self, path: str, writer: Statement, removal: re.Match[str], statement: Statement) -> bool:
         """Return whether a file gets the only copy of the rows that a statement removes."""
-        alias, table = _alias(writer, path), removal["table"].lower()
+        alias = _alias(writer, path)
+        table = removal["table"].lower()
         if alias and (removal["schema"] or "").lower() == alias:
             return False
         others = [other for other in self._statements if other is not writer and not _removal(other)]

@@ -89,7 +89,9 @@ def queries(text: str, file: str, dialect: Dialect) -> list[Statement]:
         return found
     if len(found) < 2 or dialect.all_results:
         return batches(text, file, dialect)
-    checks, setup = [], ""  # the database returns one result of a script, so each query becomes a script of its own
+    # the database returns one result of a script, so each query becomes a script of its own
+    checks = []
+    setup = ""
     for part in parts:
         if part.verb in _QUERIES or part.verb == "ASSERT":
             result = f"{part.text};\n{_NO_ROWS}" if part.verb == "ASSERT" else part.text
@@ -112,7 +114,8 @@ _Span = tuple[int, int, list[str]]  # the start, the end and the words of a stat
 
 def _placed(text: str, file: str, dialect: Dialect, spans: Iterator[_Span]) -> list[Statement]:
     statements = []
-    line, counted = 1, 0
+    line = 1
+    counted = 0
     for start, end, words in spans:
         line += text.count("\n", counted, start)
         counted = start
@@ -128,7 +131,8 @@ def _with_values(text: str, dialect: Dialect) -> str:
     if "U&'" not in text and WORKSPACE not in text:
         return text
     pieces: list[str] = []
-    copied, workspace = 0, os.environ.get("WORKSPACE")
+    copied = 0
+    workspace = os.environ.get("WORKSPACE")
     for start, end, token in _tokens(text, dialect):
         if token == _QUOTED and text.startswith("U&'", start):
             value = _ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), text[start + 3 : end - 1])
@@ -143,12 +147,16 @@ def _with_values(text: str, dialect: Dialect) -> str:
 def _spans(text: str, dialect: Dialect) -> Iterator[_Span]:
     start: int | None = None
     words: list[str] = []
-    brackets, body = 0, _Body(dialect)
+    brackets = 0
+    body = _Body(dialect)
     for at, _end, token in _tokens(text, dialect):
         if token == _BREAK or (brackets <= 0 and body.is_ended_by(token, words)):
             if start is not None:
                 yield start, at, words
-            start, words, brackets, body = None, [], 0, _Body(dialect)
+            start = None
+            words = []
+            brackets = 0
+            body = _Body(dialect)
             continue
         start = at if start is None else start
         brackets += (token == "(") - (token == ")")
@@ -164,8 +172,11 @@ class _Body:
     """Follows BEGIN and END in one statement. The body of a trigger or procedure has statements of its own."""
 
     def __init__(self, dialect: Dialect) -> None:
-        self._blocks, self._nests = dialect.blocks, dialect.command == "DELIMITER"
-        self._depth, self._last, self._closed = 0, "", False
+        self._blocks = dialect.blocks
+        self._nests = dialect.command == "DELIMITER"
+        self._depth = 0
+        self._last = ""
+        self._closed = False
 
     def is_ended_by(self, token: str, words: list[str]) -> bool:
         """Return whether a token is the semicolon that ends the statement."""
@@ -195,12 +206,16 @@ class _Body:
 
 def _batch_spans(text: str, dialect: Dialect) -> Iterator[_Span]:
     """A batch keeps its first comments, such as BigQuery's `#legacySQL`."""
-    start, words, is_empty = 0, [WHOLE], True
+    start = 0
+    words = [WHOLE]
+    is_empty = True
     for at, end, token in (*_tokens(text, dialect), (len(text), len(text), _BREAK)):
         if token == _BREAK:
             if not is_empty:
                 yield start, at, words
-            start, words, is_empty = end, [WHOLE], True
+            start = end
+            words = [WHOLE]
+            is_empty = True
         elif token != ";":
             is_empty = False
             words += [token] if token.isidentifier() else []
@@ -217,7 +232,10 @@ def _token_pattern(dialect: Dialect, delimiter: str) -> re.Pattern[str]:
 
 def _tokens(text: str, dialect: Dialect) -> Iterator[tuple[int, int, str]]:
     """Yield the start and the end of each token outside of comments, with the token in upper case."""
-    at, delimiter, first = 0, ";", True  # first: the token would begin a statement
+    # first: the token would begin a statement
+    at = 0
+    delimiter = ";"
+    first = True
     pattern = _token_pattern(dialect, delimiter)
     while found := pattern.search(text, at):
         start, at = found.span()
@@ -229,14 +247,18 @@ def _tokens(text: str, dialect: Dialect) -> Iterator[tuple[int, int, str]]:
             if end is not None:
                 at = end
                 continue
-            at, token = len(text), _QUOTED  # the statements in it must not be dropped silently
+            # the statements in it must not be dropped silently
+            at = len(text)
+            token = _QUOTED
         elif first and token == "\\" and (guard := _GUARD_OF_DUMP.match(text, start)):
             at = guard.end()
             continue
         elif token == dialect.command == "GO" and _GO.fullmatch(_line(text, text.rfind("\n", 0, start) + 1)):
             token = _BREAK
         elif first and token == dialect.command == "DELIMITER" and (named := _line(text, at).split()):
-            at, token, delimiter = at + len(_line(text, at)), _BREAK, named[0]
+            at = at + len(_line(text, at))
+            token = _BREAK
+            delimiter = named[0]
             pattern = _token_pattern(dialect, delimiter)
         first = token in (";", _BREAK)
         yield start, at, _HELD if token == ";" != delimiter else token

@@ -76,7 +76,8 @@ def read_checks(url: Url) -> list[Statement]:
     files = [file for file in files if not any(part.startswith(".") for part in file.parts[:-1])]  # editors' copies
     if named and not files:
         raise Failure(f"the config CHECKS names the folder {folder}, but the job has no *.sql in it", WRONG_CONFIG)
-    read, checks = sql_script.split if _splits(url) else sql_script.queries, []
+    read = sql_script.split if _splits(url) else sql_script.queries
+    checks = []
     for name in (str(Path(folder, file)) for file in files):
         found = sql_transaction.for_one_transaction(read(_read(name), name, url.dialect))
         if not found:
@@ -219,7 +220,9 @@ class Load:
 
     def _one_by_one(self) -> list[Count | None]:
         """Commit each statement, except within a transaction of the script's own."""
-        counts, is_open, self._undoable = [], False, True
+        counts = []
+        is_open = False
+        self._undoable = True
         for statement in self._query:
             counts.append(self._execute(statement))
             if not (is_open := sql_transaction.is_open_after(statement, before=is_open)):
@@ -231,7 +234,8 @@ class Load:
         """Note what an error would be about. Raises Failure after a stop."""
         if self.stop.is_set():
             raise self._stopped()
-        self._step, self._statement = step, statement
+        self._step = step
+        self._statement = statement
 
     def _execute(self, statement: Statement) -> Count | None:
         self._next("", statement)

@@ -110,7 +110,8 @@ class Changes:
     """What the statements of a load have done that no rollback undoes."""
 
     def __init__(self, dialect: Dialect, *, transaction: bool) -> None:
-        self._dialect, self._transaction = dialect, transaction
+        self._dialect = dialect
+        self._transaction = transaction
         self._committed: Statement | None = None  # the last statement that has committed
         self._doubtful: Statement | None = None  # a later one that may have
         self._exports: list[Statement] = []
@@ -123,7 +124,8 @@ class Changes:
     def ended(self, statement: Statement) -> None:
         """Note that a statement has succeeded."""
         if commits(statement, self._dialect):
-            self._committed, self._doubtful = statement, None
+            self._committed = statement
+            self._doubtful = None
         if _EXPORT.match(statement.words):
             self._exports.append(statement)
 
@@ -145,6 +147,7 @@ class Changes:
         if doubt:
             return f"earlier changes may stay, because {doubt}"
         if self._committed is not None:
-            where, verb = self._committed.place(), self._committed.verb
+            where = self._committed.place()
+            verb = self._committed.verb
             return f"the changes up to {where} stay, because {verb} commits; later ones were rolled back"
         return ""

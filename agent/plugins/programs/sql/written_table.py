@@ -24,7 +24,8 @@ _NAMES_AND_TYPES: Final = {
 
 def outputs_with_table(database: Database, rows: int) -> dict[str, object]:
     """Return the outputs of a load that is committed. An error of the database only costs the columns."""
-    table, name = os.environ.get("TABLE", "").strip(), os.environ.get("JOB_DESTINATION")
+    table = os.environ.get("TABLE", "").strip()
+    name = os.environ.get("JOB_DESTINATION")
     if not (table and name):
         return {"rows": rows}
     columns = []

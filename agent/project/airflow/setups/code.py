@@ -80,7 +80,8 @@ def _read(node: ast.AST, code: Code) -> Iterator[str]:
 
 def needed_packages(code: Code, connection_types: Iterable[str], *, has_image: bool) -> set[str]:
     """Return the packages that code imports or its Connections need, as far as an image of Airflow can have them."""
-    words, providers = list(connection_types), set()
+    words = list(connection_types)
+    providers = set()
     for module in code.modules:
         match module.replace("airflow.contrib.", "airflow.").split("."):
             case ["airflow", "providers", family, name, *_] if family in _FAMILIES:

@@ -24,7 +24,8 @@ class Compose:
     """A compose file with its override file. `parts` define the service that runs tasks; a later one wins."""
 
     def __init__(self, repository: Repository, file: str) -> None:
-        self._repository, self.file = repository, file
+        self._repository = repository
+        self.file = file
         self._known = {"PWD": literal("."), **read_variables(repository, joined(file, "../.env"), {})}
         self._services: dict[str, list[_Part]] = {}
         for one in (file, *(f"{posixpath.splitext(file)[0]}.override.{suffix}" for suffix in ("yml", "yaml"))):
@@ -58,7 +59,8 @@ class Compose:
 
     def read_build(self, setup: Setup) -> bool:
         """Read the Dockerfile that the file builds for Airflow, and return whether it has one."""
-        image, own = self._last("image")[1], (self._services[name] for name in self._own)
+        image = self._last("image")[1]
+        own = (self._services[name] for name in self._own)
         same = (parts for parts in own if self._last("image", parts)[1] == image)
         builds = (self._last("build", parts) for parts in same)  # one service can build it for the others
         file, build = next((one for one in builds if one[1]), ("", ""))
@@ -70,7 +72,8 @@ class Compose:
         if not self._repository.has(dockerfile):
             setup.note(f"{file} builds {dockerfile}, which is not in the project")
             return False
-        setup.context, setup.dockerfile = context, dockerfile
+        setup.context = context
+        setup.dockerfile = dockerfile
         arguments = {name: one for name, one in self._assignments(keys.get("args"), file).items() if one.full}
         read_dockerfile(setup, arguments, self._text(keys.get("target", "")))
         return True
@@ -110,7 +113,8 @@ class Compose:
             words = [unquoted(word, {}).text for word in words_of(additional.text)]
             is_unset = additional.full is None and len(words) == 1
             script.run(["pip", "install", *([] if is_unset else words)], before.count("\n") + 1)
-        words, values = list[str](), [self._last(key)[1] for key in ("entrypoint", "command")]
+        words = list[str]()
+        values = [self._last(key)[1] for key in ("entrypoint", "command")]
         for value in filter(None, values):
             if isinstance(value, list):
                 words += map(self._text, value)

@@ -19,7 +19,8 @@ _BYTES_MAX: Final = 1024 * 1024  # a real file has about 20 KiB
 
 def published_constraints(setup: Setup, release: str, python: str) -> dict[str, str]:
     """Return the version of each package, or none with a note. python: "" = that of prime."""
-    base, file = os.environ.get(SETTING) or _PUBLISHED, f"constraints-{python or f'3.{sys.version_info.minor}'}.txt"
+    base = os.environ.get(SETTING) or _PUBLISHED
+    file = f"constraints-{python or f'3.{sys.version_info.minor}'}.txt"
     if base == "off":
         setup.note(f"the constraints of Airflow {release} are not used, because {SETTING} is off")
         return {}

@@ -137,7 +137,8 @@ def _add_file(setup: Setup, file: str, found: Declared) -> None:
         found.is_one_file &= not _PATH_OF_IMAGE.search(setup.repository.text(file))
         _add(setup, pip.read_file(setup, file), found)
         return
-    tables, source = setup.repository.toml(file), joined(file, "../src")
+    tables = setup.repository.toml(file)
+    source = joined(file, "../src")
     found.importable.append(source if setup.repository.has(source) else joined(file, ".."))
     if setup.repository.has(lock := joined(file, "../uv.lock")):
         found.files.insert(-1, lock)
@@ -148,7 +149,8 @@ def _add_file(setup: Setup, file: str, found: Declared) -> None:
 
 def _add_project(setup: Setup, file: str, tables: Mapping[str, Any], found: Declared) -> None:
     """Add the packages and indexes of a pyproject.toml for uv, Poetry or PDM, or of a Pipfile."""
-    project, tools = mapping(tables.get("project")), mapping(tables.get("tool"))
+    project = mapping(tables.get("project"))
+    tools = mapping(tables.get("tool"))
     uv, poetry, pdm = (mapping(tools.get(name)) for name in ("uv", "poetry", "pdm"))
     named = mapping(poetry.get("dependencies")) | mapping(tables.get("packages"))
     lines = [*map(str, sequence(project.get("dependencies"))), *_of_table(named, found.locked)]

@@ -45,7 +45,8 @@ def _instructions(text: str) -> Iterator[_Instruction]:
 
 def read_dockerfile(setup: Setup, arguments: Known, target: str = "") -> None:
     """Read the stage `target` of `setup.dockerfile`, or its last one, and the stages from which that starts."""
-    file, defaults = setup.dockerfile, dict[str, Value]()
+    file = setup.dockerfile
+    defaults = dict[str, Value]()
     stages: dict[str, tuple[str, list[_Instruction]]] = {}
     for one in _instructions(setup.repository.text(file)):
         if one.name == "FROM" and (words := _words(one.text, {**defaults, **arguments})):
@@ -126,7 +127,8 @@ def _assigned(one: _Instruction, known: Known, file: str) -> dict[str, Value]:
 
 
 def _copy(setup: Setup, pattern: str, target: str, place: str) -> None:
-    root, path = setup.repository.root, setup.in_image(target)
+    root = setup.repository.root
+    path = setup.in_image(target)
     matches = glob.glob(joined(setup.context, pattern.lstrip("/")), root_dir=root)  # noqa: PTH207  takes any pattern
     sources = sorted(filter(setup.repository.has, matches))
     if not sources or "$" in target:

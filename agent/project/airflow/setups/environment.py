@@ -22,7 +22,8 @@ _OF_THE_IMAGE: Final = re.compile(
 
 def for_tasks(setup: Setup) -> tuple[dict[str, Value], dict[str, Value]]:
     """Return the variables that optimus.yaml may have, and those that need a secret, also for an unknown value."""
-    plain, secrets = dict[str, Value](), dict[str, Value]()
+    plain = dict[str, Value]()
+    secrets = dict[str, Value]()
     for name, value in setup.env.items():
         if (name, value.full) == (_EXECUTOR, value.text):
             plain[name] = value

@@ -32,8 +32,11 @@ class Layout:
     """
 
     def __init__(self, setup: Setup, sent: Sent) -> None:
-        self._setup, self._sent, self._root = setup, sent, setup.repository.root
-        self.dags, self.plugins = self._folder("dags"), self._folder("plugins")
+        self._setup = setup
+        self._sent = sent
+        self._root = setup.repository.root
+        self.dags = self._folder("dags")
+        self.plugins = self._folder("plugins")
         self.has_image = True
         self.mounts: dict[str, str] = {}
         self.keep: list[str] = []
@@ -86,7 +89,8 @@ class Layout:
         return [*self._without_image(), *found]
 
     def _without_image(self) -> Iterator[Mount]:
-        setup, home = self._setup, self._setup.home
+        setup = self._setup
+        home = self._setup.home
         yield from (Mount(folder, home) for folder in dict.fromkeys((".", setup.bases[0])))
         if home == OFFICIAL_HOME:  # paths that start at `__file__` then lead where they do in the repository
             self.dags = joined(home, setup.dags)
@@ -119,7 +123,8 @@ class Layout:
 
     def _ignore(self, whole: Mount) -> None:
         """Leave out the ignored files of a mount of the project, unless another mount names their folder."""
-        setup, sent = self._setup, self._sent
+        setup = self._setup
+        sent = self._sent
         named = [one.source for one in (*setup.copies, *setup.volumes) if one.source not in setup.bases]
         for file in sent.below(whole.source):
             is_ignored = sent.git_ignores(file) or (whole in setup.copies and sent.is_listed(file, ".dockerignore"))
@@ -148,7 +153,9 @@ class Layout:
         return any(map(pattern.search, (*self.code.texts, *(one.text for one in self._setup.env.values()))))
 
     def _add(self, one: Mount) -> None:
-        setup, sent, target = self._setup, self._sent, one.target
+        setup = self._setup
+        sent = self._sent
+        target = one.target
         source = one.source or target.removeprefix(setup.home).strip("/").lstrip(".")
         if self._is_unused(one, source):
             return
@@ -185,7 +192,8 @@ class Layout:
 
     def _is_data(self, one: Mount, source: str) -> bool:
         """Return whether a writable mount is a folder for data. dbt's project is one, because dbt writes into it."""
-        setup, path = self._setup, self._root / source
+        setup = self._setup
+        path = self._root / source
         if any(is_below(folder, one.target) for folder in (self.dags, self.plugins, f"{setup.home}/config")):
             return False
         if source.startswith(".") or is_below(setup.dags, source):
@@ -208,7 +216,8 @@ class Layout:
     def _keep_inside(self, one: Mount) -> None:
         """Keep the folders for data in a writable volume with code, such as `dags/data`."""
         for name in _FOR_DATA if one.is_writable else ():
-            source, target = joined(one.source, name), joined(one.target, name)
+            source = joined(one.source, name)
+            target = joined(one.target, name)
             is_used = self._is_named(name if (self._root / source).is_dir() else target)
             is_free = self.mounts.get(target, source) == source and not source.startswith(".")
             if is_used and is_free and not self._setup.repository.has_python(source):

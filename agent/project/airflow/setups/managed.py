@@ -60,7 +60,8 @@ def _read_terraform(setup: Setup, file: str) -> None:
                 if line.strip()[:1] not in ("", "#", "/"):
                     setup.note(f'{file}:{number} is left out; expected lines such as NAME = "VALUE"')
                 continue
-            name, value = entry[1], entry[3] or entry[2]
+            name = entry[1]
+            value = entry[3] or entry[2]
             if block[1] == "pypi_packages":
                 pip.read_command(setup, ["install", name + (value or "")], f"{file}:{number}", ".")
             else:

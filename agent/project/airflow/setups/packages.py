@@ -127,7 +127,8 @@ def _missing(declared: Declared, code: Code, needed: set[str], version: str) -> 
 
 def _lines(setup: Setup, declared: Declared, added: Mapping[str, str], frozen: list[str], version: str) -> list[str]:
     """Return the requirements of a project, with Airflow first."""
-    lines, names = declared.requirements, {*map(package_name, frozen)}
+    lines = declared.requirements
+    names = {*map(package_name, frozen)}
     if frozen:
         lines = [without_version(line) for line in lines if package_name(line) in ("", *names)]
         asked = {*map(package_name, lines), *added}

@@ -55,7 +55,8 @@ class Wanted:
 
 def find_versions(setup: Setup, wanted: Wanted) -> dict[str, str]:
     """Return the version of each package that tasks get. Raises ChildFailed."""
-    uv, own = _Uv(wanted), {**wanted.locked, **pins_in(wanted.requirements)}
+    uv = _Uv(wanted)
+    own = {**wanted.locked, **pins_in(wanted.requirements)}
     earlier, date = ({}, None) if wanted.is_frozen else _history(setup, wanted, uv, own)
     lines = [wanted.airflow, *wanted.requirements]
     *firsts, last = dict.fromkeys(_attempts(lines, uv, date))
@@ -87,12 +88,14 @@ def _attempts(lines: list[str], uv: _Uv, date: datetime | None) -> Iterator[tupl
 
 def _history(setup: Setup, wanted: Wanted, uv: _Uv, own: Mapping[str, str]) -> tuple[dict[str, str], datetime | None]:
     """Return the versions of the first two steps, and the date of the last one."""
-    old, commit = with_version(AIRFLOW, wanted.had), setup.repository.last_commit
+    old = with_version(AIRFLOW, wanted.had)
+    commit = setup.repository.last_commit
     if (released := uv.release_date(wanted.airflow)) is None:
         which = "packages without a pin or constraint"
         setup.note(f"the package index has no dates, so {which} are today's; prefer `init --freeze`")
         return dict(wanted.constrained), None
-    versions, built = dict(wanted.constrained), released
+    versions = dict(wanted.constrained)
+    built = released
     try:
         if pins_in([old]) != pins_in([wanted.airflow]):
             built = uv.release_date(old) or released
@@ -123,7 +126,8 @@ class _Uv:
         self._python = wanted.python
         self.constraints = [line for line in wanted.options if line.startswith("--constraint")]
         self._options = [line for line in wanted.options if line not in self.constraints]
-        own, had = {**wanted.locked, **pins_in(wanted.requirements)}, Version(wanted.had.removesuffix(".*"))
+        own = {**wanted.locked, **pins_in(wanted.requirements)}
+        had = Version(wanted.had.removesuffix(".*"))
         bounds = (line for line, before in BOUNDS if had < Version(before))
         self._bounds = [line for line in bounds if own.get(package_name(line), "0") in Requirement(line).specifier]
 

@@ -89,9 +89,11 @@ def read_command(setup: Setup, words: Sequence[str], place: str, folder: str) ->
 
 def read_file(setup: Setup, file: str) -> list[Line]:
     """Return the lines of a requirements file. If one of its options is not understood, return none."""
-    found, number = list[Line](), 1
+    found = list[Line]()
+    number = 1
     for source in re.split(r"(?<!\\)\n", setup.repository.text(file)):
-        place, number = f"{file}:{number}", number + 1 + source.count("\n")
+        place = f"{file}:{number}"
+        number = number + 1 + source.count("\n")
         text = re.sub(r"(?m)(^|\s)#.*|\\\n", " ", source).strip()
         requirement, *rest = re.split(r"(?:^|\s+)(?=-)", text, maxsplit=1)
         try:
@@ -107,7 +109,8 @@ def read_file(setup: Setup, file: str) -> list[Line]:
 
 def _located(setup: Setup, line: Line, place: str, folder: str, *, is_in_file: bool = False) -> Iterator[Line]:
     """Yield a line with its path in the repository. Raises ValueError."""
-    option, value = "" if line.option == "--editable" else line.option, line.value
+    option = "" if line.option == "--editable" else line.option
+    value = line.value
     is_file = option in ("--constraint", "--requirement")
     unknown = re.search(r"\$[({][\w.]*.", re.sub(r"//[^/\s]*@", "//", value))
     if unknown and not is_file:
@@ -120,7 +123,8 @@ def _located(setup: Setup, line: Line, place: str, folder: str, *, is_in_file: b
         yield Line("", value)
     else:
         path, bracket, extras = value.rpartition("file://")[2].partition("[")
-        mounted, near = setup.source_of(path), joined(folder, path)
+        mounted = setup.source_of(path)
+        near = joined(folder, path)
         places = [near, mounted] if is_in_file else [mounted, near]
         places += setup.nearest(re.escape(posixpath.basename(path)))
         if source := next(filter(setup.repository.has, filter(None, places)), ""):

@@ -66,7 +66,8 @@ def _named(setup: Setup, declared: Declared, own: str) -> Iterator[tuple[str, st
 
 def choose_python(setup: Setup, declared: Declared, airflow: str) -> str:
     """Return the version of Python for the tasks; "" = that of prime will do."""
-    repository, image = setup.repository, setup.image or literal("")
+    repository = setup.repository
+    image = setup.image or literal("")
     version_file = setup.beside(".python-version")
     named = (
         (r"python-?3\.(\d+)", image),
@@ -81,7 +82,8 @@ def choose_python(setup: Setup, declared: Declared, airflow: str) -> str:
     )
     lowest, highest = PYTHONS[airflow[0]]
     present = min(max(sys.version_info.minor, lowest), highest)
-    minor, why = present, ""
+    minor = present
+    why = ""
     for pattern, source in named:
         if found := re.search(pattern, source.text):
             wanted = int(found[1] or (8 if pattern == _WITH_PYTHON_8 else 12))  # the defaults of these images
@@ -89,7 +91,8 @@ def choose_python(setup: Setup, declared: Declared, airflow: str) -> str:
             why = f"{source.file} {'has' if found[1] else 'seems to have'} Python 3.{wanted}"
             break
     if minor != sys.version_info.minor and not children.has_python(f"3.{minor}"):
-        minor, why = present, f"{why or 'Airflow needs another Python'}, but 3.{minor} is not available here"
+        why = f"{why or 'Airflow needs another Python'}, but 3.{minor} is not available here"
+        minor = present
     if not why and minor == sys.version_info.minor:
         return ""
     setup.note(f"{why or 'no version of Python was found'}; tasks get 3.{minor}")

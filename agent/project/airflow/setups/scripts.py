@@ -27,7 +27,11 @@ class Script:
     """The reader of the commands in one file. folder: where the files are that no mount explains."""
 
     def __init__(self, setup: Setup, known: Known, file: str, folder: str, depth: int = 0) -> None:
-        self._setup, self._known, self._file, self._folder, self._depth = setup, dict(known), file, folder, depth
+        self._setup = setup
+        self._known = dict(known)
+        self._file = file
+        self._folder = folder
+        self._depth = depth
         self._in_other_environment = self.exports_all = False
         self.exported: dict[str, Value] = {}
 
@@ -82,12 +86,16 @@ class Script:
 
     def _follow(self, words: Sequence[str], line: int) -> None:
         """Read the script of `bash -c SCRIPT`, or a file of the repository that the command runs."""
-        setup, file, is_sourced = self._setup, "", words[0] in (".", "source")
+        setup = self._setup
+        file = ""
+        is_sourced = words[0] in (".", "source")
         if len(words) > 1 and re.fullmatch(r"-\w*c", words[-2]):
-            file, text = self._file, words[-1]
+            file = self._file
+            text = words[-1]
         elif script := words[-1] if is_sourced else next((word for word in words[:3] if word.endswith(".sh")), ""):
             file = setup.source_of(script)
-            text, line = setup.repository.text(file), 1
+            text = setup.repository.text(file)
+            line = 1
         if file:
             inner = Script(setup, self._known, file, self._folder, self._depth + 1)
             inner.exports_all = is_sourced and self.exports_all

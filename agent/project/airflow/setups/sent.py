@@ -36,7 +36,8 @@ class Sent:
     """The files that an apply would find below the paths of a repository, and those that it must leave out."""
 
     def __init__(self, setup: Setup) -> None:
-        self._setup, self._repository = setup, setup.repository
+        self._setup = setup
+        self._repository = setup.repository
         self._rules: dict[str, GitIgnoreSpec] = {}
         self._found: dict[str, list[str]] = {}
         self._with_secrets = {one.file for name, one in setup.env.items() if is_secret(name, one.text)}
@@ -127,7 +128,8 @@ class Sent:
 
     def ignore_files(self, sources: Iterable[str]) -> dict[str, str]:
         """Return the new `.primeignore` files with which these paths send only what they may. Raises Unreadable."""
-        sources, texts = list(sources), dict[str, str]()
+        sources = list(sources)
+        texts = dict[str, str]()
         in_use = {str(one) for path in sources for file in self.below(path) for one in PurePosixPath(file).parents}
         paths = self.private | self._environments
         for file in self.ignored:

@@ -54,7 +54,8 @@ def _concatenated(parts: Iterable[Value], file: str) -> Value:
 
 def expanded(text: str, known: Known, file: str = "") -> Value:
     """Return a text with its `$NAME`, `${NAME:-default}`, `${NAME:+other}` and `$$` replaced."""
-    parts, start = list[Value](), 0
+    parts = list[Value]()
+    start = 0
     for found in _VARIABLE.finditer(text):
         parts += (literal(text[start : found.start()]), literal("$") if found[0] == "$$" else _variable(found, known))
         start = found.end()
@@ -62,7 +63,9 @@ def expanded(text: str, known: Known, file: str = "") -> Value:
 
 
 def _variable(found: re.Match[str], known: Known) -> Value:
-    name, operator, other = found[1] or found[2], found[3] or "", found[4]
+    name = found[1] or found[2]
+    operator = found[3] or ""
+    other = found[4]
     value = known.get(name)
     if operator.startswith(":") and value is not None and not value.text:
         value = None
@@ -96,11 +99,15 @@ def words_of(text: str) -> list[str]:
 
 def commands_of(script: str) -> Iterator[tuple[int, list[str]]]:
     """Yield the number of lines before each command of a script, and its words without redirections."""
-    words, lines, start, is_target = list[str](), 0, 0, False
+    words = list[str]()
+    lines = 0
+    start = 0
+    is_target = False
     for token in _TOKEN.finditer(script + "\n\n"):
         if token["word"] and not is_target:
             if not words:
-                lines, start = lines + script.count("\n", start, token.start()), token.start()
+                lines = lines + script.count("\n", start, token.start())
+                start = token.start()
             words.append(token[0])
         elif token["end"] and words:
             yield lines, words
