@@ -411,7 +411,8 @@ class KubernetesExecutor:
         is_deleted = pod.deleted_ms is not None  # a node removes the logs of such a Pod
         if pod.end is None or (is_deleted and not outcome.succeeded):
             return None, ""
-        for number in range(1 if is_deleted else OUTPUTS_TRIES):
+        tries = 1 if is_deleted else OUTPUTS_TRIES
+        for number in range(tries):
             if number:
                 await asyncio.sleep(AGAIN_S * 2 ** (number - 1))
             try:

@@ -149,8 +149,7 @@ class Cursor:
         self._file: BinaryIO | None = None
         self._number, self._offset = (after.segment, after.offset) if after else (0, 0)
         self._sealed = False  # a later segment exists, so this one is complete
-        # a thread may poll while a cancelled reader leaves
-        self._polling = threading.Lock()
+        self._polling = threading.Lock()  # a thread may poll while a cancelled reader leaves
         self._ended = False
 
     @property

@@ -72,7 +72,10 @@ def main(result: str, target: str, *namespaces: str) -> None:
 def _add_imports(job: dict[str, Any], leading: LeadingImports) -> None:
     """Give each task of a function the libraries that a fork server may import for it."""
     spec = job["spec"]
-    for task in (spec["steps"].values() if "steps" in spec else [spec["task"]]) if job["modules"] else ():
+    if not job["modules"]:
+        return
+    tasks = spec["steps"].values() if "steps" in spec else [spec["task"]]
+    for task in tasks:
         call = task["config"].get(CALL) if isinstance(task.get("config"), dict) else None
         module = call_head(str(call))[0].partition(":")[0]
         if module in job["modules"] and (names := leading.of(module)):

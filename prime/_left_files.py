@@ -18,7 +18,8 @@ class LeftFiles:
     """The files of the working directory before a task's code runs."""
 
     def __init__(self) -> None:
-        self._root, self._process = os.getcwd(), os.getpid()  # noqa: PTH109  scripts need not import pathlib
+        self._root = os.getcwd()  # noqa: PTH109  scripts need not import pathlib
+        self._process = os.getpid()
         self._before = dict(_walk(self._root))
 
     def warn(self, cure: str, returned: Collection[str] = ()) -> None:

@@ -17,7 +17,7 @@ _project = ""
 
 def set_default(project: str) -> None:
     """Set the default when `logging` is first imported, which takes longer than a short function. project: a folder."""
-    global _project
+    global _project  # noqa: PLW0603  logging is set up once for the process
     is_set = bool(_project)
     _project = project
     if is_set:  # by a fork server, before its libraries made their loggers

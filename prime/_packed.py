@@ -98,7 +98,8 @@ def check(value: object, depth: int = 0) -> None:
             raise ValueError(f"it is nested deeper than {DEPTH_MAX} levels")
         if isinstance(value, dict) and (keys := [key for key in value if not isinstance(key, str)]):
             raise ValueError(f"expected texts as keys, got {type(keys[0]).__name__}")
-        for inner in value.values() if isinstance(value, dict) else value:
+        children = value.values() if isinstance(value, dict) else value
+        for inner in children:
             check(inner, depth + 1)
     elif isinstance(value, int | float):
         if not abs(value) <= sys.float_info.max:

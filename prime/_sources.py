@@ -33,7 +33,8 @@ class Sources:
 
     def find_spec(self, name: str, path: Iterable[str] | None = None, _target: object = None) -> None:
         """Note the places at which a module can be."""
-        for folder in sys.path if path is None else path:
+        searched_folders = sys.path if path is None else path
+        for folder in searched_folders:
             if not str(folder).startswith(self._left_out):
                 stem = os.path.join(str(folder), name.rpartition(".")[2])
                 for end in ("", ".py", "/__init__.py"):

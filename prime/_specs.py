@@ -87,8 +87,9 @@ def _without_function(keys: Spec) -> Spec:
     )
     if any(map(callable, tasks)):
         raise ValueError("steps: a step of prime.spec names a plugin; for functions, write @prime.job(steps=[...])")
-    for keyword in keys.keys() & _OF_TASK if "steps" in keys else ():
-        raise ValueError(f"{keyword}: a job with steps has none; give it to one of its steps")
+    if "steps" in keys:
+        for keyword in keys.keys() & _OF_TASK:
+            raise ValueError(f"{keyword}: a job with steps has none; give it to one of its steps")
     spec = {"task": {"for_each": {"values": _plain_items(keys["for_each"])}}} if "for_each" in keys else {}
     merge(spec, {"task": approval} if (approval := approval_of(keys)) else {})
     return merge(spec, {key: keys[key] for key in ("task", "steps") if key in keys})
@@ -147,8 +148,9 @@ def _upstreams(keys: Spec) -> dict[str, str | list[str]]:
     for name in map(_name_of, named):
         if (other := found.setdefault(argument := re.sub(r"\W", "_", name), name)) != name:
             raise ValueError(f"needs: {other} and {name} would both be the argument {argument}; name them in a dict")
-    for argument, jobs in needs.items() if isinstance(needs, Mapping) else ():
-        found[argument] = [*map(_name_of, jobs)] if isinstance(jobs, list | tuple) else _name_of(jobs)
+    if isinstance(needs, Mapping):
+        for argument, jobs in needs.items():
+            found[argument] = [*map(_name_of, jobs)] if isinstance(jobs, list | tuple) else _name_of(jobs)
     return found
 
 

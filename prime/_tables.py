@@ -157,7 +157,9 @@ def _enums(polars: Any, kind: Any) -> Any:
 def _polars_frame(decoder: Decoder, polars: Any, tag: Tag) -> Any:
     """Return a frame. The versions of polars mark an Enum in different ways, so it can be read as a Categorical."""
     frame = polars.read_ipc_stream(io.BytesIO(decoder.read(tag["at"])))
-    for name, sent in decoder.read_tree(tag["enums"]).items() if "enums" in tag else ():
+    if "enums" not in tag:
+        return frame
+    for name, sent in decoder.read_tree(tag["enums"]).items():
         if _enums(polars, frame.schema[name]) == sent:
             continue
         if sent is True:

@@ -88,7 +88,8 @@ def _family(name: str, values: Values) -> Metric:
     definition = MEASURES[name]
     make = CounterMetricFamily if definition.kind is Kind.COUNTER else GaugeMetricFamily
     family = make(name, definition.text, labels=definition.labels)
-    for labels, value in values.items() if isinstance(values, Mapping) else (((), values),):
+    labelled = values.items() if isinstance(values, Mapping) else (((), values),)
+    for labels, value in labelled:
         assert len(labels) == len(definition.labels)
         family.add_metric(labels, value)
     return family

@@ -42,7 +42,8 @@ class RowWatchers:
 
     def _look(self, _changed: asyncio.Future[None]) -> None:
         changed = self._changes.take(self._replica.table.run_changes)
-        for row_id in list(self._awaited) if changed is None else changed:
+        row_ids = list(self._awaited) if changed is None else changed
+        for row_id in row_ids:
             if (future := self._awaited.pop(row_id, None)) is not None:
                 future.set_result(None)
         if self._awaited:

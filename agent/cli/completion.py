@@ -114,9 +114,8 @@ def _get_or_none(request: Callable[[api.Client], T]) -> T | None:
 
     try:
         client = make_client()
-        # no time to look for other agents
         client.limit_s = LIMIT_S
-        client.known = None
+        client.known = None  # no time to look for other agents
         return request(client)
     except (ClientError, SystemExit):
         return None

@@ -75,10 +75,11 @@ def _renew(data_dir: Path) -> int:
     epoch = 1 + (int(marker.read_text()) if marker.exists() else 0)
     write_whole(marker, f"{epoch}\n", replace=True)
     (data_dir / parts.FIRST_START).touch()
-    for path in [path for pattern in _DISCARDED for path in data_dir.glob(pattern)] if epoch > 1 else ():
-        if path.is_dir():
-            shutil.rmtree(path)
-        else:
-            path.unlink()
+    if epoch > 1:
+        for path in [path for pattern in _DISCARDED for path in data_dir.glob(pattern)]:
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
     sync_directory(data_dir)
     return epoch

@@ -304,9 +304,8 @@ class MembershipController:
             self._tracks[node].complete_s = loop_time()
 
     def _view(self, status: Status) -> ClusterView:
-        # a busy host keeps its vote for longer
         now_s = loop_time()
-        tolerated_s = self._replica.patience_s(0.0)
+        tolerated_s = self._replica.patience_s(0.0)  # a busy host keeps its vote for longer
         agents = {}
         for row in self._replica.table.rows.agents.values():
             track = self._tracks.get(row.node, _Track(now_s, now_s))

@@ -141,7 +141,8 @@ class Timeline:
 
     def within(self, after_ms: int, through_ms: int, *, reverse: bool = False) -> Iterator[int]:
         """Yield the ticks after one time and up to another, in order. reverse: the last one first."""
-        for part in reversed(self.parts) if reverse else self.parts:
+        ordered_parts = reversed(self.parts) if reverse else self.parts
+        for part in ordered_parts:
             if (bounds := part.bounds(after_ms, through_ms)) is not None:
                 yield from map(milliseconds, schedules.within(part.schedule, *map(moment, bounds), reverse=reverse))
 
@@ -172,14 +173,15 @@ class Timeline:
 def reaching_back(parts: Iterable[Part]) -> Timeline:
     """Return the timeline of some parts, in which the first one reaches back to the earliest start_date of any."""
     found = list(parts)
-    for later in found[1:] if found and found[0].after_ms == BEGINNING_MS else ():
-        first = found[0]
-        if not later.spec.start_date or later.spec.start_date >= first.spec.start_date:
-            continue
-        if not schedules.is_anchored(first.spec.interval):
-            found[0] = replace(first, spec=replace(first.spec, start_date=later.spec.start_date))
-            continue
-        tick_ms = first.first_ms(BEGINNING_MS)
-        begins_ms = first.through_ms if tick_ms is None else first.before_ms(tick_ms)
-        found[:1] = [Part(later.spec, BEGINNING_MS, begins_ms), replace(first, after_ms=begins_ms)]
+    if found and found[0].after_ms == BEGINNING_MS:
+        for later in found[1:]:
+            first = found[0]
+            if not later.spec.start_date or later.spec.start_date >= first.spec.start_date:
+                continue
+            if not schedules.is_anchored(first.spec.interval):
+                found[0] = replace(first, spec=replace(first.spec, start_date=later.spec.start_date))
+                continue
+            tick_ms = first.first_ms(BEGINNING_MS)
+            begins_ms = first.through_ms if tick_ms is None else first.before_ms(tick_ms)
+            found[:1] = [Part(later.spec, BEGINNING_MS, begins_ms), replace(first, after_ms=begins_ms)]
     return Timeline(tuple(found))

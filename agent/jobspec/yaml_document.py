@@ -422,7 +422,8 @@ class _Composer:
 
         Keys of the mapping itself take precedence, then earlier ones of the list.
         """
-        for source in value.items if isinstance(value, Sequence) else [value]:
+        merged_nodes = value.items if isinstance(value, Sequence) else [value]
+        for source in merged_nodes:
             if isinstance(source, MappingNode):
                 for key, entry in source.entries.items():
                     entries.setdefault(key, entry)

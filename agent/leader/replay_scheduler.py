@@ -191,7 +191,8 @@ def ticks_after(plan: ReplayPlan, position: int, cursor: int | None) -> Iterator
     """
     job = plan.jobs[position]
     timeline = Timeline(tuple(Part(spec_of(each), first_ms - 1, last_ms) for each, first_ms, last_ms in job.timetables))
-    for first_ms, last_ms in reversed(job.stretches) if plan.reverse else job.stretches:
+    ordered_stretches = reversed(job.stretches) if plan.reverse else job.stretches
+    for first_ms, last_ms in ordered_stretches:
         if cursor is not None:
             first_ms, last_ms = (
                 (first_ms, min(last_ms, cursor - 1)) if plan.reverse else (max(first_ms, cursor + 1), last_ms)

@@ -368,9 +368,8 @@ class Leases:
         while True:
             leader_changed = self._replica.leader_changed()
             lessor = self._current()
-            # also as a follower, which may lead later
             wait_s = CHECK_MAX_S
-            loss_s = self._loss_s()
+            loss_s = self._loss_s()  # also as a follower, which may lead later
             if lessor is not None:
                 rows = self._replica.table.rows.agents
                 now_s = self._boottime_s()

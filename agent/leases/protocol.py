@@ -228,7 +228,9 @@ class Lessor:
         From here on these epochs get no grants.
         """
         rows = list(rows)
-        for row in rows if len(rows) > 1 else ():
+        if len(rows) <= 1:
+            return
+        for row in rows:
             key = (row.id, row.epoch)
             renewed_s = self._renewed_s.setdefault(key, max(self._since_s, now_s))  # it may have just sent a request
             if not row.lost and now_s - renewed_s > loss_s:

@@ -184,7 +184,9 @@ class Housekeeper:
     async def _pack_blobs(self) -> None:
         """Rebuild a damaged pack, and move into it the files from before the pack or from while it was damaged."""
         await asyncio.to_thread(self._blobs.repair)
-        for prefix in PREFIXES if self._blobs.packs() else ():
+        if not self._blobs.packs():
+            return
+        for prefix in PREFIXES:
             await asyncio.to_thread(self._blobs.pack_files, prefix)
 
     async def _sweep_blobs(self, now_ms: int, prune: Callable[..., int], fetch: Fetch) -> tuple[int, int]:

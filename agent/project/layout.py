@@ -36,7 +36,8 @@ def almost_named(directory: Path, right: str) -> list[Path]:
 def find_folder(start: Path) -> Path | None:
     """Return the nearest folder with an optimus.yaml, from `start` upwards."""
     start = start.resolve()
-    for folder in (start, *start.parents) if start.is_dir() else start.parents:
+    candidates = (start, *start.parents) if start.is_dir() else start.parents
+    for folder in candidates:
         if (folder / PROJECT_FILE).is_file():
             return folder
     return None

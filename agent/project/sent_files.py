@@ -121,7 +121,9 @@ class Packer:
         from agent.jobspec.file_archive import pack
 
         files = [(path, status) for path, status in self._walk(base, place) if stat.S_ISREG(status.st_mode)]
-        contents, executable, prefix = {}, set(), os.path.join(base, "")  # noqa: PTH118
+        contents = {}
+        executable = set()
+        prefix = os.path.join(base, "")  # noqa: PTH118
         for path, status in files:
             name = path.removeprefix(prefix).replace(os.sep, "/")
             contents[name] = self._read(path)

@@ -291,7 +291,8 @@ class Driver:
     def _tick(self, due: int) -> None:
         # A cluster that starts has no leader to be patient with. If one exists, the pre-vote does not disturb it.
         starts = self.node.leader == NONE and self.leader_contact_s is None and self.ticks.count < self._election_ticks
-        for _ in range(due * (self._election_ticks // ELECTION_TICKS if starts else 1)):
+        ticks_each = self._election_ticks // ELECTION_TICKS if starts else 1
+        for _ in range(due * ticks_each):
             self.node.tick()
         if due:
             self._proposals.expire(self.ticks.count)

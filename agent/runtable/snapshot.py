@@ -112,7 +112,9 @@ class Image:
         """Yield the records."""
         for kind, field in enumerate(_FIELDS):
             value, self._values[kind] = self._values[kind], None
-            for body in field.bodies(value) if value is not None else ():
+            if value is None:
+                continue
+            for body in field.bodies(value):
                 yield _RECORD.pack(len(body), kind) + body
         yield _RECORD.pack(0, _END)
 

@@ -554,11 +554,14 @@ class Table:
         if new is not None and not new.filled:
             self.unfilled.add(key)
         project = key.partition("/")[0]
-        for name in {former.name for former in old.names} if old is not None else ():
-            self.renamed[f"{project}/{name}"].remove(key)
-            if not self.renamed[f"{project}/{name}"]:
-                del self.renamed[f"{project}/{name}"]
-        for former in new.names if new is not None else ():
+        if old is not None:
+            for name in {former.name for former in old.names}:
+                self.renamed[f"{project}/{name}"].remove(key)
+                if not self.renamed[f"{project}/{name}"]:
+                    del self.renamed[f"{project}/{name}"]
+        if new is None:
+            return
+        for former in new.names:
             self.renamed.setdefault(f"{project}/{former.name}", set()).add(key)
 
     def put_endpoint(self, name: str, row: Endpoint | None) -> None:

@@ -43,8 +43,9 @@ def schema_of(kind: str) -> Schema:
     root = _mapping()
     for path in keys_of(kind):
         _at(root, path).update(copy.deepcopy(dict(keys_of(kind)[path].schema)))
-    for path, schema in _SPECIAL[kind](root) if kind in _SPECIAL else ():
-        _at(root, path).update(copy.deepcopy(schema))
+    if kind in _SPECIAL:
+        for path, schema in _SPECIAL[kind](root):
+            _at(root, path).update(copy.deepcopy(schema))
     for path, description in descriptions_of(kind).items():
         key = keys_of(kind).get(path)
         text = _LINK.sub(r"\1", description.text)

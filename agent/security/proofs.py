@@ -41,7 +41,9 @@ def signing_keys(document: Mapping[str, Any]) -> list[PyJWK]:
 
     listed = document.get("keys")
     keys = []
-    for one in listed[:KEYS_MAX] if isinstance(listed, list) else ():
+    if not isinstance(listed, list):
+        return keys
+    for one in listed[:KEYS_MAX]:
         algorithm = ALGORITHMS.get(str(one.get("kty"))) if isinstance(one, dict) else None
         if algorithm is None or one.get("alg", algorithm) != algorithm or one.get("use", "sig") != "sig":
             continue

@@ -105,7 +105,9 @@ class FileArchives:
         sent: the checked archives of a request, which may not be stored.
         """
         found: dict[str, bytes] = {}
-        for digest in digests if paths else ():
+        if not paths:
+            return found
+        for digest in digests:
             if sent and digest in sent:
                 found |= await asyncio.to_thread(_contents_of, sent[digest], paths)
             elif wanted := (await self.listing(digest)).files.keys() & paths:

@@ -119,8 +119,9 @@ class Pipelines:
         requests = {key: _without_values(request) for key in keys} | {(project, job): request}  # `given` is for all
         prepared = [await self._prepare(key, requests[key], at, namespace_scope) for key in keys]
         _require_operator(caller, [(run.bundle.project, run.bundle.namespace) for run in prepared])  # if one has moved
-        for run in prepared if not context.replica.table.is_test(project) else ():
-            await self._check_inputs(run.bundle, keys, milliseconds(at))
+        if not context.replica.table.is_test(project):
+            for run in prepared:
+                await self._check_inputs(run.bundle, keys, milliseconds(at))
         ids = {key: new_id() for key in keys}
         runs = tuple(self._run(key, run, ids, caller) for key, run in zip(keys, prepared, strict=True))
         key, keep_ms = request_key(context, request, project, caller)
@@ -370,9 +371,10 @@ class Pipelines:
     async def _retry(
         self, pipeline: str, runs: Sequence[Run], caller: Caller, *, only_failed: bool
     ) -> AcceptedPipeline:
-        for run in runs if not caller.rights.everywhere(Role.OPERATOR) else ():  # its job may have moved since
-            name = as_named_now(self._context, run).job
-            refuse_foreign_names(self._context.replica.table, run.project, [name], caller.rights, Role.OPERATOR)
+        if not caller.rights.everywhere(Role.OPERATOR):
+            for run in runs:  # its job may have moved since
+                name = as_named_now(self._context, run).job
+                refuse_foreign_names(self._context.replica.table, run.project, [name], caller.rights, Role.OPERATOR)
         found = (for_retry(self._context, run, only_failed=only_failed) for run in runs if run.final)
         chosen = [each for each in found if each.names]
         if not chosen:

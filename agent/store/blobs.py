@@ -299,7 +299,8 @@ class BlobStore:
         A file is removed after the pack has its blob durably. Damaged files stay until they are replaced.
         """
         with _maintaining(self.root):
-            for names in _batches(self._files(prefix) if self.packs() else []):
+            loose_files = self._files(prefix) if self.packs() else []
+            for names in _batches(loose_files):
                 small: dict[str, bytes] = {}
                 for name in names:
                     with suppress(BlobMissing, BlobDamaged, FileNotFoundError):

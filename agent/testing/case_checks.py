@@ -53,10 +53,11 @@ class CaseChecks:
         if values.config:
             names = names_of_config(job.source)
             known = names.config | (names.variables or frozenset())
-            for name in values.config.keys() - known if names.variables is not None else ():
-                if not names.more or closest(name, sorted(known)) is not None:
-                    message = f"the task's config has no {shorten(name)}{nearest(name, known)}"
-                    yield case.problem(f"with.config.{name}", message)
+            if names.variables is not None:
+                for name in values.config.keys() - known:
+                    if not names.more or closest(name, sorted(known)) is not None:
+                        message = f"the task's config has no {shorten(name)}{nearest(name, known)}"
+                        yield case.problem(f"with.config.{name}", message)
         if values.variables:
             project = self._index.folder.project
             assert project is not None
@@ -124,7 +125,8 @@ class CaseChecks:
 
     def _order(self, case: Case, value: Node) -> Iterator[Problem]:
         """Check the addresses in a list of what starts one after another."""
-        for node in value.items if isinstance(value, Sequence) else [value]:
+        nodes = value.items if isinstance(value, Sequence) else [value]
+        for node in nodes:
             text = node.text if isinstance(node, Scalar) else ""
             address = address_of(text, case.job)
             is_job = address.job in self._index

@@ -93,8 +93,9 @@ def _list_of(check: Check) -> Check:
     """Return the check of a list. A single value counts as a list of one."""
 
     def check_list(node: Node, key: str, problems: Problems) -> None:
-        for index, item in enumerate(node.items if isinstance(node, Sequence) else ()):
-            check(item, f"{key}[{index}]", problems)
+        if isinstance(node, Sequence):
+            for index, item in enumerate(node.items):
+                check(item, f"{key}[{index}]", problems)
         if not isinstance(node, Sequence) and not is_null(node):
             check(node, key, problems)
 

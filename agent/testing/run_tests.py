@@ -184,7 +184,8 @@ def _compare_order(comparison: Comparison, expectation: Expectation, results: Ru
     """Check that the named instances have started one after another. Others can come between them."""
     node = expectation.value
     before: tuple[str, str] | None = None
-    for item in node.items if isinstance(node, Sequence) else [node]:
+    nodes = node.items if isinstance(node, Sequence) else [node]
+    for item in nodes:
         text = _text_of(item)
         started_at = results.started_at(text)
         if started_at is None:

@@ -43,7 +43,8 @@ class AttemptFolder:
             self.directory.mkdir(mode=0o700, exist_ok=True)
         into = self.directory / "in"
         out = self.directory / "out"
-        for folder, mode in ((self.directory, 0o700 if closed else 0o755), (into, 0o755), (out, 0o777)):
+        own_mode = 0o700 if closed else 0o755
+        for folder, mode in ((self.directory, own_mode), (into, 0o755), (out, 0o777)):
             folder.mkdir(exist_ok=True)
             folder.chmod(mode)  # independent of the agent's umask
         programs = {f"{PLUGIN_FOLDER}/{path}": data for path, data in compiled.programs.items()}

@@ -105,7 +105,9 @@ class KeptFolders:
         if (me := table.rows.agents.get(self._agent_id)) is None or self._root is None:
             return []
         for need, queues in table.waiting.needs.items():
-            for key in keys_in(dict(need.constraints)) if need.constraints else ():
+            if not need.constraints:
+                continue
+            for key in keys_in(dict(need.constraints)):
                 others = tuple(label for label in need.constraints if label != folder_label(key))
                 if key not in table.rows.kept and may_run(me, need._replace(constraints=others)):
                     runs = (table.rows.runs[next(iter(queue.keys))[0]] for queue in queues.values())

@@ -68,7 +68,8 @@ async def copy_logs(
         async with asyncio.TaskGroup() as group:
             group.create_task(_write(queue, writer))
             lines = executor.logs(name, directory, since_ns, follow=True)
-            async for line in unseen(with_masks(lines, masked) if masked else lines, points):
+            masked_lines = with_masks(lines, masked) if masked else lines
+            async for line in unseen(masked_lines, points):
                 await queue.put(line)
             await queue.put(None)
     except ExceptionGroup as errors:
@@ -96,7 +97,8 @@ async def with_masks(lines: AsyncIterator[LogLine], values: Sequence[str]) -> As
             if loop_time() > until_s:  # an engine returns many lines at once, and many values make each slow
                 await asyncio.sleep(0)
                 until_s = loop_time() + SLICE_S
-        for record in (line,) if output == data else _records(output, line.stream, line.time_ns):
+        line_records = (line,) if output == data else _records(output, line.stream, line.time_ns)
+        for record in line_records:
             yield record
     for stream, masker in maskers.items():
         for record in _records(masker.finish(), stream, time_ns):

@@ -440,11 +440,12 @@ class DurableLog(Closeable):
         low = max(first, newest - trailing_entries + 1)
         size = 0
         keep = newest + 1
-        for entry in reversed(storage.entries(low, newest + 1, NO_LIMIT)) if low <= newest else ():
-            size += entry_bytes(entry)
-            if size > trailing_bytes:
-                break
-            keep = entry.index
+        if low <= newest:
+            for entry in reversed(storage.entries(low, newest + 1, NO_LIMIT)):
+                size += entry_bytes(entry)
+                if size > trailing_bytes:
+                    break
+                keep = entry.index
         if keep > first:
             storage.compact(keep - 1)
         return storage.first_index()

@@ -70,7 +70,8 @@ def process_limits(proc: Path = Path("/proc/self")) -> dict[Path, int]:
     with contextlib.suppress(OSError):  # a kernel without cgroups
         groups, mounts = _groups_and_mounts(proc)
         own = _directory(mounts, groups.get("pids"), "cgroup", "pids") or _directory(mounts, groups.get(""), "cgroup2")
-        for file in (directory / "pids.max" for directory in ((own, *own.parents) if own else ())):
+        directories = (own, *own.parents) if own else ()
+        for file in (directory / "pids.max" for directory in directories):
             with contextlib.suppress(OSError, ValueError):  # the controller is not enabled, or the limit is "max"
                 limits[file] = int(file.read_text(encoding="ascii"))
     return limits

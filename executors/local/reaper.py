@@ -89,8 +89,9 @@ class Reaper:
                     if pid in self._adopted:
                         self._adopted[pid] = status
                     ended.append(self._owners.pop(pid, None))
-            for attempt in self._attempts.values() if ended else ():
-                attempt.wake()
+            if ended:
+                for attempt in self._attempts.values():
+                    attempt.wake()
 
     def stop_all(self) -> None:
         """Ask all attempts to stop."""

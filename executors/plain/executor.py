@@ -75,7 +75,9 @@ class PlainExecutor(LocalExecutor):
 
     def refuse_supervised(self) -> None:
         """Raise ExecutorError while a supervisor runs attempts of an earlier agent. They would count as lost (P3)."""
-        for path in self._states.glob(f"*/{SOCKET}") if sys.platform == "linux" else ():
+        if sys.platform != "linux":
+            return
+        for path in self._states.glob(f"*/{SOCKET}"):
             with connection(path.parent) as supervisor:
                 if supervisor is not None:
                     raise ExecutorError(f"{path.parent.name} still runs; start without plain mode until it has ended")

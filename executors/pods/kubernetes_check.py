@@ -41,7 +41,9 @@ def problems(
                 f"the agent may not {', '.join(map(' '.join, missing))} in the namespace {namespace}; apply "
                 "deploy/kubernetes/executor-rbac.yaml there"
             )
-        for name, template in templates.items() if ("create", "pods") not in missing else ():
+        if ("create", "pods") in missing:
+            continue
+        for name, template in templates.items():
             spec = AttemptSpec(
                 f"prime-check-{secrets.token_hex(6)}", Path(), Path(), image=image, environment={"A": ""}
             )

@@ -147,8 +147,9 @@ class Gossip:
             self._send(to, body, now_ms)
         if now_ms >= self._gossip_ms:
             self._gossip_ms = now_ms + self._config.gossip_ms
-            for to in self.swim.listeners(now_ms) if self.unsent else ():
-                self._send(to, Broadcast(), now_ms, room=self._config.packet_bytes)
+            if self.unsent:
+                for to in self.swim.listeners(now_ms):
+                    self._send(to, Broadcast(), now_ms, room=self._config.packet_bytes)
         if now_ms >= self._sync_ms:
             alone = self.swim.living == 1  # still looking for its contacts
             self._sync_ms = now_ms + (self._config.probe_ms if alone else self._config.sync_ms)

@@ -43,7 +43,8 @@ def serve(client: api.Client, project: str, *, allow_runs: bool) -> None:
 
         return call
 
-    for tool in (*tools.reading, *(tools.running if allow_runs else ())):
+    running_tools = tools.running if allow_runs else ()
+    for tool in (*tools.reading, *running_tools):
         hints = ToolAnnotations(read_only_hint=tool in tools.reading)
         server.add_tool(as_command(tool), annotations=hints, structured_output=False)
     with redirect_stdout(sys.__stdout__):  # the library needs the file itself, without the guard of commands

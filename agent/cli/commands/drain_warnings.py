@@ -94,7 +94,8 @@ def wait_for_hand_over(client: api.Client, agent: str, limit_s: float, *, force:
             return
         waits = "; ".join(state["waits"])
         if force or not waits:
-            for text in (*state["warnings"], *([f"--force does not wait for {waits}"] if waits else ())):
+            force_warnings = [f"--force does not wait for {waits}"] if waits else ()
+            for text in (*state["warnings"], *force_warnings):
                 formatting.note(f"warning: {text}")
             return
         if time.monotonic() >= end_s:

@@ -176,11 +176,12 @@ def _result(ended: api.RepairView | api.ReplayView) -> str:
 def _wait_for_others(client: api.Client, plan: api.RepairPlanView | None) -> None:
     """Wait for the repairs and replays that have ticks of a plan. Exit with 1 if one of them does not succeed."""
     results = []
-    for other in plan["others"] if plan is not None else ():
-        formatting.note(f"waiting for {other}, which has some of these ticks")
-        ended = replay.until_ended(client, replay.whole_of(client, client.get(("replays", other))["replay"]))
-        click.echo(_result(ended), err=formatting.wants_document())
-        results.append(ended["state"])
+    if plan is not None:
+        for other in plan["others"]:
+            formatting.note(f"waiting for {other}, which has some of these ticks")
+            ended = replay.until_ended(client, replay.whole_of(client, client.get(("replays", other))["replay"]))
+            click.echo(_result(ended), err=formatting.wants_document())
+            results.append(ended["state"])
     if plan is not None and results and any(tick["reason"] == "below" for tick in all_left_out(plan)):
         formatting.note("the plan has left out ticks that wait for others; repair again to see if they can run now")
     if set(results) - {"success"}:

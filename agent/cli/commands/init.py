@@ -154,13 +154,14 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
     for task in tasks:
         own = job_files(task, name, owner)
         files |= {posixpath.normpath(f"{jobs}/{job_name(task)}/{path}"): text for path, text in own.items()}
-    for file, text in pytest_files(name).items() if "python" in tasks else ():
-        if os.path.lexists(folder / file):
-            formatting.note(
-                f"{folder / file} stays as it is; for `uv run pytest`, compare it with that of a new project"
-            )
-        else:
-            files[file] = text
+    if "python" in tasks:
+        for file, text in pytest_files(name).items():
+            if os.path.lexists(folder / file):
+                formatting.note(
+                    f"{folder / file} stays as it is; for `uv run pytest`, compare it with that of a new project"
+                )
+            else:
+                files[file] = text
     source = wheel or running_source()
     files |= (deploying := _deploying_files(folder, files, ci, source.requirement, image=image))
     if existing := [file for file in files if os.path.lexists(folder / file)]:

@@ -139,7 +139,8 @@ def _starts(folder: Folder, job: FolderJob, bundle: Bundle, name: str, target: P
     programs = {path: (plugin.sources or {})[digest].encode() for path, digest in (plugin.programs or {}).items()}
     scheme, has_scheme, _rest = (variables | made.secrets).get("URL", "").strip().partition("://")
     urls = [{"URL": f"{one}:///:memory:"} for one in ((scheme,) if has_scheme else _SCHEMES)]
-    for url in urls if plugin.origin == "sql" else [{}]:
+    url_configs = urls if plugin.origin == "sql" else [{}]
+    for url in url_configs:
         yield replace(made, environment=variables | url, secrets={}, programs=programs)
 
 

@@ -114,13 +114,14 @@ class _Handler(BaseHTTPRequestHandler):
 
 def _listen(redirects: Sequence[str], port: int) -> tuple[_Listener, str]:
     """Return a listener and its address: on this port, else on one of the issuer's redirects, else on any port."""
-    for listed in () if port else filter(None, map(_FIXED_PORT.fullmatch, redirects)):
-        try:
-            return _Listener(int(listed[1])), listed[0]
-        except OSError as error:  # it may be the address of a console
-            formatting.note(
-                f"note: cannot listen at {listed[0]}: {error.strerror}. The provider may refuse other ports"
-            )
+    if not port:
+        for listed in filter(None, map(_FIXED_PORT.fullmatch, redirects)):
+            try:
+                return _Listener(int(listed[1])), listed[0]
+            except OSError as error:  # it may be the address of a console
+                formatting.note(
+                    f"note: cannot listen at {listed[0]}: {error.strerror}. The provider may refuse other ports"
+                )
     try:
         listener = _Listener(port)
     except OSError as error:

@@ -43,9 +43,8 @@ def repair(
     shows its plan and asks. The plan also lists the ticks that it leaves out because their runs could damage data, each
     with the option that includes it.
     """
-    # these can be of other projects
     here = project or job_of("")[0]
-    is_named = options["jobs"] or problem or tick
+    is_named = options["jobs"] or problem or tick  # these can be of other projects
     body: api.RepairBody = take_choice(options, here) | period_of_ticks(options.pop("since"), options.pop("until"))
     body |= period_of_days(options.pop("first"), options.pop("last"))
     body |= {

@@ -122,11 +122,12 @@ def _with_other_problems(
 ) -> Refused:
     """Return the refusal with the problems of all jobs that were not sent yet. A dry run finds them, applying none."""
     problems = list(error.problems)
-    for _namespace, batch in requests if problems else ():
-        try:
-            _post(client, batch, selection, {"dry_run": True})
-        except Refused as other:
-            problems += other.problems
+    if problems:
+        for _namespace, batch in requests:
+            try:
+                _post(client, batch, selection, {"dry_run": True})
+            except Refused as other:
+                problems += other.problems
     return Refused(error.status, error.code, error.detail, problems)
 
 
@@ -250,7 +251,9 @@ def _names_by_position(
     for folder_job in jobs:
         file = folder_job.file
         parsed = file.parsed
-        for key, name in names(parsed.job).items() if parsed.job is not None else ():
+        if parsed.job is None:
+            continue
+        for key, name in names(parsed.job).items():
             position = parsed.positions.get(key)
             named[position.file if position is not None else file.path, key] = name
     return named
@@ -277,7 +280,9 @@ def unapplied_match_notes(client: api.Client, selection: Selection) -> list[str]
     assert folder.project is not None
     changed = set(map(selection.name_of, selection.changed)) if selection.below is not None else set()
     paths = {job.file.path for job in selection.jobs}
-    for file in folder.job_files() if changed else ():
+    if not changed:
+        return notes
+    for file in folder.job_files():
         if file.path in paths or changed.isdisjoint(file.matches) or (job := file.parsed.job) is None:
             continue
         try:
@@ -351,8 +356,9 @@ def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch
         ]
     note_kept(before, folder, own)
     changes = changes_of(before, folder, own)
-    for line in lines_of(folder.project.name, changes) if before is not None else ():
-        formatting.note(line)
+    if before is not None:
+        for line in lines_of(folder.project.name, changes):
+            formatting.note(line)
     for response in responses:
         show_applied(response)
     return changes

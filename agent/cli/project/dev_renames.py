@@ -18,10 +18,11 @@ def renames(client: api.Client, project: str, new: Sequence[JobSpec], gone: Coll
     """Return the likely new name of each applied job that has runs and is gone from the folder."""
     lines = {job.name: _lines(dump_job(job), job.name) for job in new} if gone else {}
     pairs = []
-    for old in gone if new else ():
-        if client.get(("runs",), project=project, job=old, limit=1)["runs"]:
-            before = _lines(client.get(("projects", project, "jobs", old))["yaml"], old)
-            pairs += [(len(before & after) / len(before | after), old, name) for name, after in lines.items()]
+    if new:
+        for old in gone:
+            if client.get(("runs",), project=project, job=old, limit=1)["runs"]:
+                before = _lines(client.get(("projects", project, "jobs", old))["yaml"], old)
+                pairs += [(len(before & after) / len(before | after), old, name) for name, after in lines.items()]
     found: dict[str, str] = {}
     for share, old, name in sorted(pairs, reverse=True):
         if share >= LIKE and old not in found and name not in found.values():

@@ -174,7 +174,8 @@ def _python_path(setup: Setup, layout: Layout, declared: Declared) -> Iterator[s
         yield from (setup.in_image(path) for path in own.text.split(":") if path and "$" not in path)
     if setup.is_astro or not layout.has_image:
         yield setup.home
-    for folder in (*declared.importable, "" if layout.has_image else setup.beside("src")):
+    source_folder = "" if layout.has_image else setup.beside("src")
+    for folder in (*declared.importable, source_folder):
         yield from list(layout.targets_of(folder))[-1:] if folder else ()
 
 

@@ -227,8 +227,9 @@ def _lines(
             yield f"    the window moves: the tick {moved['tick']} gets {moved['after']} instead of {moved['before']}"
         if job.get("renamed_to"):
             yield f"    this job was renamed to {job['renamed_to']}: change its file, or it runs as a second job"
-        for note in schedule["notes"] if (schedule := job.get("schedule")) else ():  # an older agent sends none
-            yield f"    {completed(plain(note))}"
+        if schedule := job.get("schedule"):
+            for note in schedule["notes"]:  # an older agent sends none
+                yield f"    {completed(plain(note))}"
         yield from _texts(job["texts"])
         yield from _past_ticks(job, revisions.get(f"{project}/{job['name']}"))
     for namespace, names in missing.items():

@@ -71,9 +71,13 @@ def unapplied_problems(
         if error.code != "unknown_project":
             raise
     problems = []
-    for job in jobs if own else ():
+    if not own:
+        return problems
+    for job in jobs:
         parsed = job.file.parsed
-        for key, name in plugins_named(parsed.job).items() if parsed.job is not None else ():
+        if parsed.job is None:
+            continue
+        for key, name in plugins_named(parsed.job).items():
             if name in own:
                 remedy = "correct its file, and run" if name in folder.broken_plugins else "run"
                 message = f"the project's own plugin {name} is not applied; {remedy} `prime plugin apply` first"

@@ -101,10 +101,7 @@ def check_job(
     _check_schedule(job, report)
     _check_needs_ticks(job, presets, report)
     _check_schedulers(job, pools, queues, report)
-    for name, declared in job.params.items() if job.schedule.text else ():
-        if declared.must_be_set:
-            message = "has no default, so runs of the schedule would have no value"
-            report(f"params.{name}", message, Severity.WARNING)
+    _check_scheduled_params(job, report)
     _check_dependencies(job, positions or {}, report)
     _check_inputs(job, report)
     _check_store(job, report)
@@ -150,6 +147,15 @@ def _check_order(job: JobSpec, known: Mapping[str, Plugin], report: _Report) -> 
                 report(f"hooks[{index}].after", message)
 
 
+def _check_scheduled_params(job: JobSpec, report: _Report) -> None:
+    if not job.schedule.text:
+        return
+    for name, declared in job.params.items():
+        if declared.must_be_set:
+            message = "has no default, so runs of the schedule would have no value"
+            report(f"params.{name}", message, Severity.WARNING)
+
+
 def _check_schedule(job: JobSpec, report: _Report) -> None:
     """Warn about what has no effect without a schedule."""
     if job.schedule.text:
@@ -185,9 +191,12 @@ def _check_assets(task: str, known: Mapping[str, Plugin], assets: Collection[str
     if assets is None:
         return
     plugin = known.get(task)
-    for message in asset_problems({*assets, *(plugin.default_assets if plugin is not None else ())}):
+    default_assets = plugin.default_assets if plugin is not None else ()
+    for message in asset_problems({*assets, *default_assets}):
         report("assets", message)
-    for asset, right in _misnamed_assets(assets, plugin) if plugin is not None else ():
+    if plugin is None:
+        return
+    for asset, right in _misnamed_assets(assets, plugin):
         report("assets", f"the plugin {task} reads {right}, not {asset}; rename the asset", Severity.WARNING)
 
 
@@ -198,7 +207,9 @@ def _misnamed_assets(assets: Collection[str], plugin: Plugin) -> Iterator[tuple[
     """
     read = {*plugin.default_assets, *(parser.filepath.removeprefix(IN_FOLDER) for parser in plugin.asset_parsers)}
     missing = {name.lower(): name for name in read.difference(assets) if name}
-    for asset in sorted(assets) if missing else ():
+    if not missing:
+        return
+    for asset in sorted(assets):
         if right := missing.get(asset.lower().removesuffix(".txt")):
             yield asset, right
 

@@ -90,9 +90,10 @@ def _with_task_in_calls(job: MappingNode, problems: Problems) -> MappingNode:
     """Merge the inherited keys of `task` into each step that calls a function, as a job with one function has them."""
     steps = job.entries["steps"].value
     task = _without(job.entries["task"].value, {"name", "window", "for_each"})
-    for name, entry in steps.entries.items() if isinstance(steps, MappingNode) else ():
-        if _text_at(entry.value, f"config.{VALUES}"):
-            steps = _with(steps, name, _merge(entry.value, task, "task", problems))
+    if isinstance(steps, MappingNode):
+        for name, entry in steps.entries.items():
+            if _text_at(entry.value, f"config.{VALUES}"):
+                steps = _with(steps, name, _merge(entry.value, task, "task", problems))
     if (approval := task.entries.get("approval")) and not _has_approval(steps):
         message = (
             f"does not guard the steps of {job.position.file}, which start unasked; give `approval` to one of them"

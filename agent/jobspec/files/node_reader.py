@@ -230,7 +230,9 @@ class Reader:
         """Report each text of a list for which `check` raises ValueError, at its place. Return whether all pass."""
         node = self.find(key)
         passed = True
-        for index, item in enumerate(node.items if isinstance(node, Sequence) else ()):
+        if not isinstance(node, Sequence):
+            return passed
+        for index, item in enumerate(node.items):
             try:
                 if isinstance(item, Scalar):
                     check(item.text)
@@ -247,7 +249,9 @@ class Reader:
         """Return a mapping of texts to texts. Null and invalid values become an empty text."""
         texts = {}
         node = self._mapping(key)
-        for name, entry in node.entries.items() if node else ():
+        if not node:
+            return texts
+        for name, entry in node.entries.items():
             path = f"{self.path(key)}.{name}"
             if not isinstance(entry.value, Scalar):
                 message = f"expected a text, got {kind_of(entry.value)}"
@@ -308,7 +312,9 @@ class Reader:
 
         moved: key -> path, for keys that users often put here by mistake.
         """
-        for key, entry in self._node.entries.items() if self._node else ():
+        if not self._node:
+            return
+        for key, entry in self._node.entries.items():
             if key in self._read_keys or (not self._shape and key.startswith("x-")):
                 continue
             hint = f"; it belongs to {moved[key]}" if moved and key in moved else nearest(key, self._read_keys)

@@ -314,9 +314,8 @@ class _Compiler:
         self.warnings: list[Problem] = []
         self.too_early: dict[str, str] = {}
         task = task_called(bundle.job, name)
-        # beside steps, a hook has an empty one
         self.is_task = task is not None
-        self.task = task or bundle.job.task
+        self.task = task or bundle.job.task  # beside steps, a hook has an empty one
         self.plugin_key = plugin_key(task_path(self.task))
         self.order = order = _Order(bundle, name, siblings)
         for_each = self.task.for_each is not None

@@ -171,7 +171,9 @@ def _slas(job: JobSpec, target: NotificationTarget) -> Iterator[NotificationTarg
         within_s = _duration(notify)
         if own and within_s is not None:
             yield replace(target, place=f"{target.place} for behavior.notify[{number}]", within_s=within_s)
-        for key, deadline in _deadlines(notify) if own else ():
+        if not own:
+            continue
+        for key, deadline in _deadlines(notify):
             place = f"{target.place} for behavior.notify[{number}].config.{key}"
             yield replace(target, place=place, deadline=deadline)
     for key, instance, alert in _alerts(job):
@@ -198,7 +200,9 @@ def _duration(notify: NotifySpec) -> float | None:
 
 def _deadlines(notify: NotifySpec) -> Iterator[tuple[str, str]]:
     """Yield (key, deadline) for the deadlines of an entry that count from the tick."""
-    for key in DEADLINES if notify.on == SLA_MISS else ():
+    if notify.on != SLA_MISS:
+        return
+    for key in DEADLINES:
         if notify.config.get(key):
             yield key, notify.config[key]
 
@@ -235,7 +239,9 @@ def problems(job: JobSpec) -> Iterator[tuple[str, str, Severity]]:
         timed = "duration" in notify.config or any(_deadlines(notify))
         if notify.on == SLA_MISS and not timed and not any(_alerts(job)):
             yield key, "is never missed: give config.duration, or an alert.sla_miss of the task or a hook", warning
-        for name, _deadline in _deadlines(notify) if not job.schedule.text else ():
+        if job.schedule.text:
+            continue
+        for name, _deadline in _deadlines(notify):
             yield f"{key}.config.{name}", "has no effect: the job has no schedule.interval", warning
     for number, webhook in enumerate(job.behavior.webhook):
         yield from _unknown_event(f"behavior.webhook[{number}]", webhook.on)

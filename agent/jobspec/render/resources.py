@@ -352,9 +352,14 @@ def _unknown_names(trials: _Trials, found: Resources, sources: Sources, *, value
     bundle = trials.bundle
     path = task_path(trials.spec)
     writes = RUN_VALUE.search(found.destination) is not None
-    for file, line, word in () if bundle.job.dependencies or _names_reads(bundle, trials.spec) else sources.hidden:
-        text = f"prime cannot see which tables {word} reads; {_NAME_THEM}, or put /* @ignoreupstream */ before {word}"
-        yield Problem(file, line, 1, "", text, Severity.WARNING) if file else _warning(bundle, f"{path}.config", text)
+    if not (bundle.job.dependencies or _names_reads(bundle, trials.spec)):
+        for file, line, word in sources.hidden:
+            text = (
+                f"prime cannot see which tables {word} reads; {_NAME_THEM}, or put /* @ignoreupstream */ before {word}"
+            )
+            yield (
+                Problem(file, line, 1, "", text, Severity.WARNING) if file else _warning(bundle, f"{path}.config", text)
+            )
     if trials.spec.for_each is not None and not values_known:
         unknown = "the values are not known before a run"
         if sources.unknown or trials.branches_by_item(sources):

@@ -241,10 +241,9 @@ class _Scan:
         kinds = self._kinds
         for start in [place for place, token in enumerate(tokens) if token.text.upper() in _OF_PROCEDURES]:
             self._note_statement(start)
-        # expected: a table comes next; first: this token begins a query
         place = 0
-        expected = False
-        first = True
+        expected = False  # a table comes next
+        first = True  # this token begins a query
         while place < len(tokens):
             kind = kinds[place]
             level = self._levels[-1]

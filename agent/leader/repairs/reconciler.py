@@ -233,8 +233,9 @@ class Reconciler:
             return NEVER
         try:
             next_ms, own_ms = await self._start_ticks(now, goal, parts, above_ms, own_ms)
-            if above_ms != NEVER and next_ms != FOR_EVER:  # with NEVER it waits for all ticks above it
-                for part, replay in parts.items() if any(map(now.headway.has_values, self.upstreams[key])) else ():
+            has_next = above_ms != NEVER and next_ms != FOR_EVER  # with NEVER it waits for all ticks above it
+            if has_next and any(map(now.headway.has_values, self.upstreams[key])):
+                for part, replay in parts.items():
                     oldest = await self._inputs(goal, part, replay, max(goal.times[0], min(own_ms, next_ms)))
                     now.headway.note(replay, part[1], next_ms, oldest.gates)
         except (Refusal, BlobError, ValueError) as error:  # the other jobs go on

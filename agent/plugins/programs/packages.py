@@ -246,14 +246,15 @@ def _existing(words: Iterable[str], *folders: Path) -> Iterator[Path]:
     inputs = Path.cwd()
     for word in dict.fromkeys(words):
         name = re.sub("^file:(/*(?=/))?", "", word).replace(_INPUTS, str(inputs))
-        for folder in folders if name and "://" not in name else ():
-            is_pattern = "*" in name and re.fullmatch(r"[\w.*][\w.*/-]*", name)
-            matches = sorted(glob.glob(name, root_dir=folder)) if is_pattern else [name]  # noqa: PTH207
-            for path in (Path(os.path.normpath(inputs / folder / match)) for match in matches):
-                if path.is_relative_to(inputs) and os.path.exists(path):  # noqa: PTH110  never raises
-                    yield path.relative_to(inputs)
-                elif _is_readable_text(path):
-                    yield path
+        if name and "://" not in name:
+            for folder in folders:
+                is_pattern = "*" in name and re.fullmatch(r"[\w.*][\w.*/-]*", name)
+                matches = sorted(glob.glob(name, root_dir=folder)) if is_pattern else [name]  # noqa: PTH207
+                for path in (Path(os.path.normpath(inputs / folder / match)) for match in matches):
+                    if path.is_relative_to(inputs) and os.path.exists(path):  # noqa: PTH110  never raises
+                        yield path.relative_to(inputs)
+                    elif _is_readable_text(path):
+                        yield path
 
 
 def _is_readable_text(path: Path) -> bool:

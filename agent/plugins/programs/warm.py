@@ -140,7 +140,8 @@ class _Server:
         os.environ.update(self.imported.moved(self.imported.changed))
         self.imported.seed()
         is_function = arguments[0] == "-m"
-        for name in (self._start.TASK, *(self._own if is_function else ())):  # a project can have `programs` too
+        own_modules = self._own if is_function else ()
+        for name in (self._start.TASK, *own_modules):  # a project can have `programs` too
             del sys.modules[name]
         sys.argv[:] = str(self._task.__file__), *(arguments[2:] if is_function else ())
         gc.enable()

@@ -85,7 +85,9 @@ def _outside_mounts(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
     seen = set[str]()
     for name, code in _texts(packer, source):
         is_of_dags = any(folder == "." or is_within(name, folder) for folder in folders)
-        for found in pattern.finditer(code) if is_of_dags else ():
+        if not is_of_dags:
+            continue
+        for found in pattern.finditer(code):
             entry = found[1].rstrip(".}")
             if entry not in seen and not _is_in_home(entry, source, root):
                 text = _about_unmounted(source.home, entry, is_folder=bool(found[2]) or "." not in entry)

@@ -130,7 +130,8 @@ class DagImport:
     def _rendered(self, secrets: Mapping[str, str]) -> dict[str, str]:
         """Return the environment variables that have a value without a run and without further secrets."""
         found = {}
-        for name, text in (self.surroundings.config if self.source.mounts else self.source.env).items():
+        variables = self.surroundings.config if self.source.mounts else self.source.env
+        for name, text in variables.items():
             if "{{" not in text:
                 found[name] = text
             elif self.source.mounts:

@@ -87,7 +87,8 @@ def validate(
     resources: dict[str, Resources] = {}
     unreadable = set()
     namespaces = {}
-    for job in jobs_below(folder, below) if jobs is None else jobs:
+    checked_jobs = jobs_below(folder, below) if jobs is None else jobs
+    for job in checked_jobs:
         namespaces[job.file.path] = job.namespace
         parsed, problems, resources[job.file.path] = check(folder, job, elsewhere=elsewhere)
         report.problems += problems
@@ -147,7 +148,9 @@ def _foreign_inputs(jobs: Collection[tuple[str, ParsedJob]], namespaces: Mapping
     """Yield an error for each input from another namespace. namespaces: by the paths of the jobs."""
     homes = {parsed.draft.name: namespaces[path] for path, parsed in jobs if parsed.draft is not None}
     for path, parsed in jobs:
-        for name in (parsed.draft.inputs or ()) if parsed.draft is not None else ():
+        if parsed.draft is None:
+            continue
+        for name in parsed.draft.inputs or ():
             if homes.get(name, namespaces[path]) != namespaces[path]:
                 message = f"{name} is in the namespace {homes[name]}; values pass only within a namespace"
                 yield Problem(*parsed.positions["inputs"], "inputs", message)

@@ -28,7 +28,9 @@ def sql_file_warnings(spec: JobSpec, plugins: Collection[str], archives: Iterabl
     instances = sql_instances(spec, plugins)
     tasks = {task_path(task): task.config for task in tasks_of(spec).values()}
     loads = {one.file: tasks[one.key] for one in instances if one.key in tasks}
-    for archive in archives if instances else ():
+    if not instances:
+        return
+    for archive in archives:
         paths = archive.listing.files
         # A shared folder has the files of other jobs too. Only its own checks/ can be meant for this one.
         beside = tuple(
@@ -48,7 +50,9 @@ def sql_file_warnings(spec: JobSpec, plugins: Collection[str], archives: Iterabl
 
 def _contents(archive: Packed, wanted: set[str]) -> Iterator[tuple[str, bytes]]:
     unpacker = Unpacker.of(archive.data)
-    for member in unpacker.listing.files.values() if wanted else ():
+    if not wanted:
+        return
+    for member in unpacker.listing.files.values():
         data = b"".join(unpacker.content(member))  # the archive is one stream
         if member.path in wanted:
             yield member.path, data

@@ -131,7 +131,8 @@ def _unawaited(reader: Reader, known: dict[Hashable, _Lack | None]) -> Iterator[
         if lack := lack_of(alone, key):
             cure = "schedule this job later" if lack_of(_waiting(alone), key) else _WAIT
             by_cure.setdefault(cure, {})[key[1]] = lack
-    for key in filter(lambda key: _has_days(reader, reader.behind[key]), () if reader.own.latest else reader.behind):
+    behind_builds = () if reader.own.latest else reader.behind
+    for key in filter(lambda key: _has_days(reader, reader.behind[key]), behind_builds):
         if lack := lack_of(reader, key):
             builds = listed([name for _project, name in reader.builds])
             by_cure.setdefault(f"schedule {builds} after these ticks, and before this job", {})[key[1]] = lack

@@ -64,7 +64,9 @@ def _adoptions(table: Table, now_ms: int, silent: Container[int]) -> Iterator[Ad
     load = {agent.id: table.busy(agent.id) - agent.slots for agent in reachable}
     for (executor, engine), keys in table.orphans.items():
         candidates = [agent for agent in reachable if adopts(agent, SchedulingKey(executor), engine)]
-        for run_id, name in keys if candidates else ():
+        if not candidates:
+            continue
+        for run_id, name in keys:
             run = table.rows.runs[run_id]
             instance = run.instance(name)
             assert instance is not None

@@ -167,7 +167,8 @@ class JobGraph:
         index of the writers, and only the new one can be updated.
         """
         graph = copy.copy(self)
-        graph._facts, graph._upstreams = dict(self._facts), dict(self._upstreams)  # noqa: SLF001
+        graph._facts = dict(self._facts)  # noqa: SLF001
+        graph._upstreams = dict(self._upstreams)  # noqa: SLF001
         graph._downstreams = dict(self._downstreams)  # noqa: SLF001
         graph._update(changed, alone, claims)  # noqa: SLF001
         return graph

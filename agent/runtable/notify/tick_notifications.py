@@ -62,7 +62,9 @@ def filled(table: Table, replay: Replay) -> None:
     for job in replay.plan.jobs:
         row = table.rows.schedules.get(f"{job.project}/{job.job}")
         run = codec.run_of(job)
-        for place, ticks in enumerate(row.missed if row is not None else ()):
+        if row is None:
+            continue
+        for place, ticks in enumerate(row.missed):
             if ticks.reason not in SILENT and _has_all(job, ticks):
                 subject = Subject(
                     id="",

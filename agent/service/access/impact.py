@@ -46,17 +46,18 @@ async def affected_jobs(context: Context, catalog: Catalog, access: Access) -> l
     table = context.replica.table
     claims = Claims(access)
     found = list[AffectedJobView]()
-    for project in sorted(table.rows.jobs) if access.namespaces is not None else ():
-        if table.is_test(project):
-            continue
-        scopes: dict[str, Scope] = {}
-        resources = dict(table.rows.resources.get(project, {}))
-        async for jobs in in_batches(sorted(table.rows.jobs.get(project, {}).items())):
-            for namespace in {job.namespace for _name, job in jobs} - scopes.keys():
-                scope = scope_of(context, project, namespace, catalog.plugins(project))
-                scopes[namespace] = replace(scope, policy=access.policy(project, namespace), claims=claims)
-            blobs = await catalog.job_blobs([job for _name, job in jobs])
-            found += await asyncio.to_thread(_affected, jobs, scopes, blobs, resources)
+    if access.namespaces is not None:
+        for project in sorted(table.rows.jobs):
+            if table.is_test(project):
+                continue
+            scopes: dict[str, Scope] = {}
+            resources = dict(table.rows.resources.get(project, {}))
+            async for jobs in in_batches(sorted(table.rows.jobs.get(project, {}).items())):
+                for namespace in {job.namespace for _name, job in jobs} - scopes.keys():
+                    scope = scope_of(context, project, namespace, catalog.plugins(project))
+                    scopes[namespace] = replace(scope, policy=access.policy(project, namespace), claims=claims)
+                blobs = await catalog.job_blobs([job for _name, job in jobs])
+                found += await asyncio.to_thread(_affected, jobs, scopes, blobs, resources)
     return sorted(found, key=lambda one: one.effect != "refused")
 
 

@@ -267,14 +267,15 @@ def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:
     """Return each problem with each of its endpoints. One that is being repaired, or is not read yet, is left out."""
     graph = survey.graph
     found = dict[tuple[str, str], _Wanted]()
-    for group in survey.groups.values() if subscribers else ():
-        if group.kind == OpenKind.REPAIRING or graph.cause(group.roots[0]).why == UNREAD:
-            continue
-        nodes = (graph.nodes[number] for number in (*group.roots, *(yield from open_below(graph, group.roots))))
-        for key in dict.fromkeys(node.ticks.key for node in nodes if node.kind is not None):
-            for endpoint, place in _endpoints(survey.census.finder.table, key, subscribers.get(key, ())):
-                found.setdefault((group.id, endpoint), _Wanted(group, endpoint, key, place))
-            yield
+    if subscribers:
+        for group in survey.groups.values():
+            if group.kind == OpenKind.REPAIRING or graph.cause(group.roots[0]).why == UNREAD:
+                continue
+            nodes = (graph.nodes[number] for number in (*group.roots, *(yield from open_below(graph, group.roots))))
+            for key in dict.fromkeys(node.ticks.key for node in nodes if node.kind is not None):
+                for endpoint, place in _endpoints(survey.census.finder.table, key, subscribers.get(key, ())):
+                    found.setdefault((group.id, endpoint), _Wanted(group, endpoint, key, place))
+                yield
     return list(found.values())
 
 

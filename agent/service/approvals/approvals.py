@@ -70,7 +70,8 @@ class Approvals:
         """Return the oldest open questions that a caller may read, and the number of all. None = of any."""
         table = self._context.replica.table
         found = list[tuple[Run, Instance]]()
-        async for one in in_slices([await self._queries.resolve(run_id, caller.rights)] if run_id else [*table.asking]):
+        asking_runs = [await self._queries.resolve(run_id, caller.rights)] if run_id else [*table.asking]
+        async for one in in_slices(asking_runs):
             run = table.rows.runs.get(one)
             if run is not None and project in (None, run.project) and caller.rights.sees(run.project, run.namespace):
                 found += ((run, instance) for instance in table.asking.get(one, {}).values())

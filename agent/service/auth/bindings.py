@@ -34,7 +34,8 @@ def _pairs(name: str, value: object, depth: int) -> Iterator[tuple[str, str]]:
     if isinstance(value, dict) and depth:
         for key, inner in value.items():
             yield from _pairs(f"{name}.{key}", inner, depth - 1)
-    for one in value if isinstance(value, list) else [value]:
+    claimed = value if isinstance(value, list) else [value]
+    for one in claimed:
         if isinstance(one, str | int):
             yield name, str(one).lower() if isinstance(one, bool) else str(one)
 

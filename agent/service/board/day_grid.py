@@ -153,7 +153,8 @@ class DayGrids:
         """Yield (project, name) in the order of the rows. If the cursor's job is gone, its project begins again."""
         table = self._context.replica.table
         first, _, last = cursor.partition("/")
-        for project in sorted(table.rows.jobs) if wanted.project is None else [wanted.project]:
+        projects = sorted(table.rows.jobs) if wanted.project is None else [wanted.project]
+        for project in projects:
             own = wanted.reach.jobs_of(table, project) if project >= first and project in table.rows.projects else ()
             if not own:
                 continue
@@ -161,7 +162,8 @@ class DayGrids:
             start = f"{project}/"
             drawn = dict.fromkeys(node.id.removeprefix(start) for node in graph.nodes if node.id.startswith(start))
             names = [*drawn, *(sorted({*own} - drawn.keys()) if graph.truncated else ())]
-            for name in names[names.index(last) + 1 :] if project == first and last in names else names:
+            remaining_names = names[names.index(last) + 1 :] if project == first and last in names else names
+            for name in remaining_names:
                 if name in own and (wanted.names is None or name in wanted.names):
                     yield project, name
 

@@ -251,7 +251,8 @@ class DagRuns:
 
         resets: the new run takes the id from the run that has it.
         """
-        for _try in range(RESETS_MAX if resets else 1):
+        tries = RESETS_MAX if resets else 1
+        for _try in range(tries):
             *used, free = self._keys(dag, run_id)
             is_used = not resets and await self._is_used(dag, run_id, caller)
             requests = self._context.replica.table.rows.requests

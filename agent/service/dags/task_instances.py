@@ -29,7 +29,9 @@ def task_instances(run: Run, job: JobSpec) -> Iterator[TaskInstance]:
         items.setdefault(one.plan.item_of, []).append(one)
     for whole in items.get("", ()):
         step = kinds.get(whole.plan.name, StepKind())
-        for one in items.get(whole.plan.name, [whole]) if step.kind is Kind.DAG_TASK else ():
+        if step.kind is not Kind.DAG_TASK:
+            continue
+        for one in items.get(whole.plan.name, [whole]):
             state = _state(whole if whole.reason is Reason.MARKED else one)
             yield TaskInstance(step.task_id, int(one.plan.item) if one.plan.item_of else -1, state, one)
 

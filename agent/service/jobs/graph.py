@@ -148,10 +148,11 @@ def _reach(edges: Edges, starts: Iterable[JobKey], depth: int | None) -> Steps[d
         for key, distance in line:  # grows in the loop
             if len(found) > NODES_MAX:
                 return found
-            for following in edges(key) if distance != depth else ():
-                if following not in found:
-                    found[following] = None
-                    line.append((following, distance + 1))
+            if distance != depth:
+                for following in edges(key):
+                    if following not in found:
+                        found[following] = None
+                        line.append((following, distance + 1))
             yield
     return found
 
@@ -187,11 +188,12 @@ def _add(
     name = "/".join(key)
     edges: list[EdgeView] = []
     own = reach.has_job(table, key)
-    for dependency in row.dependencies if row is not None and own else ():
-        if dependency.kind is not DependencyKind.JOB:
-            on = f"{dependency.kind} {dependency.name} of {name}"
-            nodes[on] = NodeView(on, dependency.kind, applied=True)
-            edges.append(EdgeView(name, on))
+    if row is not None and own:
+        for dependency in row.dependencies:
+            if dependency.kind is not DependencyKind.JOB:
+                on = f"{dependency.kind} {dependency.name} of {name}"
+                nodes[on] = NodeView(on, dependency.kind, applied=True)
+                edges.append(EdgeView(name, on))
     owner = msgspec.UNSET if own or row is None else row.owner
     nodes[name] = NodeView(name, DependencyKind.JOB, applied=row is not None, owner=owner)
     inferred = set(graph.inferred(key))

@@ -79,7 +79,8 @@ def jobs_called(table: Table, readable: Reach, project: str | None, text: str) -
 
 
 def _all(table: Table, readable: Reach, project: str | None) -> Iterator[JobKey]:
-    for each in [project] if project is not None else [name for name in table.rows.jobs if not table.is_test(name)]:
+    projects = [project] if project is not None else [name for name in table.rows.jobs if not table.is_test(name)]
+    for each in projects:
         yield from ((each, name) for name in readable.jobs_of(table, each))
 
 

@@ -294,7 +294,8 @@ class Schedules:
         for owner in owners:
             if owner >= first:
                 names = self._names(owner, reach)
-                for number in range(bisect_right(names, last) if owner == first else 0, len(names)):
+                first_number = bisect_right(names, last) if owner == first else 0
+                for number in range(first_number, len(names)):
                     yield owner, names[number]
 
     def _names(self, project: str, reach: Reach) -> list[str]:

@@ -34,7 +34,9 @@ async def expiry_warnings(
     """Return a warning for each input of these applied jobs that is older than `values-keep` when it is read."""
     warnings: list[Problem] = []
     async for name, blob in in_slices(blobs.items()):
-        for producer in blob.job.inputs or () if _has_config(blob.job, VALUES) else ():
+        if not _has_config(blob.job, VALUES):
+            continue
+        for producer in blob.job.inputs or ():
             with suppress(Refusal, BlobError, ValueError):  # a missing job and a wrong window have their own messages
                 above = await timing(producer)
                 if not _has_config(above.job, VALUES) or _has_config(above.job, STORE):

@@ -24,11 +24,12 @@ def absence_notes(table: Table, silent: Collection[str], scope: Scope, reach: Re
     agents = list(table.rows.agents.values())
     absent = {agent.id: agent for agent in agents if agent.lost or agent.id in silent}
     waiting = {name: list(table.assigned.get(name, ())) for name in sorted(absent)}
-    for need, queues in list(table.waiting.needs.items()) if absent else ():
-        if not need.barred and not any(may_run(agent, need) for agent in agents if agent.id not in absent):
-            for name in (name for name, agent in absent.items() if fits(agent, need)):
-                waiting[name] += (key for queue in queues.values() for key in queue.keys)
-        yield
+    if absent:
+        for need, queues in list(table.waiting.needs.items()):
+            if not need.barred and not any(may_run(agent, need) for agent in agents if agent.id not in absent):
+                for name in (name for name, agent in absent.items() if fits(agent, need)):
+                    waiting[name] += (key for queue in queues.values() for key in queue.keys)
+            yield
     notes = []
     for name, instances in waiting.items():
         own = []

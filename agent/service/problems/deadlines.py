@@ -48,16 +48,20 @@ def deadlines_of(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list[Dead
         yield
     seen = set(newest)
     others = any(row.terms.deadlines and key not in seen for key, row in finder.table.rows.schedules.items())
-    for above in todo if others else ():  # grows in the loop
-        for key in _below(finder, above.key) if len(seen) < len(newest) + JOBS_MAX else ():
-            tick_ms = None if key in seen or graph.is_foreign(key) else _next_awaiting(finder, key, above.tick_ms)
-            if tick_ms is not None:
-                seen.add(key)
-                due_ms = finder.timelines.deadline_ms(key, tick_ms)
-                todo.append(Deadline(key, tick_ms, due_ms or 0, above.node, (*above.coming, (key, tick_ms))))
-                found += todo[-1:] if due_ms is not None else ()
+    if others:
+        for above in todo:  # grows in the loop
+            if len(seen) < len(newest) + JOBS_MAX:
+                for key in _below(finder, above.key):
+                    tick_ms = (
+                        None if key in seen or graph.is_foreign(key) else _next_awaiting(finder, key, above.tick_ms)
+                    )
+                    if tick_ms is not None:
+                        seen.add(key)
+                        due_ms = finder.timelines.deadline_ms(key, tick_ms)
+                        todo.append(Deadline(key, tick_ms, due_ms or 0, above.node, (*above.coming, (key, tick_ms))))
+                        found += todo[-1:] if due_ms is not None else ()
+                    yield
             yield
-        yield
     return sorted(found, key=lambda one: (one.due_ms <= finder.now_ms, abs(one.due_ms - finder.now_ms), one.key))
 
 

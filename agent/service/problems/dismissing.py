@@ -124,10 +124,11 @@ class Dismissing:
             parts = {root: _within(finder.table, scopes[0], part) for root, part in parts.items()}
         parts = _allowed(survey.graph, parts, caller)
         seen = index if request.seen is None else min(index, request.seen)
-        for root, part in parts.items() if not request.dry_run else ():
-            if part:
-                spans = await paced(_spans(finder, part))
-                index = (await self._dismissals.dismiss(spans, caller, seen_index=seen, root=root)).index
+        if not request.dry_run:
+            for root, part in parts.items():
+                if part:
+                    spans = await paced(_spans(finder, part))
+                    index = (await self._dismissals.dismiss(spans, caller, seen_index=seen, root=root)).index
         listed = heapq.nsmallest(LISTED_MAX, {key for part in parts.values() for key in part})
         return await paced(_view(survey, parts.values(), index, await self._problems.data_days.of_jobs(listed)))
 

@@ -179,7 +179,8 @@ class FailedEvents:
         for event in events:
             caller.rights.require(Role.OPERATOR, event.project, event.namespace)
         text = f"{EVENT_DISMISSED}{caller.why}"
-        for start in range(0, 0 if dry_run else len(events), AT_ONCE):
+        dismissed_count = 0 if dry_run else len(events)
+        for start in range(0, dismissed_count, AT_ONCE):
             notes = (self._actions.note(event.run_id, text, caller) for event in events[start : start + AT_ONCE])
             for result in await asyncio.gather(*notes, return_exceptions=True):
                 if isinstance(result, BaseException):

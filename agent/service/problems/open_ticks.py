@@ -252,19 +252,25 @@ class OpenTickFinder:
         states = record.states
         needs = self._needs.get(key, _ALL)
         last_success = len(states.states) - 1 - (*states.states[::-1], TickState.SUCCESS).index(TickState.SUCCESS)
-        for place, state in enumerate(states.states) if not _CANDIDATES.isdisjoint(states.states) else ():
-            if state not in _CANDIDATES or (state in ON_PURPOSE and not needs.incremental):
-                continue
-            after_ms = states.ends[place - 1] if place else NEVER
-            through_ms = states.ends[place]
-            older = place < last_success and through_ms < self.succeeded_ms(key)
-            now = self._counts_as(key, state)
-            for times in _unclosed(record, needs, after_ms, through_ms) if needs.all or not older else ():
-                ticks = self.timelines.within(key, *times, now)
-                if ticks is not None and now in UNFINISHED:
-                    going += (one_tick(key, at, now) for at in self.timelines.newest(ticks, UNFINISHED_MAX)[::-1])
-                elif ticks is not None:
-                    ended.append(OpenTicks(key, ticks.first_ms, ticks.last_ms, ticks.count, now, KINDS[now], "", older))
+        if not _CANDIDATES.isdisjoint(states.states):
+            for place, state in enumerate(states.states):
+                if state not in _CANDIDATES or (state in ON_PURPOSE and not needs.incremental):
+                    continue
+                after_ms = states.ends[place - 1] if place else NEVER
+                through_ms = states.ends[place]
+                older = place < last_success and through_ms < self.succeeded_ms(key)
+                now = self._counts_as(key, state)
+                if needs.all or not older:
+                    for times in _unclosed(record, needs, after_ms, through_ms):
+                        ticks = self.timelines.within(key, *times, now)
+                        if ticks is not None and now in UNFINISHED:
+                            going += (
+                                one_tick(key, at, now) for at in self.timelines.newest(ticks, UNFINISHED_MAX)[::-1]
+                            )
+                        elif ticks is not None:
+                            ended.append(
+                                OpenTicks(key, ticks.first_ms, ticks.last_ms, ticks.count, now, KINDS[now], "", older)
+                            )
         if undecided := self._undecided(key, record):
             ended = sorted([*ended, *undecided], key=lambda ticks: ticks.first_ms)
         return tuple(self._set_queued_aside(key, ended) if ended else ()), tuple(going)

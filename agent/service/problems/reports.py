@@ -167,8 +167,9 @@ class Reports:
         }
         blocked = [key for key in blocks if not graph.is_foreign(key)]
         tables, models, ready = await self._affected_by(graph.finder, graph.reach, own, blocked)
-        for key in ready[:READERS_ADVISED] if group.kind != OpenKind.REPAIRING else ():
-            remedy.advice.append(_ready_advice(graph.nodes[blocks[key][-1]].ticks, await self._days.of_jobs([key])))
+        if group.kind != OpenKind.REPAIRING:
+            for key in ready[:READERS_ADVISED]:
+                remedy.advice.append(_ready_advice(graph.nodes[blocks[key][-1]].ticks, await self._days.of_jobs([key])))
         return v.ProblemGroupView(
             id=group.id,
             kind=group.kind,
@@ -262,10 +263,13 @@ def _within_limit(graph: WaitGraph, groups: Sequence[Group], limit: int) -> Step
     """Return the groups to show. If there are too many, prefer those that can endanger a deadline."""
     watched = (yield from above_deadlines(graph)) if len(groups) > limit else set()
     harmless = set()
-    for group in groups if watched else ():
-        if group.kind == OpenKind.REPAIRING or watched.isdisjoint(graph.nodes[one].ticks.key for one in group.roots):
-            harmless.add(group.id)
-        yield
+    if watched:
+        for group in groups:
+            if group.kind == OpenKind.REPAIRING or watched.isdisjoint(
+                graph.nodes[one].ticks.key for one in group.roots
+            ):
+                harmless.add(group.id)
+            yield
     return heapq.nsmallest(limit, groups, key=lambda group: (group.id in harmless, group.order))
 
 
@@ -365,7 +369,9 @@ def _stale_above(table: Table, by_job: Mapping[str, list[Ticks]], scope: Scope) 
     """Return the jobs of a stale group that are in a scope or above these. All, if the scope has only the root."""
     found = [key for key in by_job if scope.has(table, key)] or list(by_job)
     seen = set(found)
-    for key in found if len(found) < len(by_job) else ():  # grows in the loop
+    if len(found) >= len(by_job):
+        return found
+    for key in found:  # grows in the loop
         for upstream in map("/".join, job_links.upstreams(table, job_of(key))):
             if upstream not in seen and upstream in by_job:
                 seen.add(upstream)

@@ -111,7 +111,8 @@ class WaitGraph:
         if key in self._open:
             return self._open[key]
         going: list[int] = []
-        for ticks in self.finder.open_ticks(*job_of(key)) if open_ticks is None else open_ticks:
+        job_ticks = self.finder.open_ticks(*job_of(key)) if open_ticks is None else open_ticks
+        for ticks in job_ticks:
             if ticks.state in UNFINISHED:
                 going += self.of_ticks(one_tick(key, ticks.last_ms, ticks.state))
             elif ticks.kind is OpenKind.BLOCKED and ticks.state is not TickState.BLOCKED:  # the backlog of its schedule
@@ -191,13 +192,14 @@ class WaitGraph:
         """Yield the ticks that the run of a root has read, and that have failed since. They hold up a new run."""
         node = self.nodes[number]
         table = self.finder.table
-        for name, first_ms, last_ms in node.ending.inputs if node.ending is not None else ():
-            key = job_names.meant(table, name)
-            if self.is_foreign(key) or job_of(key) not in job_links.upstreams(table, job_of(node.ticks.key)):
-                continue
-            for ticks in self.finder.unsuccessful(key, first_ms, last_ms):
-                if ticks.state in _WITH_RUN and not self._is_rebuilt(ticks):
-                    yield ticks
+        if node.ending is not None:
+            for name, first_ms, last_ms in node.ending.inputs:
+                key = job_names.meant(table, name)
+                if self.is_foreign(key) or job_of(key) not in job_links.upstreams(table, job_of(node.ticks.key)):
+                    continue
+                for ticks in self.finder.unsuccessful(key, first_ms, last_ms):
+                    if ticks.state in _WITH_RUN and not self._is_rebuilt(ticks):
+                        yield ticks
         key = node.ticks.key
         tick_ms = node.ticks.first_ms
         previous_ms = self.finder.timelines.of(key).previous_ms(tick_ms) if is_needed(table, key) else None

@@ -48,9 +48,10 @@ class Producers:
     ) -> RepairPlan:
         """Return the plan that `make` gives for a selection, with notes. With `stale` it has the producers too."""
         while True:
-            for project, job, tick_ms in self._gone if rules.stale else ():
-                selection.named.setdefault((project, job), set()).add(tick_ms)
-                selection.gone.add(((project, job), tick_ms))
+            if rules.stale:
+                for project, job, tick_ms in self._gone:
+                    selection.named.setdefault((project, job), set()).add(tick_ms)
+                    selection.gone.add(((project, job), tick_ms))
             plan = await make()
             known = len(self._gone)
             async for job_plan in in_slices([*plan.jobs.values()]):

@@ -59,7 +59,9 @@ def _loaded(reader: Reader, found: Sequence[Read], gates: Sequence[GatePlan]) ->
     A scheduled run does without ticks from before the upstream's schedule began. A backfill is made of such ticks.
     """
     of_jobs = {(gate.project, gate.job): gate for gate in reversed(gates)}
-    for read in () if reader.own.latest else found:
+    if reader.own.latest:
+        return
+    for read in found:
         if not read.direct:
             yield GatePlan(
                 GateKind.TICKS, *read.job, ticks_ms=read.awaited, rule=TriggerRule.NONE_FAILED, on_source=True

@@ -64,7 +64,9 @@ class ReplayParts:
 
     def require_operator(self, replay: Replay, rights: Rights) -> None:
         """Raise Refusal("not_allowed") unless the caller is an operator of all jobs of a replay, and of its repair."""
-        for scope in () if rights.everywhere(Role.OPERATOR) else self._all_scopes(replay):
+        if rights.everywhere(Role.OPERATOR):
+            return
+        for scope in self._all_scopes(replay):
             rights.require(Role.OPERATOR, *scope)
 
     def _all_scopes(self, replay: Replay) -> list[tuple[str, str]]:

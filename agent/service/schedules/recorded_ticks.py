@@ -102,7 +102,8 @@ def ranges_within(table: Table, key: str, timeline: Timeline, after_ms: int, thr
 def _parts(table: Table, key: str, span: Span) -> Iterator[tuple[int, int, str, bool, bool]]:
     """Cut a span where anything that is shown changes. Yields after, through, state, stale and dismissed."""
     record = table.rows.records[key]
-    for after_ms, through_ms, state in reasons(table, key, span) if span.state is TickState.NONE else (span,):
+    explained_spans = reasons(table, key, span) if span.state is TickState.NONE else (span,)
+    for after_ms, through_ms, state in explained_spans:
         for stale in record.stale.within(after_ms, through_ms):
             for part in record.dismissed.within(stale.after_ms, stale.through_ms):
                 dismissed = part.state is not TickState.NONE and state is not TickState.SUCCESS

@@ -242,13 +242,16 @@ class Examination:
                 continue
             if state in WROTE:
                 found = found.put(Span(after_ms, through_ms, TickState.STALE))
-            for at_ms in table.past.within(job, after_ms, through_ms) if state in PARTLY_WRITTEN else ():
+            if state not in PARTLY_WRITTEN:
+                continue
+            for at_ms in table.past.within(job, after_ms, through_ms):
                 if has_data(table, job, at_ms, state):
                     found = found.put(Span(at_ms - 1, at_ms, TickState.STALE))
         self._list_results()
-        for result in self._later.get(span.key, {}).values() if found.ends else ():
-            if result.tick_ms > span.after_ms and result.after_ms < span.through_ms:
-                found = found.put(Span(result.after_ms, result.tick_ms, TickState.NONE))
+        if found.ends:
+            for result in self._later.get(span.key, {}).values():
+                if result.tick_ms > span.after_ms and result.after_ms < span.through_ms:
+                    found = found.put(Span(result.after_ms, result.tick_ms, TickState.NONE))
         return found
 
     def _ended(self, span: JobSpan) -> Iterator[tuple[Span, FinishedRow]]:
@@ -272,8 +275,9 @@ class Examination:
         assert job is not None
         timeline = job.own.timeline
         ticks = self._with_data(span)
-        for own, row in self._ended(span) if imported else ():
-            ticks = ticks.put(own._replace(state=TickState.NONE)) if row.origin is Origin.EXTERNAL else ticks
+        if imported:
+            for own, row in self._ended(span):
+                ticks = ticks.put(own._replace(state=TickState.NONE)) if row.origin is Origin.EXTERNAL else ticks
         return [
             JobSpan(span.key, timeline.previous_ms(bounds[0]) or part[0], bounds[1])
             for part in parts(ticks, span.after_ms, span.through_ms)

@@ -64,7 +64,9 @@ class StaleTicks:
 
         async def visit(span: JobSpan) -> list[tuple[int, int]]:
             for each in table.rows.records.get(span.key, TickRecord()).stale_by:
-                for part in each.ticks.within(*span[1:]) if job_names.meant(table, each.root) == root else ():
+                if job_names.meant(table, each.root) != root:
+                    continue
+                for part in each.ticks.within(*span[1:]):
                     found[span.key] = found.get(span.key, Ranges()).put(part)
             return [span[1:]]
 

@@ -161,8 +161,9 @@ async def upstreams_of(
 def replayed_link(job: ReplayJob, bundle: Bundle) -> Link:
     """Return the ticks of a job as a replay has them. It can run those of the present timetable for an earlier time."""
     timeline = bundle.timeline
-    for first_ms, last_ms in job.stretches if bundle.timetables and not job.timetables else ():
-        timeline = timeline.overlaid(Part(bundle.job.schedule, first_ms - 1, last_ms))
+    if bundle.timetables and (not job.timetables):
+        for first_ms, last_ms in job.stretches:
+            timeline = timeline.overlaid(Part(bundle.job.schedule, first_ms - 1, last_ms))
     return Link(timeline, DataWindows.of(bundle, timeline))
 
 

@@ -33,7 +33,9 @@ async def selection_config(context: Context, project: str, blob: JobBlob, select
 
 def refuse_old_plugins(bundle: Bundle) -> None:
     """Raise Refusal("no_models") if a run has a selection, and a copy of the plugin would build all models."""
-    for task in listed_tasks(bundle).values() if SELECT in bundle.overrides else ():
+    if SELECT not in bundle.overrides:
+        return
+    for task in listed_tasks(bundle).values():
         if "programs/dbt/models.py" not in (bundle.plugins[task.name].programs or ()):
             raise Refusal("no_models", f"the project's plugin {task.name} is older than --select; copy it again", 422)
 

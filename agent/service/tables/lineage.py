@@ -61,7 +61,8 @@ class Lineage:
         seen = {*(todo := deque([(entry, True), (entry, False)]))}
         while todo and len(edges) < EDGES_MAX:
             near, is_up = todo.popleft()
-            async for key, far in in_slices(await (self.above(near) if is_up else self.below(near))):
+            neighbours = self.above(near) if is_up else self.below(near)
+            async for key, far in in_slices(await neighbours):
                 if len(edges) >= EDGES_MAX or (far not in tables and len(tables) >= TABLES_MAX):
                     is_cut = True
                     continue

@@ -150,7 +150,9 @@ def _report_in(project: str, blob: bytes) -> _Report:
     header = header_of(blob)
     named = outputs.get("tables")
     found = {"": _Table(_count(outputs.get("rows")))}
-    for name, entry in {**(named if isinstance(named, dict) else {}), **(header.tables if header else {})}.items():
+    reported_tables = named if isinstance(named, dict) else {}
+    header_tables = header.tables if header else {}
+    for name, entry in {**reported_tables, **header_tables}.items():
         with suppress(msgspec.ValidationError):  # any task may have an output of this name
             table = msgspec.convert(entry, _Table)
             found[identity(whole_name(name, project))] = _Table(_count(table.rows), table.columns[: COLUMNS_MAX + 1])

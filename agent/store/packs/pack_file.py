@@ -101,7 +101,8 @@ class PackFile:
     def shrink(self) -> None:
         """Return free pages to the file system, in short transactions."""
         free = self.read("PRAGMA freelist_count")
-        for _ in range(_SPARE_PAGES, free[0][0] if free else 0, _SHRINK_PAGES):
+        free_pages = free[0][0] if free else 0
+        for _ in range(_SPARE_PAGES, free_pages, _SHRINK_PAGES):
             with self._writing, self._errors():
                 self._connect(create=True)
                 # The file shrinks at a checkpoint, and on a full disk no other write causes one.

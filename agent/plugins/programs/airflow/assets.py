@@ -218,7 +218,9 @@ def _updates(attempt: Attempt, consumer: str, dag_id: str, task_id: str, span: r
             times = {index: at_ms for index, at_ms in run.succeeded_ms(task_id).items() if at_ms in span}
             if times and not run.has_sets(task_id):
                 return  # this run and the earlier ones are from before the consumer
-            for index, found in run.records(task_id).items() if times else ():
+            if not times:
+                continue
+            for index, found in run.records(task_id).items():
                 if index not in times or not found.update:
                     continue
                 if consumer not in found.update["counts"]:

@@ -72,7 +72,8 @@ class Tree:
         yield Entry(path)
         above = "" if source == "." else f"{source}/"
         names |= {folder[len(above) :].partition("/")[0] for folder in self._keep if folder.startswith(above)}
-        for name in sorted(names if above else names - _OF_PRIME):
+        shown_names = names if above else names - _OF_PRIME
+        for name in sorted(shown_names):
             if f"{path}/{name}" not in self._table:
                 yield from self._walk(f"{path}/{name}", above + name)
 

@@ -67,8 +67,9 @@ class Queries:
             return
         is_of_project, is_direct = _caller(sys._getframe(1))  # noqa: SLF001  documented
         if getattr(statement, "is_dml", False):
-            for one in (many or [values]) if getattr(statement.table, "name", "") in _RUNS else ():
-                self._check_write(statement, one, is_of_project=is_of_project)
+            if getattr(statement.table, "name", "") in _RUNS:
+                for one in many or [values]:
+                    self._check_write(statement, one, is_of_project=is_of_project)
         elif is_of_project and getattr(statement, "is_selectable", False):
             try:
                 self._read(connection, statement, values, is_direct=is_direct)

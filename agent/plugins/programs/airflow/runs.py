@@ -335,7 +335,9 @@ class Runs:
         logical_date = logical_date.replace(microsecond=0)
         own = self.own  # if its data ends before its tick, so does that of the run before it
         delay = own.scheduled_at - own.logical_date if dag_id == self._dag_id else timedelta()
-        for span in _SPANS if self.has_agent else ():
+        if not self.has_agent:
+            return None
+        for span in _SPANS:
             earlier: dict[datetime, Run] = {}
             for run in self.listed(dag_id, since=logical_date - span, until=logical_date + max(delay, _SECOND)):
                 if run.logical_date < logical_date and not (scheduled and run.is_manual):
@@ -404,10 +406,13 @@ def _without_agent() -> tuple[dict[str, Any], dict[str, dict[str, Any]]]:
     usual = {"state": "success", "reason": None, "dropped": False, "attempts": [{"outputs": "given", "state": ""}]}
     instances = []
     outputs = {}
-    for step, given in (json.loads(file.read_bytes()) if file.exists() else {}).items():
+    given_by_step = json.loads(file.read_bytes()) if file.exists() else {}
+    for step, given in given_by_step.items():
         instances.append({**usual, "name": step, "item_of": None})
         outputs[step] = given
-        for index, item in enumerate(given if isinstance(given, list) else ()):
+        if not isinstance(given, list):
+            continue
+        for index, item in enumerate(given):
             instances.append({**usual, "name": f"{step}.{index}", "item_of": step, "item": index})
             outputs[f"{step}.{index}"] = item
     run = {"id": variables["PRIME_RUN_ID"], "scheduled_at": variables["SCHEDULED_AT"], "origin": "manual"}

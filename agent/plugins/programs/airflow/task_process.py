@@ -112,7 +112,8 @@ def call_back(dag: Any, context: Any, result: str, reason: str) -> str:
     callbacks = getattr(dag, f"on_{result}_callback")
     cause = ""
     context["reason"] = reason
-    for callback in callbacks if isinstance(callbacks, list) else [callbacks]:
+    listed_callbacks = callbacks if isinstance(callbacks, list) else [callbacks]
+    for callback in listed_callbacks:
         try:
             callback(context)
         except Exception as error:  # noqa: PERF203  the other callbacks still run

@@ -299,7 +299,8 @@ class _Task:
         runs = DagRun.__table__
         instances = TaskInstance.__table__
         own_id = self._own["run_id"] if dag_id == self.dag.dag_id else ""
-        for table in (runs,) if tasks is None else (runs, instances):
+        filled_tables = (runs,) if tasks is None else (runs, instances)
+        for table in filled_tables:
             is_old = table.c.run_id.in_([run["run_id"] for run in found])
             is_old |= False if any(named.values()) else table.c.end_date.is_(None)  # it can have left the newest ones
             execute(table.delete().where(table.c.dag_id == dag_id, table.c.run_id != own_id, is_old))
@@ -393,7 +394,8 @@ class _Task:
             index = named.get("map_indexes")
             query = {name: named.get(name) for name in ("key", "run_id", "execution_date", "include_prior_dates")}
             for dag_id in _listed(named.get("dag_ids") or self.dag.dag_id):
-                for task_id in _listed(tasks) if tasks is not None else self._task_ids(dag_id, query["run_id"]):
+                asked_task_ids = _listed(tasks) if tasks is not None else self._task_ids(dag_id, query["run_id"])
+                for task_id in asked_task_ids:
                     self._load_xcom(
                         task_id, dag_id=dag_id, map_index=index if isinstance(index, int) else None, **query
                     )

@@ -56,10 +56,9 @@ _WITH_VALUE: Final = frozenset(
 
 def selection_of(arguments: Sequence[str]) -> tuple[str, list[str]]:
     """Return dbt's command, and those of its arguments that decide what it selects. Raises Failure."""
-    # option: the one to which the next word belongs
     command = ""
     kept = list[str]()
-    option = ""
+    option = ""  # the one to which the next word belongs
     for word in arguments:
         name, equals, value = word.partition("=")
         if option in _WITH_VALUE or (option and not word.startswith("-")):

@@ -37,7 +37,9 @@ class WrittenFiles:
     def refuse_move(self, statement: Statement) -> None:
         """Raise Failure if the next statement deletes rows that were copied to a file that nothing reads."""
         removal = _removal(statement) if self._writers else None
-        for path in self._written() if removal else ():
+        if not removal:
+            return
+        for path in self._written():
             writer = next((writer for writer in self._writers if _names(writer, path)), None)
             if writer and removal and self._is_move(path, writer, removal, statement):
                 what = f"{path} would be deleted with the attempt's folder, and {statement.place()} deletes its source"

@@ -232,10 +232,9 @@ def _token_pattern(dialect: Dialect, delimiter: str) -> re.Pattern[str]:
 
 def _tokens(text: str, dialect: Dialect) -> Iterator[tuple[int, int, str]]:
     """Yield the start and the end of each token outside of comments, with the token in upper case."""
-    # first: the token would begin a statement
     at = 0
     delimiter = ";"
-    first = True
+    first = True  # the token would begin a statement
     pattern = _token_pattern(dialect, delimiter)
     while found := pattern.search(text, at):
         start, at = found.span()

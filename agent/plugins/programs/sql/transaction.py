@@ -98,7 +98,8 @@ def rollback_warning(statements: Sequence[Statement], dialect: Dialect, *, check
     if dialect.transactions is False:
         return f"the driver for {dialect.name} has no transaction, so a failure undoes nothing; {_ACCEPT}"
     tables = len(list(takewhile(lambda statement: _ADDS_ONLY.match(statement.words), work)))
-    for statement in work[tables : None if checked else -1]:  # nothing can fail after the last one
+    end = None if checked else -1
+    for statement in work[tables:end]:  # nothing can fail after the last one
         if commits(statement, dialect):
             cure = "use DELETE" if statement.verb == "TRUNCATE" else "move it into a hook"
             what = f"{statement.verb} commits, so a failure cannot undo the changes up to it"

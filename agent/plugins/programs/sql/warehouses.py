@@ -131,8 +131,9 @@ class ClickHouse(DoubledPercent):
         if statement.verb not in _WITH_STATUS or not (summaries := getattr(cursor, "summary", None)):
             return super()._count(cursor, statement)
         summary = summaries[-1]
-        for row in cursor.fetchall()[:1] if cursor.description else ():  # a command has it as its result
-            summary = summary or dict(zip((column[0] for column in cursor.description), row, strict=False))
+        if cursor.description:
+            for row in cursor.fetchall()[:1]:  # a command has it as its result
+                summary = summary or dict(zip((column[0] for column in cursor.description), row, strict=False))
         rows = int(summary.get("written_rows", 0))
         return Count(rows, written=True) if rows or statement.verb == "INSERT" else None
 
@@ -146,13 +147,16 @@ class BigQuery(DoubledPercent):
         from google.cloud.bigquery import QueryJobConfig
 
         super().connect()
-        self._client, self._id = self._connection._client, uuid.uuid4().hex  # noqa: SLF001 - as its dialect does
+        self._client = self._connection._client  # noqa: SLF001 - as its dialect does
+        self._id = uuid.uuid4().hex
         config = self._client.default_query_job_config or QueryJobConfig()
         config.labels = {**config.labels, self._LABEL: self._id}
         self._client.default_query_job_config = config
 
     def cancel(self) -> None:
-        for state in ("running", "pending") if self._cursor is not None else ():
+        if self._cursor is None:
+            return
+        for state in ("running", "pending"):
             for job in self._client.list_jobs(state_filter=state):
                 if getattr(job, "labels", {}).get(self._LABEL) == self._id:
                     job.cancel()

@@ -37,9 +37,10 @@ def _instructions(text: str) -> Iterator[_Instruction]:
         found = re.fullmatch(r"(\S*)\s*((?:--\S+\s+)*)(.*)", line.strip())
         assert found is not None
         document = []
-        for end in _HERE.findall(line) if found[1].upper() in ("RUN", "COPY") else ():
-            while (inner := next(lines, (0, end))[1]).strip() != end:
-                document.append(inner)
+        if found[1].upper() in ("RUN", "COPY"):
+            for end in _HERE.findall(line):
+                while (inner := next(lines, (0, end))[1]).strip() != end:
+                    document.append(inner)
         yield _Instruction(number, found[1].upper(), found[2], found[3], "\n".join(document))
 
 

@@ -215,7 +215,9 @@ class Layout:
 
     def _keep_inside(self, one: Mount) -> None:
         """Keep the folders for data in a writable volume with code, such as `dags/data`."""
-        for name in _FOR_DATA if one.is_writable else ():
+        if not one.is_writable:
+            return
+        for name in _FOR_DATA:
             source = joined(one.source, name)
             target = joined(one.target, name)
             is_used = self._is_named(name if (self._root / source).is_dir() else target)

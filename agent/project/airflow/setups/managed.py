@@ -75,11 +75,14 @@ def uploads(setup: Setup) -> Iterator[Mount]:
     workflows = sorted(path.relative_to(root).as_posix() for path in root.glob(".github/workflows/*"))
     for file in (*setup.nearest(r".*\.sh|Makefile|\.gitlab-ci\.yml")[:SEARCHED_MAX], *workflows):
         script = re.sub(r"\$\{\{.*?\}\}", "VALUE", setup.repository.text(file))
-        for _line, quoted in commands_of(script) if "s://" in script or "s3://" in script else ():
-            words = [unquoted(word, {}).text for word in quoted if word[0] != "-"]
-            for source, url in pairwise(words) if {"cp", "rsync", "sync"} & {*words} else ():
-                found = re.fullmatch(r"(?:gs|s3)://[^/]+/((?:dags|plugins)(?:/[\w./-]*)?)", url)
-                if found and setup.repository.has(path := joined(source.removesuffix("*"))):
-                    keeps_folder = "cp" in words and url.startswith("gs") and not source.endswith("*")
-                    is_inside = not posixpath.splitext(found[1])[1] if (root / path).is_file() else keeps_folder
-                    yield Mount(path, joined(setup.home, found[1], posixpath.basename(path) if is_inside else ""))
+        if "s://" in script or "s3://" in script:
+            for _line, quoted in commands_of(script):
+                words = [unquoted(word, {}).text for word in quoted if word[0] != "-"]
+                if not {"cp", "rsync", "sync"} & {*words}:
+                    continue
+                for source, url in pairwise(words):
+                    found = re.fullmatch(r"(?:gs|s3)://[^/]+/((?:dags|plugins)(?:/[\w./-]*)?)", url)
+                    if found and setup.repository.has(path := joined(source.removesuffix("*"))):
+                        keeps_folder = "cp" in words and url.startswith("gs") and not source.endswith("*")
+                        is_inside = not posixpath.splitext(found[1])[1] if (root / path).is_file() else keeps_folder
+                        yield Mount(path, joined(setup.home, found[1], posixpath.basename(path) if is_inside else ""))

@@ -50,7 +50,9 @@ class Script:
                 del words[0]
             earlier = dict(self.exported)
             self.run([part for word in words for part in self._split(word)], line + before)
-            for name, value in self.exported.items() - earlier.items() if conditions else ():
+            if not conditions:
+                continue
+            for name, value in self.exported.items() - earlier.items():
                 self.exported[name] = value._replace(full=None)
         return self.exported
 

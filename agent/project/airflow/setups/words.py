@@ -82,7 +82,8 @@ def _variable(found: re.Match[str], known: Known) -> Value:
 def unquoted(word: str, known: Known, file: str = "", *, in_quotes: bool = False) -> Value:
     """Return the value of a word of a shell. The output of a program is unknown."""
     parts = []
-    for part in re.split(f"(?s)({_UNIT})" if in_quotes else f"(?s)({_QUOTED}|{_UNIT})", word):
+    separator = f"(?s)({_UNIT})" if in_quotes else f"(?s)({_QUOTED}|{_UNIT})"
+    for part in re.split(separator, word):
         if not in_quotes and re.fullmatch(_QUOTED, part, re.DOTALL):
             parts.append(literal(part[1:-1]) if part[0] == "'" else unquoted(part[1:-1], known, in_quotes=True))
         elif part.startswith("\\"):
