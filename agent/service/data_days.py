@@ -10,7 +10,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from typing import Final, NamedTuple
-from weakref import ref
 
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
@@ -21,11 +20,12 @@ from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
+from agent.util.recent import Recent
 from agent.util.timestamps import milliseconds, moment
 
 log: Final = logging.getLogger(__name__)
 
-KEPT_MAX: Final = 2000  # windows of jobs in memory, and as many of bundles (P12)
+KEPT_MAX: Final = 2000  # windows of bundles in memory (P12)
 FIRST_DAY: Final = date(1971, 1, 1)
 LAST_DAY: Final = date(8999, 12, 31)
 _TICK: Final = re.compile(r"(?:(?P<job>[^\s/]+/\S+): tick|(?P<run>run \w+ of)|the tick) (?P<at>[\d-]{10}T[\d:]{8}Z)")
@@ -122,8 +122,7 @@ class DataDayFinder:
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
-        self._of_jobs: dict[str, tuple[object, DataWindows]] = {}  # each with what it was made of
-        self._of_bundles: dict[str, DataWindows] = {}
+        self._of_bundles = Recent[str, DataWindows](KEPT_MAX)
 
     async def of_jobs(self, keys: Iterable[str]) -> JobWindows:
         """Return the windows of some jobs (`project/job`), as they are applied now."""
@@ -131,22 +130,8 @@ class DataDayFinder:
         return JobWindows({key: windows for key, windows in found if windows is not None})
 
     async def _of_job(self, key: str) -> DataWindows | None:
-        table = self._context.replica.table
         project, _, name = key.partition("/")
-        if self._catalog.applied(project, name) is None:
-            return None
-        made_of = ref(table), table.job_changes, table.rows.projects[project].presets
-        known = self._of_jobs.get(key)
-        if known is None or known[0] != made_of:
-            try:
-                known = made_of, DataWindows.of(await self._catalog.timing(project, name))
-            except (ValueError, BlobError, Refusal) as error:  # one such job must not hide the others
-                log.debug("the window of a job is unknown", extra={"job": key, "error": str(error)})
-                return None
-            if len(self._of_jobs) >= KEPT_MAX:
-                del self._of_jobs[next(iter(self._of_jobs))]
-            self._of_jobs[key] = known
-        return known[1]
+        return await self._catalog.windows(project, name)
 
     async def of_runs(self, runs: Sequence[Run]) -> dict[str, DataDays | None]:
         """Return the data of runs, by their ids."""
@@ -168,11 +153,11 @@ class DataDayFinder:
     async def _windows(self, runs: Sequence[Run]) -> dict[str, DataWindows | None]:
         """Return the windows that runs were accepted with. For a run without its bundle, those of its job."""
         digests = {run.bundle for run in runs if run.bundle}
-        found = {digest: self._of_bundles[digest] for digest in digests if digest in self._of_bundles}
+        found = {digest: known for digest in digests if (known := self._of_bundles.get(digest)) is not None}
         if missing := digests - found.keys():
             read = await asyncio.to_thread(self._read, missing)
-            found |= read
-            self._of_bundles = (self._of_bundles if len(self._of_bundles) < KEPT_MAX else {}) | read
+            for digest, windows in read.items():
+                found[digest] = self._of_bundles.put(digest, windows)
         return {run.id: found.get(run.bundle) or await self._of_job(f"{run.project}/{run.job}") for run in runs}
 
     def _read(self, digests: Collection[str]) -> dict[str, DataWindows]:

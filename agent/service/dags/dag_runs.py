@@ -33,6 +33,7 @@ from agent.store.history.history import RunFilter
 from agent.store.history.summaries import RunSummary
 from agent.store.run_records import summary_of
 from agent.util.pacing import in_slices
+from agent.util.recent import Recent
 from agent.util.timestamps import milliseconds, moment
 from prime._dag_runs import DATES, ON_ASSETS, Dates, Identity, identity
 
@@ -88,8 +89,8 @@ class DagRuns:
         self._dags = dags
         self._queries = queries
         self._runs = runs
-        self._cached: dict[str, Identity] = {}
-        self._bundles: dict[str, Inputs] = {}
+        self._cached = Recent[str, Identity](CACHED_MAX)
+        self._bundles = Recent[str, Inputs](BUNDLES_MAX)
         self._microseconds = itertools.cycle(range(1000))  # requests within one millisecond get different dates
 
     # -- reads -------------------------------------------------------------------------------------------------------
@@ -150,14 +151,12 @@ class DagRuns:
         return Inputs(major=None if dag is None else dag.major)
 
     async def _of_bundle(self, run: Run) -> Inputs:
-        if (found := self._bundles.pop(run.bundle, None)) is None:
+        if (found := self._bundles.get(run.bundle)) is None:
             async with asyncio.timeout(PARAMS_S):
                 bundle = await self._queries.bundle(run)
                 description = await description_of(self._context, bundle)
             found = Inputs(bundle, None if description is None else description["major"])
-        self._bundles[run.bundle] = found
-        if len(self._bundles) > BUNDLES_MAX:
-            del self._bundles[next(iter(self._bundles))]
+            self._bundles.put(run.bundle, found)
         return found
 
     async def _times(self, dag: Dag, timing: Bundle, first: datetime | None, last: datetime | None) -> range:
@@ -209,9 +208,7 @@ class DagRuns:
         inputs = await (self.inputs(run) if run.bundle else self._of_report(run))
         found = identities.of_run(inputs.bundle or timing, inputs.major or dag.major, run)
         if inputs.bundle is not None or not run.bundle:  # else it may be available later
-            self._cached[summary.run_id] = found
-        if len(self._cached) > CACHED_MAX:
-            del self._cached[next(iter(self._cached))]
+            self._cached.put(summary.run_id, found)
         return found
 
     # -- starts ------------------------------------------------------------------------------------------------------

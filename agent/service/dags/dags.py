@@ -11,6 +11,7 @@ from agent.service.context import Context, not_found
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dag_descriptions import description_of
 from agent.util.pacing import in_slices
+from agent.util.recent import Recent
 from prime._dag_contract import job_name
 
 CACHED_MAX: Final = 10_000  # jobs with steps (P12)
@@ -49,7 +50,7 @@ class Dags:
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
-        self._cached: dict[tuple[str, str], tuple[Job, Dag | None]] = {}
+        self._cached = Recent[tuple[str, str], tuple[Job, Dag | None]](CACHED_MAX)
 
     async def get(self, project: str, name: str) -> Dag:
         """Return the DAG of a job. Raises Refusal("unknown_project", "unknown_job")."""
@@ -72,9 +73,8 @@ class Dags:
             return None
         cached = self._cached.get((project, name))
         if cached is None or cached[0] != row:
-            cached = self._cached[project, name] = row, await self._load(project, name, row)
-        if len(self._cached) > CACHED_MAX:
-            del self._cached[next(iter(self._cached))]
+            dag = await self._load(project, name, row)
+            cached = self._cached.put((project, name), (row, dag))
         return cached[1]
 
     async def _load(self, project: str, name: str, row: Job) -> Dag | None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import date, time
 from enum import StrEnum
 from itertools import islice, pairwise
 from typing import Final, NamedTuple
 
-from agent.errors import Refusal
 from agent.jobspec.data_windows import DataDays, DataWindows, data_of
 from agent.runtable.rows.model import NEVER, Origin
 from agent.runtable.rows.tick_rows import FOR_EVER, TickState
@@ -17,7 +17,6 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.problems.open_ticks import OpenTickFinder, had_no_success
 from agent.service.problems.queued_ticks import is_of_backfill
 from agent.service.problems.tick_ranges import Ticks, job_of
-from agent.store.errors import BlobError
 from agent.util.timestamps import moment
 
 log = logging.getLogger(__name__)
@@ -159,11 +158,8 @@ class DataEnds:
 
     async def windows(self, finder: OpenTickFinder, key: str) -> DataWindows | None:
         """Return the windows of a job, None if they are unknown now. One such job must not hide the others."""
-        try:
-            return DataWindows.of(await self._catalog.timing(*job_of(key)), finder.timelines.of(key))
-        except (ValueError, BlobError, Refusal) as error:
-            log.debug("the window of a job is unknown", extra={"job": key, "error": str(error)})
-            return None
+        windows = await self._catalog.windows(*job_of(key))
+        return None if windows is None else replace(windows, timeline=finder.timelines.of(key))
 
 
 def end_of(windows: DataWindows, tick_ms: int) -> DataEnd | None:
