@@ -204,6 +204,8 @@ def problems(items: Iterable[Problem]) -> list[s.ProblemView]:
             key=problem.key,
             message=problem.message,
             severity=problem.severity,
+            code=problem.code,
+            name=problem.name,
         )
         for problem in items
     ]

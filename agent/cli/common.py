@@ -493,6 +493,8 @@ def problem_view(problem: Problem) -> api.ProblemView:
         "key": problem.key,
         "message": problem.message,
         "severity": str(problem.severity),
+        "code": str(problem.code),
+        "name": problem.name,
     }
 
 

@@ -45,6 +45,8 @@ class Code(StrEnum):
     OTHER = ""
     NO_OUTPUT = "no_output"  # a template reads an output that an earlier instance has not written
     NOT_EXPANDED = "not_expanded"  # a value has `${NAME}`
+    NO_SECRET = "no_secret"  # noqa: S105  a text reads a secret that does not exist
+    NO_PARAM = "no_param"  # a run lacks a required param
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +64,7 @@ class Problem:
     message: str
     severity: Severity = Severity.ERROR
     code: Code = Code.OTHER
+    name: str = ""  # of the missing secret or param
 
     def __post_init__(self) -> None:
         for name, most in (("key", KEY_MAX), ("message", MESSAGE_MAX)):

@@ -9,7 +9,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final
 
-from agent.jobspec.errors import Position, Problem, Severity
+from agent.jobspec.errors import Code, Position, Problem, Severity
 from agent.jobspec.yaml_document import Node, Scalar
 from agent.project.environments import Secret
 
@@ -170,10 +170,11 @@ def address_of(text: str, own_job: str) -> Address:
     return Address(job or own_job, name)
 
 
-def advised(message: str) -> str:
-    """Return a message about a job with the advice for a test: its secrets are not those of the project."""
-    text, advice, _name = message.partition("; set it with: prime secret set")
-    return f"{text} in this test; add it to with.secrets" if advice else message
+def advised(message: str, code: str, name: str) -> str:
+    """Return the message of a `Problem` with the advice for a test: its secrets are not those of the project."""
+    if code == Code.NO_SECRET:
+        return f"there is no secret {name} in this test; add it to with.secrets"
+    return message
 
 
 def in_folder(text: str, folder: str) -> str:

@@ -41,9 +41,9 @@ class CaseChecks:
     def _values(self, case: Case, job: IndexedJob) -> Iterator[Problem]:
         values = case.with_
         declared = job.spec.params
-        _made, wrong = params.values(declared, values.params)
+        _made, wrong = params.values(declared, values.params, names_option=False)
         for name, message in wrong.items():
-            yield case.problem(f"with.params.{name}", message.partition(": --param")[0])
+            yield case.problem(f"with.params.{name}", message)
         try:
             state.changed(job.spec.state or {}, values.state)
         except ValueError as error:

@@ -149,7 +149,7 @@ class Compilation:
         """Return a problem with its place in the files of the job, and with the advice for a test."""
         file = self._job.source.file
         found = relocate(problem, file.path, self._job.positions, tuple(file.assets))
-        return replace(found, message=advised(found.message))
+        return replace(found, message=advised(found.message, found.code, found.name))
 
     def _item(self, name: str) -> tuple[str, str | None]:
         """Return the instance to render, and its value if it is one of a task with `for_each`, such as `load.0`."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from threading import Event
 from typing import Any, Final
@@ -111,13 +111,17 @@ def _started(sandbox: Sandbox, runs: dict[str, dict[str, Any]], *, real: bool) -
     return tuple(dict.fromkeys(found))
 
 
+def _line_of(problem: Mapping[str, Any]) -> str:
+    """Return a problem of a refusal as one line. An agent of 0.24.0 sends no code, and its own advice stays."""
+    message = advised(problem["message"], problem.get("code", ""), problem.get("name", ""))
+    return f"{problem['file']}:{problem['line']}:{problem['column']}: {problem['key']}: {message}"
+
+
 def _of_refusal(index: JobIndex, case: Case, folder: str, error: Refused) -> Outcome:
     """Return the result of a test whose jobs an agent has refused: as expected, or not."""
-    messages = [
-        f"{problem['file']}:{problem['line']}:{problem['column']}: {problem['key']}: {advised(problem['message'])}"
-        for problem in error.problems
-        if problem["severity"] == "error"
-    ] or [f"{error.detail} ({error.code})"]
+    messages = [_line_of(problem) for problem in error.problems if problem["severity"] == "error"] or [
+        f"{error.detail} ({error.code})"
+    ]
     comparison = Comparison(folder)
     problems = next((expectation for expectation in case.expect if expectation.key == "problems"), None)
     if problems is None or (not expects_refusal(problems) and comparison.matches(problems.value, messages)):

@@ -31,7 +31,11 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProblemView(View, frozen=True):
-    """An error or warning in a submitted file."""
+    """An error or warning in a submitted file.
+
+    - `code`: such as `no_secret` or `no_param`. Most problems have none.
+    - `name`: of the missing secret or param, else empty.
+    """
 
     file: str
     line: int
@@ -39,6 +43,8 @@ class ProblemView(View, frozen=True):
     key: str
     message: str
     severity: str
+    code: str = ""
+    name: str = ""
 
 
 class ProblemDetails(View, frozen=True):

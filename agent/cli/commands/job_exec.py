@@ -429,15 +429,15 @@ def _render(
 def _advised(problem: Problem, environment: Environment | None) -> Problem:
     """Return a problem with the advice for this command: its secrets are not those of a cluster."""
     from agent.jobspec.bundle import with_upper_case
+    from agent.jobspec.errors import Code
 
-    text, advice, rest = problem.message.partition("; set it with: prime secret set ")
-    if not advice:
+    if problem.code is not Code.NO_SECRET:
         return problem
-    secret = with_upper_case(environment.secrets).get(rest.partition(" ")[0]) if environment is not None else None
+    secret = with_upper_case(environment.secrets).get(problem.name) if environment is not None else None
     if environment is None:
         advice = "add it to `secrets` of an environment in environments.yaml, and choose that with --environment"
     elif secret is None or isinstance(secret, str):
         advice = f"add it to {environment.name}.secrets in environments.yaml"
     else:
         advice = f"it comes from the environment variable {secret.name}, which is not set"
-    return replace(problem, message=f"{text}; {advice}")
+    return replace(problem, message=f"there is no secret {problem.name}; {advice}")

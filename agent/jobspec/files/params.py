@@ -124,10 +124,14 @@ def template_defaults(declared: Mapping[str, ParamSpec]) -> dict[str, Value]:
     return {name: read(declared[name].type, text) for name, text in texts.items() if isinstance(text, str)}
 
 
-def values(declared: Mapping[str, ParamSpec], given: Mapping[str, object]) -> tuple[dict[str, Value], dict[str, str]]:
+def values(
+    declared: Mapping[str, ParamSpec], given: Mapping[str, object], *, names_option: bool = True
+) -> tuple[dict[str, Value], dict[str, str]]:
     """Return all parameters of a run that sets some of them, and {name: problem}.
 
     The values are valid only if there are no problems.
+
+    names_option: the problem of a missing param advises `--param`, which a test does not have.
     """
     made = defaults(declared)
     wrong = {}
@@ -141,5 +145,6 @@ def values(declared: Mapping[str, ParamSpec], given: Mapping[str, object]) -> tu
             wrong[name] = str(error)
     for name, spec in declared.items():
         if spec.must_be_set and name not in made and name not in wrong:
-            wrong[name] = f"{_expected(spec)} is required, as the job gives no default: --param {name}=VALUE"
+            advice = f": --param {name}=VALUE" if names_option else ""
+            wrong[name] = f"{_expected(spec)} is required, as the job gives no default{advice}"
     return made, wrong

@@ -500,8 +500,8 @@ class _Compiler:
                 secret = self.secrets.missed()
                 if secret is None or secret != error.key or self._has_open_param(text):
                     return self._classify(problem, error.key, text, asset, key)
-                message = missing_secret(secret, self.bundle.namespace)
-                self.missing.append(replace(problem, key=f"secret.{secret}" if file else key, message=message))
+                place = replace(problem, key=f"secret.{secret}" if file else key)
+                self.missing.append(missing_secret(place, secret, self.bundle.namespace))
                 self.secrets.assumed.add(secret)  # to find the other problems of the text too
 
     def _warn_of_constants(self, template: Template, file: str, key: str) -> None:
@@ -688,10 +688,11 @@ def _with_end_of(text: str, rendered: str) -> str:
     return rendered + text[len(text.rstrip(WHITE_SPACE)) :] if rendered else ""
 
 
-def missing_secret(name: str, namespace: str) -> str:
-    """Return the message for a text that reads a secret that does not exist. A team may set only its own."""
+def missing_secret(place: Problem, name: str, namespace: str) -> Problem:
+    """Return the problem of a text that reads a secret that does not exist. A team may set only its own."""
     own = f" (for this namespace alone, add --namespace {namespace})" if namespace else ""
-    return f"there is no secret {name}; set it with: prime secret set {name}{own}"
+    message = f"there is no secret {name}; set it with: prime secret set {name}{own}"
+    return replace(place, message=message, code=Code.NO_SECRET, name=name)
 
 
 def raw_config(bundle: Bundle, spec: TaskSpec | HookSpec) -> dict[str, str]:

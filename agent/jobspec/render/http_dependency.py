@@ -71,7 +71,8 @@ def http_problems(
         reads = [(key, path) for key, text in texts.items() for path in paths_read(text)]
         absent = {key: path[1] for key, path in reads if path[0] == "secret" and path[1:] and path[1] not in secrets}
         for key, name in absent.items():
-            missing.append(Problem(spec_file(bundle.job), 1, 1, key, missing_secret(name, bundle.namespace)))
+            place = Problem(spec_file(bundle.job), 1, 1, key, "")
+            missing.append(missing_secret(place, name, bundle.namespace))
         params = [path[1:2] for _key, path in reads if path[0] == "params"]
         if open_params and any(not name or name[0] in open_params for name in params):
             continue
