@@ -189,6 +189,7 @@ def jobs_applied(done: Accepted) -> c.JobsAppliedView:
         index=done.index,
         names=list(done.names),
         jobs=list(done.names),
+        unused_state=list(done.unused_state),
         warnings=problems(done.warnings),
         notes=list(done.notes),
     )

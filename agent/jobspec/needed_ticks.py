@@ -62,6 +62,12 @@ def is_whole_function(job: JobSpec) -> bool:
     return has_sources(job) and not job.behavior.needs_ticks and needed_ticks(job).latest
 
 
+def followed_input(project: str, job: JobSpec) -> str:
+    """Return the name of the job that a job runs after, if it also takes the value of that job. Else ""."""
+    followed = job.schedule.after.removeprefix(f"{project}/")
+    return followed if followed in (job.inputs or ()) else ""
+
+
 @lru_cache(maxsize=4096)
 def _is_frequent(schedule: ScheduleSpec) -> bool:
     """Return whether a schedule is due more often than hourly, in its first week."""

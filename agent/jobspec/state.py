@@ -33,10 +33,16 @@ def present(job: JobSpec, stored: Mapping[str, object]) -> State:
     return {key: stored.get(key, first) for key, first in (job.state or {}).items()}
 
 
-def changed(state: State, changes: object) -> State:
-    """Return a state with other values for some of its keys. Raises ValueError."""
+def as_changes(changes: object) -> State:
+    """Return the changes that a task or a user has sent. Raises ValueError unless they are an object."""
     if not isinstance(changes, dict):
         raise ValueError(f"expected a JSON object with keys of the state, got {type(changes).__name__}")  # noqa: TRY004
+    return changes
+
+
+def changed(state: State, changes: object) -> State:
+    """Return a state with other values for some of its keys. Raises ValueError."""
+    changes = as_changes(changes)
     for key in changes:
         if key not in state:
             raise ValueError(f"the job's `state` does not declare the key {shorten(key)}{nearest(key, state)}")

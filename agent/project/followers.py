@@ -1,4 +1,4 @@
-"""The window and the time zone that a job in Python takes from the job in its keyword `after`.
+"""What a job in Python takes from the job in its keyword `after`: the window, the zone, and which ticks it needs.
 
 Any file of the project can define that job. The result is written into the follower's spec, so a plan shows it.
 """
@@ -49,16 +49,42 @@ class Followers:
 
     def text_of(self, job: Defined) -> tuple[str, Problem | None]:
         """Return the job.yaml of a job with what it inherits, and why that is unknown."""
-        if not job.lacks:
+        takes_values = bool(job.modules) and "inputs" in job.spec
+        if not (job.lacks or takes_values):
             return job.text, None
         if job.path not in self._texts:
             self._texts[job.path] = job.text, None  # for a circle, which other checks report
             self._depth += 1
-            spec, message, severity = self._inherited(job)
+            spec, message, severity = self._inherited(job) if job.lacks else (job.spec, "", Severity.WARNING)
+            if takes_values and self._needs_each_batch(job):
+                spec = {**spec, "behavior": {"needs_ticks": "all", **spec.get("behavior", {})}}
             self._depth -= 1
             problem = Problem(file_of(job.path), job.line, 1, "", f"job {job.spec['name']}: {message}", severity)
             self._texts[job.path] = as_yaml(spec), problem if message else None
         return self._texts[job.path]
+
+    def _needs_each_batch(self, job: Defined) -> bool:
+        """Return whether a function gets the batches of a cursor, and has neither `needs_ticks` nor `state` itself.
+
+        In `poll -> clean -> store`, only `poll` has state, and each job takes the value of the one that it runs after.
+        No later run repeats a batch, so `clean` and `store` need all their ticks.
+        """
+        from agent.jobspec.needed_ticks import followed_input
+
+        if self._depth > CHAIN_MAX:
+            return False  # the apply warns
+        reader = self._job(job.spec["name"])  # as written, with its this.yaml
+        if reader is None or reader.state or reader.behavior.needs_ticks:
+            return False
+        for _ in range(CHAIN_MAX):
+            name = followed_input(self._project().name, reader)
+            producer = self._job(name) if name else None
+            if producer is None:
+                return False
+            if producer.state:
+                return True
+            reader = producer
+        return False
 
     def _inherited(self, job: Defined) -> tuple[Mapping[str, Any], str, Severity]:
         """Return the keys of a job with its window and zone, and a message with its severity."""

@@ -118,6 +118,7 @@ class Pipelines:
         namespace_scope = cache(self._runs.scope)
         requests = {key: _without_values(request) for key in keys} | {(project, job): request}  # `given` is for all
         prepared = [await self._prepare(key, requests[key], at, namespace_scope) for key in keys]
+        prepared = [await self._runs.with_state_rules(run, at, keys) for run in prepared]
         _require_operator(caller, [(run.bundle.project, run.bundle.namespace) for run in prepared])  # if one has moved
         if not context.replica.table.is_test(project):
             for run in prepared:

@@ -11,8 +11,9 @@ from typing import Final
 import msgspec
 
 from agent.errors import Refusal
-from agent.jobspec import state
+from agent.jobspec import state, state_merge
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.yaml_document import shorten
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
@@ -20,7 +21,8 @@ from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.model import SIDE_KINDS, InstancePlan, Run
 from agent.runtable.rows.state_rows import NO_STATE, StoredState
 from agent.runtable.runs import state_hooks
-from agent.worker.attempt import LocalAttempt
+from agent.util.text import listed
+from agent.worker.attempt import EndNote, LocalAttempt
 from agent.worker.output_collector import CollectedOutputs
 from prime._contract import STATE_BYTES_MAX, STATE_LOAD
 
@@ -44,12 +46,21 @@ class RunStates:
         self._renderer = renderer
         self._read = lru_cache(maxsize=32)(self._read_loaded)
 
-    async def run_hook(self, attempt: LocalAttempt) -> bytes:
-        """Load or save the state, and return the outputs of that hook. It can be repeated."""
+    async def run_hook(self, attempt: LocalAttempt) -> bytes | EndNote:
+        """Load or save the state. Return the outputs of that hook, or its end with a warning. It can be repeated."""
         run = self._replica.table.rows.runs[attempt.run_id]
-        return msgspec.json.encode(
-            await (self._load(run) if attempt.instance == STATE_LOAD else self._save(attempt, run))
-        )
+        if attempt.instance == STATE_LOAD:
+            return msgspec.json.encode(await self._load(run))
+        loaded = await self._loaded(run)
+        before = frozenset(_plan(run, attempt).after)
+        digests = [one.outputs for one in run.instances if one.plan.name in before and one.outputs is not None]
+        value, conflicts = await asyncio.to_thread(self._merged, loaded.value, digests)
+        outputs = msgspec.json.encode(await self._save(attempt, run, loaded, value))
+        if not conflicts:
+            return outputs
+        keys = listed([shorten(key) for key in conflicts])
+        warning = f"warning: several steps have changed {keys}, and only the last value is saved; give each its own key"
+        return EndNote(None, None, warning, None, self._replica.clock_ms(), {}, None, outputs)
 
     async def check_start(self, attempt: LocalAttempt, run: Run) -> None:
         """Refuse work whose run has an outdated state. Fail hooks and teardowns still run."""
@@ -72,11 +83,7 @@ class RunStates:
         row = self._stored(run)
         return _Versioned(state.present(job, state.decoded(row.value)), row.version)
 
-    async def _save(self, attempt: LocalAttempt, run: Run) -> _Versioned:
-        loaded = await self._loaded(run)
-        before = frozenset(_plan(run, attempt).after)
-        digests = [one.outputs for one in run.instances if one.plan.name in before and one.outputs is not None]
-        value = await asyncio.to_thread(self._merged, loaded.value, digests)
+    async def _save(self, attempt: LocalAttempt, run: Run, loaded: _Versioned, value: state.State) -> _Versioned:
         row = self._unmoved(run, loaded)
         if row.version == loaded.version and state.encoded(value) == state.encoded(loaded.value):
             return loaded
@@ -132,10 +139,11 @@ class RunStates:
     def _job(self, bundle: str) -> JobSpec:
         return self._renderer.bundle(bundle).job
 
-    def _merged(self, value: state.State, outputs: Iterable[str]) -> state.State:
-        for digest in outputs:
-            value = state.changed(value, state.changes_in(self._renderer.blobs.get(digest)))
-        return value
+    def _merged(self, loaded: state.State, outputs: Iterable[str]) -> tuple[state.State, list[str]]:
+        """Return the state after the changes in some outputs, and the keys on which they disagree."""
+        found = (state.changes_in(self._renderer.blobs.get(digest)) for digest in outputs)
+        merged = state_merge.merged(loaded, map(state.as_changes, found))
+        return state.changed(loaded, merged.changes), merged.conflicts
 
 
 def _plan(run: Run, attempt: LocalAttempt) -> InstancePlan:

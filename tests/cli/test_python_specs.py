@@ -211,3 +211,20 @@ def test_a_file_is_imported_again_only_if_its_task_lacks_what_it_has_read(
         {"jobs/jobs.py": f"import prime, os\nopen('{log}', 'a').write('x')\n{line}\n@prime.job\ndef load(): ..."},
     )
     assert (len(list(load_folder(folder).jobs())), len(log.read_text())) == (1, imports)
+
+
+def test_a_function_that_takes_the_batches_of_a_cursor_needs_all_its_ticks(folder: Path) -> None:
+    functions = {
+        "poll()": f"{DAILY}, state={{'last': 0}}",
+        "clean(poll)": "after='poll', window=None",
+        "store(clean)": "after='clean'",
+        "build()": "after='poll'",
+        "report(build)": "after='build'",
+        "newest(poll)": "after='poll', behavior={'needs_ticks': 'latest'}",
+        "counter(poll)": "after='poll', state={'count': 0}",
+    }
+    text = "".join(f"@prime.job({keys})\ndef {head}: return 1\n" for head, keys in functions.items())
+    below = "import prime\n@prime.job(after='poll')\ndef by_folder(poll): ..."
+    write(folder, {"jobs/a_jobs.py": f"import prime\n{text}", "jobs/b/b_jobs.py": below})
+    write(folder, {"jobs/b/this.yaml": "behavior: {needs_ticks: latest}"})
+    assert {name for name, job in jobs_of(folder).items() if job.behavior.needs_ticks == "all"} == {"clean", "store"}

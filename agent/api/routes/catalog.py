@@ -211,14 +211,15 @@ async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -
     project = request.match_info["project"]
     plan = await service.job_plans.dependencies(project, sent.drafts, sent.deleted, reach(request))
     revised = await plan_revisions(service.catalog, project, sent.drafts, reach(request))
-    return DependencyPlanView(plan.dependencies, plan.warnings + revised.warnings, revised.revisions, revised.restates)
+    warnings = plan.warnings + revised.warnings
+    return DependencyPlanView(plan.dependencies, warnings, revised.revisions, revised.restates, plan.unused_state)
 
 
-async def _delete_job(request: web.Request) -> s.AppliedView:
+async def _delete_job(request: web.Request) -> c.JobsAppliedView:
     info = request.match_info
     catalog = context_of(request).service.catalog
     done = await catalog.delete_job(info["project"], info["namespace"], info["job"], caller(request))
-    return views.applied(done)
+    return views.jobs_applied(done)
 
 
 async def _list_secrets(request: web.Request, _parameters: s.ReadQuery) -> c.SecretsView:

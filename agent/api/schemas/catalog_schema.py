@@ -11,6 +11,7 @@ from agent.api.schemas.schedule_schema import PauseView, ScheduleView
 from agent.api.schemas.schema import AppliedView, Config, JobSpecFile, Request, SpecFile, View
 from agent.service.jobs.job_plans import PlannedJobView
 from agent.service.jobs.unchanged_jobs import UnchangedJobView
+from agent.service.unused_state import UnusedStateView
 
 
 class JobsBody(Request, frozen=True):
@@ -117,9 +118,10 @@ class SecretBody(Request, frozen=True):
 
 
 class JobsAppliedView(AppliedView, frozen=True):
-    """The result of applying jobs. `jobs` has their names."""
+    """The result of applying or deleting jobs. `jobs` has their names."""
 
     jobs: list[str] = []
+    unused_state: list[UnusedStateView] = []
 
 
 class PlanView(View, frozen=True):

@@ -72,7 +72,7 @@ from agent.cli.project.environment import (
     switches,
 )
 from agent.cli.project.job_selection import read_jobs
-from agent.cli.project.plan import confirm_deletions, delete_jobs, plan, told
+from agent.cli.project.plan import confirm_deletions, delete_jobs, plan, told, unused_state_in
 from agent.cli.project.project_settings import settings_of
 from agent.cli.project.unapplied import note_difference, wait_for_dev
 from agent.cli.terminal import formatting
@@ -380,13 +380,21 @@ def apply(
     responses = apply_jobs(client, selection, move=move)
     drop_settled_warnings(responses, folder, selection.jobs)
     applied = [job for response in responses for job in response["jobs"]]
-    deleted = delete_jobs(client, name, stale)
+    deletions = delete_jobs(client, name, stale)
+    deleted = list(deletions)
+    unused = [without(one, "note") for one in unused_state_in([*responses, *deletions.values()])]
     notes = [*selection.notes(), *removed_job_notes(client, selection, where, applied)]
     notes += [*skipped_job_notes(responses, selection), *unapplied_match_notes(client, selection)]
     for response in (*responses, {"notes": notes}):
         show_applied(response, folder)
     formatting.output(
-        {"project": name, "jobs": applied, "settings": settings, **({"deleted": deleted} if prune else {})},
+        {
+            "project": name,
+            "jobs": applied,
+            "settings": settings,
+            "unused_state": unused,
+            **({"deleted": deleted} if prune else {}),
+        },
         f"applied {count(len(applied), 'job')} to project {name}: {listed(applied)}{told(deleted)}",
     )
     selection.exit_if_refused()

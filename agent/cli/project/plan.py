@@ -90,6 +90,9 @@ def plan(client: api.Client, where: Path, prune: bool) -> None:  # noqa: FBT001 
     if selection.unchecked:
         view["unchecked"] = {name: dags.unchecked for name, dags in selection.unchecked.items()}
     notes = [f"! {plain(text)}" for text in selection.unchecked_notes()]
+    unused = unused_state_in([*planned, between])
+    view["unused_state"] = [without(one, "note") for one in unused]
+    notes += [f"! {plain(one['note'])}" for one in unused]
     gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
     formatting.output(
         {**view, "missing": gone, "dependencies": between["dependencies"], "restates": between.get("restates", [])},
@@ -98,6 +101,13 @@ def plan(client: api.Client, where: Path, prune: bool) -> None:  # noqa: FBT001 
     selection.exit_if_refused()
     if changed:
         raise SystemExit(CHANGES)
+
+
+def unused_state_in(
+    responses: Iterable[api.PlannedJobView | api.DependencyPlanView | api.JobsAppliedView],
+) -> list[api.UnusedStateView]:
+    """Return the stored state that goes out of use. An agent of 0.24.0 reports none."""
+    return [one for response in responses for one in response.get("unused_state", [])]
 
 
 def _check(client: api.Client, selection: Selection) -> None:
@@ -149,6 +159,7 @@ def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
             "dependencies": [],
             "ticks_with_data": 0,
             "window": None,
+            "unused_state": [],
         }
 
 
@@ -158,7 +169,7 @@ def _between_jobs(
     """Return the inferred and matched dependencies that would begin or end, and the ticks that would become stale."""
     if not all(job.get("draft") for job in jobs):
         formatting.note("note: this agent is older than the command; the plan has no inferred dependencies")
-        return {"dependencies": [], "warnings": [], "revisions": [], "restates": []}
+        return {"dependencies": [], "warnings": [], "revisions": [], "restates": [], "unused_state": []}
     drafts = [job["draft"] for job in jobs]
     gone = [name for names in deleted.values() for name in names]
     url: Final = ("projects", project, "dependencies", "plan")
@@ -175,7 +186,8 @@ def _views(selection: Selection, jobs: Sequence[api.PlannedJobView], between: ap
     namespaces = {selection.name_of(job): job.namespace for job in selection.jobs}
     revisions = {one["job"].partition("/")[2]: without(one, "job") for one in between["revisions"]}
     return [
-        without(job, "draft", "dependencies") | {"namespace": namespaces[name], "revision": revisions.get(name)}
+        without(job, "draft", "dependencies", "unused_state")
+        | {"namespace": namespaces[name], "revision": revisions.get(name)}
         for job in jobs
         for name in [job["name"]]
     ]
@@ -241,7 +253,7 @@ def _lines(
     if gone and new:
         pair = f"{gone[0]} {new[0]}" if len(gone) == len(new) == 1 else "OLD NEW"
         formatting.note(
-            "note: a job under a new name has no past ticks, and with catch_up it runs them again; "
+            "note: a job under a new name has no state and no past ticks, and with catch_up it runs them again; "
             f"to keep them, run `prime job rename {pair}` before the apply"
         )
     for change in dependencies:
@@ -343,7 +355,12 @@ def confirm_deletions(client: api.Client, selection: Selection, where: Path, *, 
     for namespace, names in missing.items():
         formatting.note(f"not in the folder of the namespace {namespace}: {', '.join(names)}")
     number = sum(map(len, missing.values()))
-    if number and not yes and not click.confirm(f"Apply the folder and delete {count(number, 'job')}?", err=True):
+    if yes or not number:
+        return missing
+    assert selection.folder.project is not None
+    for one in unused_state_in([_between_jobs(client, selection.folder.project.name, [], missing)]):
+        formatting.note(f"warning: {plain(one['note'])}")
+    if not click.confirm(f"Apply the folder and delete {count(number, 'job')}?", err=True):
         fail("nothing was applied or deleted", RUN_FAILED)
     return missing
 
@@ -353,9 +370,11 @@ def _refuse_unread(folder: Folder) -> None:
         fail(f"{folder.shown(folder.unread[0])} cannot be read, so it is unknown which jobs the folder has", REFUSED)
 
 
-def delete_jobs(client: api.Client, project: str, jobs: Mapping[str, Collection[str]]) -> list[str]:
-    """Delete jobs, by namespace, and return their names. Those that are gone already do not matter."""
-    deleted = []
+def delete_jobs(
+    client: api.Client, project: str, jobs: Mapping[str, Collection[str]]
+) -> dict[str, api.JobsAppliedView]:
+    """Delete jobs, by namespace, and return the responses by name. Jobs that are gone already do not matter."""
+    deleted = {}
     for namespace, names in jobs.items():
         for name in names:
             try:
@@ -364,9 +383,9 @@ def delete_jobs(client: api.Client, project: str, jobs: Mapping[str, Collection[
                 if error.code != "unknown_job":
                     raise
                 continue
-            deleted.append(name)
+            deleted[name] = response
             for text in response["notes"]:
-                formatting.note(f"note: {name}: {text}")
+                formatting.note(f"note: {name}: {plain(text)}")
     return deleted
 
 

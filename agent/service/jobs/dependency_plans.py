@@ -36,6 +36,7 @@ from agent.service.jobs.dependencies import (
 )
 from agent.service.jobs.job_validation import Scope
 from agent.service.schedules.terms import terms_of
+from agent.service.unused_state import UnusedStateView
 
 
 class _Draft(FrozenRow, frozen=True):
@@ -85,12 +86,14 @@ class DependencyPlanView(msgspec.Struct, frozen=True):
 
     `warnings` are about new circles, and about jobs that get no runs because the job that they run after has no ticks.
     `revisions` and `restates` have the ticks that new revisions would make stale.
+    `unused_state` has the stored state of the jobs that would be deleted.
     """
 
     dependencies: list[PlannedDependencyView]
     warnings: list[str]
     revisions: list[PlannedRevisionView] = []
     restates: list[RestatedView] = []
+    unused_state: list[UnusedStateView] = []
 
 
 def draft_of(scope: Scope, blob: JobBlob, assets: Mapping[str, bytes], now: datetime) -> bytes:

@@ -28,6 +28,7 @@ from agent.runtable.rows.schedule_rows import ScheduleTerms
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, paused_dags
 from agent.runtable.ticks.schedules import key_of
+from agent.service import unused_state
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context, JobFile
@@ -50,6 +51,7 @@ from agent.service.run_diff import NO_TEXT, unified
 from agent.service.schedules.changes import ScheduleChangeView, planned_windows, schedule_changes, ticks_with_data
 from agent.service.schedules.status import TickFinder
 from agent.service.schedules.terms import terms_of
+from agent.service.unused_state import UnusedStateView
 from agent.store.blobs import name_of
 from agent.store.errors import BlobError
 from agent.util.pacing import paced
@@ -116,6 +118,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     dependencies: list[PlannedDependencyView] = []
     ticks_with_data: int = 0
     window: MovedWindowView | None = None
+    unused_state: list[UnusedStateView] = []
 
 
 class JobPlans:
@@ -190,7 +193,8 @@ class JobPlans:
                 if old is not None:
                     now_ms = self._context.now_ms()
                     window = await moved_window(self._catalog, project, old.job, blob.job, scope.presets, now_ms)
-                    plan = msgspec.structs.replace(plan, window=window)
+                    unused = unused_state.of_change(self._catalog.table, project, old.job, blob.job)
+                    plan = msgspec.structs.replace(plan, window=window, unused_state=unused)
                 plans.append(plan)
         table = self._context.replica.table
         changed = await schedule_changes(table, project, jobs, scope.presets, self._context.now_ms())
@@ -216,7 +220,10 @@ class JobPlans:
         warnings = [
             f"{one.job[1]} gets no runs: {one.cause}" for one in found if changed.isdisjoint((one.job, one.source))
         ]
-        return DependencyPlanView(plan.dependencies, [*plan.warnings, *warnings])
+        unused = []
+        for name in sorted(reach.jobs_of(table, project).keys() & deleted):
+            unused += unused_state.of_deletion(table, project, name)
+        return DependencyPlanView(plan.dependencies, [*plan.warnings, *warnings], unused_state=unused)
 
     async def _compare(
         self,

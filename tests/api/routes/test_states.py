@@ -13,6 +13,7 @@ import pytest
 
 from agent.runtable import levels
 from executors.base import AttemptSpec, Started
+from prime._contract import VALUES
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.repairing import PLANS, Warehouse, day, hook, job, settle, warehouse
 from tests.api.tasks import CONFIG, apply, running
@@ -165,3 +166,101 @@ async def test_a_failed_run_that_a_task_has_started_is_a_problem_unless_it_has_w
         assert await problems() == [again["id"]]
         await agent.ok("POST", "/api/v1/problems/dismiss", {"runs": [again["id"]], "reason": "why"})
         assert await problems() == []
+
+
+def reader(name: str, producer: str, **behavior: Any) -> dict[str, Any]:
+    """A job that runs after another one, and takes its value."""
+    return job(name, producer, schedule={"after": producer}, inputs=[producer], behavior=behavior)
+
+
+@in_loop
+async def test_a_manual_run_of_an_earlier_day_leaves_the_state(tmp_path: Path) -> None:
+    async with with_outputs(tmp_path) as house:
+        agent = house.agent
+        await house.apply(poll())
+        for number, expected in ((5, "x"), (5, "xx"), (4, "xx"), (6, "xxx")):
+            assert (await run(agent, scheduled_at=day(number)))["state"] == "success"
+            assert await seen(agent) == expected
+        past = await run(agent, window={"start": day(1), "end": day(2)})
+        await act(agent, past, "retry", latest=True, only_failed=False)
+        assert await seen(agent) == "xxx"
+        await agent.ok("PUT", STATE, {"value": {"seen": ""}, "reason": "again"})
+        await run(agent, scheduled_at=day(1))
+        assert await seen(agent) == "x"
+
+
+@in_loop
+async def test_a_manual_run_saves_only_a_batch_that_is_stored(tmp_path: Path) -> None:
+    async with with_outputs(tmp_path) as house:
+        agent = house.agent
+        await house.apply(poll(), job("build", "poll", schedule={"after": "poll"}, behavior={}))
+        await run(agent)
+        await house.apply(reader("store", "poll", needs_ticks="all"))
+        await run(agent)
+        assert await seen(agent) == "x"
+        pipeline = await agent.ok("POST", "/api/v1/projects/p/jobs/poll/pipelines", {"scope": "downstream"})
+        for one in pipeline["pipeline"]["runs"]:
+            await agent.ended(one["id"])
+        assert await seen(agent) == "xx"
+        await house.apply(poll(writes=["raw.orders"]))
+        accepted = await agent.ok("POST", "/api/v1/projects/p/jobs/poll/runs", {})
+        await agent.ended(accepted["run"]["id"])
+        assert await seen(agent) == "xxx"
+        assert any("store" in note and "build" not in note for note in accepted["notes"])
+
+
+@in_loop
+async def test_the_apply_warns_of_a_reader_that_can_miss_batches(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.apply(poll(), reader("clean", "poll", needs_ticks="all"), job("plain"))
+        applied = await house.apply(
+            reader("store", "clean"), reader("newest", "poll", needs_ticks="latest"), reader("other", "plain")
+        )
+        assert [one["file"] for one in applied["warnings"] if one["key"] == "inputs"] == ["store/job.yaml"]
+
+
+@in_loop
+async def test_two_steps_move_their_own_bookmarks_and_a_lost_change_is_a_warning(tmp_path: Path) -> None:
+    async with with_outputs(tmp_path) as house:
+        first, second = (json.dumps({"_state": {"seen": {name: 1}, "other": name}}) for name in "ab")
+        await house.apply(poll(outputs=first, hooks=[hook("second", "post", second)]))
+        save = (await run(house.agent))["instances"][-1]
+        assert (await house.agent.ok("GET", STATE))["value"] == {"seen": {"a": 1, "b": 1}, "other": "b"}
+        assert save["state"] == "success"
+        assert "other" in save["attempts"][0]["message"]
+
+
+@in_loop
+async def test_plan_and_apply_name_stored_state_that_goes_out_of_use(tmp_path: Path) -> None:
+    def keys(response: Any) -> list[list[str]]:
+        return [one["keys"] for one in response["unused_state"]]
+
+    async with with_outputs(tmp_path) as house:
+        agent = house.agent
+        await house.apply(poll())
+        await run(agent)
+        assert keys(await house.apply(poll(description="the same state"))) == []
+        changed = poll(state={"seen": "from here", "renamed": 0})
+        specs = [{"path": "job.yaml", "yaml": json.dumps(changed)}]
+        (plan,) = (await agent.ok("POST", "/api/v1/projects/p/namespaces/n/plan", {"specs": specs}))["jobs"]
+        assert keys(plan) == keys(await house.apply(changed)) == [["other"], ["seen"]]
+        plan = await agent.ok("POST", "/api/v1/projects/p/dependencies/plan", {"drafts": [], "deleted": ["poll"]})
+        deleted = await agent.ok("DELETE", "/api/v1/projects/p/namespaces/n/jobs/poll")
+        assert keys(plan) == keys(deleted) == [["seen", "other"]]
+
+
+@in_loop
+async def test_an_old_failure_stays_closed_when_a_function_begins_to_need_each_batch(tmp_path: Path) -> None:
+    def store(**behavior: Any) -> dict[str, Any]:
+        function = reader("store", "poll", retry={"count": 0}, **behavior) | {"version": 3}
+        function["task"]["config"][VALUES] = "{}"
+        del function["task"]["window"]
+        return function
+
+    async with warehouse(tmp_path) as house:
+        house.down = {"store 1", "store 3"}
+        await house.begin(job("poll", days=3), store(), ticks=6)
+        await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
+        assert await house.wrong() == (1, 0)
+        await house.apply(poll(schedule=job("poll", days=3)["schedule"]), store(needs_ticks="all"))
+        assert await house.wrong() == (1, 0)

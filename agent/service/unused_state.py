@@ -1,0 +1,66 @@
+"""Stored state that an apply takes out of use, or that hides a new first value."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from agent.jobspec import state
+from agent.jobspec.jobspec import JobSpec
+from agent.runtable.rows.state_rows import NO_STATE
+from agent.runtable.table import Table
+
+SHOWN_MAX: Final = 300  # characters of a state in a note
+
+
+class UnusedStateView(msgspec.Struct, frozen=True):
+    """Stored keys of a job's state that go out of use, or that hide a changed first value. `note` has the remedy."""
+
+    job: str
+    keys: list[str]
+    note: str
+
+
+def of_change(table: Table, project: str, old: JobSpec, new: JobSpec) -> list[UnusedStateView]:
+    """Return the stored keys that the new version of a job drops, and those that hide its new first values."""
+    before = old.state or {}
+    after = new.state or {}
+    dropped = {}
+    hiding = {}
+    for key, value in _stored(table, project, old.name).items():
+        if key in after:
+            has_new_first = key not in before or before[key] != after[key]
+            if has_new_first and value != after[key]:
+                hiding[key] = value
+        elif key in before:
+            dropped[key] = value
+    command = f"`prime job state {new.name} --set JSON --reason TEXT`"
+    found = []
+    if dropped:
+        note = f"{new.name} no longer uses its stored state {_shown(dropped)}"
+        if after:
+            note += f"; to continue from there under another key, run {command} after the apply"
+        found.append(UnusedStateView(new.name, list(dropped), note))
+    if hiding:
+        note = f"{new.name} continues from its stored state {_shown(hiding)}; to use the new first value, run {command}"
+        found.append(UnusedStateView(new.name, list(hiding), note))
+    return found
+
+
+def of_deletion(table: Table, project: str, name: str) -> list[UnusedStateView]:
+    """Return the stored keys that are deleted with a job."""
+    stored = _stored(table, project, name)
+    if not stored:
+        return []
+    remedy = "to continue from there in another job, run `prime job state JOB --set JSON --reason TEXT`"
+    return [UnusedStateView(name, list(stored), f"the state {_shown(stored)} is deleted with {name}; {remedy}")]
+
+
+def _stored(table: Table, project: str, name: str) -> state.State:
+    return state.decoded(table.rows.states.get(f"{project}/{name}", NO_STATE).value)
+
+
+def _shown(values: state.State) -> str:
+    text = state.encoded(values).decode()
+    return text if len(text) <= SHOWN_MAX else f"{text[:SHOWN_MAX]}..."
