@@ -11,6 +11,7 @@ import pytest
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.window_checks import window_warnings
 from agent.jobspec.jobspec import JobSpec, ScheduleSpec, TaskSpec, WindowSpec
+from agent.jobspec.timing.time_lists import TimeList
 from tests.api.harness import in_loop, prime
 
 NOW = datetime(2026, 6, 10, 12, tzinfo=UTC)
@@ -102,3 +103,21 @@ async def test_an_apply_has_the_warnings(tmp_path: Path) -> None:
         sent = {"specs": [{"path": "job.yaml", "yaml": text}]}
         answer = await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", sent)
         assert [one["key"] for one in answer["warnings"]] == ["task.window"] * 2
+
+
+BUSINESS_DAYS = TimeList(tuple(datetime(2026, 7, day, 6, tzinfo=UTC) for day in (1, 2, 3, 6, 7)), final=True).interval
+
+
+@pytest.mark.parametrize(
+    ("interval", "day"),
+    [
+        (BUSINESS_DAYS, "2026-07-03"),
+        ("0 6 * * 1-5 except 2026-07-16", "2026-07-15"),
+        ("0 6 * * * except 2025-05-01 2027-05-01", "2027-04-30"),
+    ],
+)
+def test_a_day_with_a_tick_but_without_a_window_is_named(interval: str, day: str) -> None:
+    (warning,) = warned(interval, "UTC", DAY)
+    assert day in warning
+    assert warned(interval, "UTC", WindowSpec(size="1d", shift_by="1d")) == []
+    assert warned(interval, "UTC", WindowSpec(preset="incremental")) == []

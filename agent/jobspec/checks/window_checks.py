@@ -2,14 +2,16 @@
 
 A *seam* is where the windows of two ticks in a row meet. Only the seams around such dates are looked at, so the cost
 does not depend on the number of ticks. A gap or an overlap is usual if the same seam has it a week earlier or later.
+Listed times and the days of `except` are finite, so all their seams are looked at.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from functools import cache, lru_cache
 from typing import Final
 
@@ -18,7 +20,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.jobspec import ScheduleSpec, WindowSpec
 from agent.jobspec.ticks import next_tick
-from agent.jobspec.timing import cron, schedules, window
+from agent.jobspec.timing import cron, cron_sets, schedules, time_lists, window
 from agent.jobspec.timing.window import Interval
 from agent.util.timestamps import milliseconds, timestamp
 
@@ -27,6 +29,7 @@ SEAMS: Final = 4  # different windows that are looked at around a date
 MONTHS: Final = (2, 3, 5)  # they follow months of 31, 28 or 29, and 30 days
 _WEEK: Final = timedelta(weeks=1)
 _SECOND: Final = timedelta(seconds=1)
+_SHORTEST_DAY: Final = timedelta(hours=23)
 _SHARE: Final = 0.9  # of a window's length. Ticks that are closer than that share a window on purpose
 _GAP: Final = "gap"
 _OVERLAP: Final = "overlap"
@@ -50,7 +53,10 @@ def _messages(schedule: ScheduleSpec, version: int, spec: WindowSpec, today: dat
         tick = next_tick(schedule, begin)
         if tick is None or windows.schedule.is_once or windows.at(tick).start >= windows.at(tick).end:
             return ()
-        found = (_other_zone(schedule, version, spec, tick), _unusual_seam(windows, schedule, spec, begin))
+        days_off = [seam for seam in _listed_seams(windows, schedule) if seam.gap >= _SHORTEST_DAY]
+        uncovered = _uncovered_day(windows, schedule, days_off)
+        about_seams = uncovered or _unusual_seam(windows, schedule, spec, begin, days_off)
+        found = (_other_zone(schedule, version, spec, tick), about_seams)
     except (ValueError, OverflowError):  # other checks report an invalid window or schedule
         return ()
     return tuple(filter(None, found))
@@ -64,6 +70,11 @@ class _Seam:
     after: datetime
     left: Interval
     right: Interval
+
+    @property
+    def gap(self) -> timedelta:
+        """The time between the windows. It is negative if they overlap."""
+        return self.right.start - self.left.end
 
     @property
     def kind(self) -> str:
@@ -145,10 +156,41 @@ def _other_zone(schedule: ScheduleSpec, version: int, spec: WindowSpec, tick: da
     return f"counts in UTC, although the schedule counts in {zone}; {remedy}"
 
 
-def _unusual_seam(windows: _Windows, schedule: ScheduleSpec, spec: WindowSpec, begin: datetime) -> str:
-    """Return a warning about the first unusual gap, or else the first unusual overlap."""
+def _listed_seams(windows: _Windows, schedule: ScheduleSpec) -> Iterator[_Seam]:
+    """Yield the seams between listed times, or those across the days of `except`."""
+    if time_lists.is_list(schedule.interval):
+        yield from map(windows.seam_after, time_lists.list_of(schedule.interval).times[:-1])
+        return
+    zone = cron.load_location(schedule.location)
+    _intervals, days = cron_sets.split(schedule.interval)
+    for day in days:
+        with suppress(ValueError):  # no tick lies on one side of that day
+            yield windows.seam_after(windows.schedule.prev(datetime.combine(day, time(), zone)))
+
+
+def _uncovered_day(windows: _Windows, schedule: ScheduleSpec, gaps: list[_Seam]) -> str:
+    """Return a warning about the first day in these gaps that has a tick of its own, and so probably has data.
+
+    A job runs on business days, and loads the day before. The run on Monday 11 May loads Sunday, and none loads Friday.
+    """
+    for seam in gaps:
+        tick = next_tick(schedule, seam.left.end - _SECOND)
+        goes_on = next_tick(schedule, seam.before) == seam.after
+        if goes_on and tick is not None and tick < seam.right.start:
+            day = tick.astimezone(cron.load_location(schedule.location))
+            return (
+                f"no run covers all of {day:%A %Y-%m-%d}, because the schedule leaves out days after it; "
+                'use `preset: incremental` (in Python, window="incremental"), or shift the window to the day of the run'
+            )
+    return ""
+
+
+def _unusual_seam(
+    windows: _Windows, schedule: ScheduleSpec, spec: WindowSpec, begin: datetime, intended: list[_Seam]
+) -> str:
+    """Return a warning about the first unusual gap that is not intended, or else the first unusual overlap."""
     seams = {seam for at in _critical_times(windows, spec, begin) for seam in windows.around(at) if seam.kind}
-    for seam in sorted(seams, key=lambda seam: (seam.kind != _GAP, seam.after)):
+    for seam in sorted(seams.difference(intended), key=lambda seam: (seam.kind != _GAP, seam.after)):
         is_coming = begin <= seam.after <= begin + AHEAD and next_tick(schedule, seam.before - _SECOND) == seam.before
         if is_coming and next_tick(schedule, seam.before) is not None and not windows.is_usual(seam):
             return _described(seam)
