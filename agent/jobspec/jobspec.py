@@ -462,6 +462,7 @@ class ParamSpec:
 
 
 EVENT: Final = "event"  # the param that has the body of a webhook's request
+HEADERS: Final = "headers"  # the param that has the headers which the job names
 
 
 class SignatureEncoding(StrEnum):
@@ -481,10 +482,18 @@ class SignatureSpec:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WebhookTriggerSpec:
-    """A webhook that starts runs. secret: the name of the secret that its sender proves."""
+    """A webhook that starts runs.
+
+    Attributes:
+        secret: the name of the secret that its sender proves.
+        id_header: the header with the id of an event.
+        headers: those that its runs can read.
+    """
 
     secret: str
     signature: SignatureSpec | None = None
+    id_header: str | UnsetType = UNSET
+    headers: tuple[str, ...] | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,7 +11,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.sql_warnings import NO_TEXT
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import tasks_of, written_instances
-from agent.jobspec.jobspec import EVENT, JobSpec, Overlap
+from agent.jobspec.jobspec import EVENT, HEADERS, JobSpec, Overlap
 from agent.jobspec.render.compile import ITEM, STEPS_MAX, spec_file
 from agent.jobspec.template import Budget, Template, join, parse_or_empty
 from agent.jobspec.template.flow import Printed, printed
@@ -50,6 +50,8 @@ class _Scripts:
         self._texts = {path: data.decode(errors="replace") for path, data in assets.items() if b"{{" in data}
         self._assets = join(parse_or_empty(text, path, self._budget) for path, text in self._texts.items())
         self._carriers: list[tuple[str, ...]] = [("params", EVENT)] if job.trigger else []
+        if job.trigger and job.trigger.webhook.headers:
+            self._carriers.append(("params", HEADERS))
         self._free = [("params", name) for name, param in job.params.items() if param.is_free_text]
         tasks = tasks_of(job).values()
         if any(self._prints_event(text) for task in tasks if task.for_each for text in task.for_each.values):

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from functools import partial
+
+from msgspec import UNSET
 
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.jobspec import (
     EVENT,
+    HEADERS,
     JobSpec,
     ParamSpec,
     ParamType,
@@ -16,10 +20,14 @@ from agent.jobspec.jobspec import (
     TriggerSpec,
     WebhookTriggerSpec,
 )
+from agent.jobspec.yaml_document import shorten
 
 _SECRET_NAME = re.compile(r"[^\s{}]+")
 _HEADER = re.compile(r"[A-Za-z0-9_.-]+")
 _EVENT = ParamSpec(type=ParamType.JSON, description="the body of the webhook's request")
+_HEADERS = ParamSpec(type=ParamType.JSON, description="the named headers of the webhook's request")
+_CREDENTIAL = re.compile("token|secret|auth|signature|cookie", re.IGNORECASE)
+HEADERS_MAX = 20  # P12
 
 
 def with_trigger(job: JobSpec, reader: Reader) -> JobSpec:
@@ -28,20 +36,43 @@ def with_trigger(job: JobSpec, reader: Reader) -> JobSpec:
     if not trigger.has("webhook"):
         trigger.close()
         return job
-    webhook = trigger.child("webhook")
-    secret = webhook.required("secret", "the name of a secret, such as SHOP_HOOK", pattern=_SECRET_NAME)
-    signature = _signature(webhook.child("signature")) if webhook.has("signature") else None
-    webhook.close()
+    webhook = _webhook(trigger.child("webhook"))
     trigger.close()
-    params = {**job.params, EVENT: job.params.get(EVENT, _EVENT)}
-    if params[EVENT].type is not ParamType.JSON:
-        trigger.problem("webhook", f"its body is the param {EVENT}; give that param the type json, or remove it")
+    sent = {EVENT: _EVENT, HEADERS: _HEADERS} if webhook.headers else {EVENT: _EVENT}
+    params = dict(job.params)
+    for name, implied in sent.items():
+        if params.setdefault(name, implied).type is not ParamType.JSON:
+            trigger.problem("webhook", f"it sets the param {name}; give that param the type json, or remove it")
     for name, param in params.items():
-        if name != EVENT and param.must_be_set:
-            trigger.problem("webhook", f"a webhook sets only the param {EVENT}; give the param {name} a default")
-    return replace(
-        job, params=params, trigger=TriggerSpec(webhook=WebhookTriggerSpec(secret=secret, signature=signature))
+        if name not in sent and param.must_be_set:
+            trigger.problem("webhook", f"a webhook sets only {' and '.join(sent)}; give the param {name} a default")
+    return replace(job, params=params, trigger=TriggerSpec(webhook=webhook))
+
+
+def _webhook(reader: Reader) -> WebhookTriggerSpec:
+    secret = reader.required("secret", "the name of a secret, such as SHOP_HOOK", pattern=_SECRET_NAME)
+    signature = _signature(reader.child("signature")) if reader.has("signature") else None
+    check = partial(_check_readable, signature=signature)
+    id_header = reader.string("id_header", "")
+    if id_header:
+        reader.check_items("id_header", check)
+    headers = reader.strings("headers")
+    reader.check_items("headers", check)
+    if len(headers) > HEADERS_MAX:
+        reader.problem("headers", f"expected at most {HEADERS_MAX} headers, got {len(headers)}")
+    reader.close()
+    return WebhookTriggerSpec(
+        secret=secret, signature=signature, id_header=id_header or UNSET, headers=headers or UNSET
     )
+
+
+def _check_readable(header: str, signature: SignatureSpec | None) -> None:
+    """Raise ValueError unless a header may be stored with a run, where each viewer can read it."""
+    if not _HEADER.fullmatch(header):
+        raise ValueError(f"expected the name of a header, such as X-Shopify-Topic, got {shorten(header)}")
+    is_proof = signature is not None and header.lower() == signature.header.lower()
+    if is_proof or _CREDENTIAL.search(header):
+        raise ValueError(f"the header {header} can contain a credential, and each viewer reads events; remove it")
 
 
 def _signature(reader: Reader) -> SignatureSpec:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import logging
 import re
 from collections.abc import Mapping
 from typing import Final
@@ -11,7 +12,7 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec.files import params
-from agent.jobspec.jobspec import EVENT, ParamType
+from agent.jobspec.jobspec import EVENT, HEADERS, ParamType, WebhookTriggerSpec
 from agent.rendering.renderer import SecretUnread
 from agent.runtable.rows.model import Origin
 from agent.security.keyring import SecretError
@@ -21,6 +22,8 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.submit.runs import Runs
 from agent.service.submit.senders import SENDERS, SIGNED_AGE_MAX_S, Delivery, Sender, signing
 from agent.store.errors import BlobError
+
+log: Final = logging.getLogger(__name__)
 
 SECRET_CHARACTERS_MIN: Final = 16  # a right proof is never limited, so only its length keeps a secret from guesses
 SENDER: Final = "webhook"
@@ -87,7 +90,8 @@ class Webhooks:
     async def submit(self, delivery: Delivery, sender: Sender, key: str) -> DeliveryView | HandshakeView:
         """Start the run of a proven delivery, or return that of an earlier one (P2). Raises Refusal.
 
-        key: from the headers, "" = the hash of the body. An id that the sender has signed replaces it.
+        key: from the headers, "" = the hash of the body. An id that the sender has signed replaces it, or else
+        the one in the job's `id_header`.
         """
         try:
             text = delivery.body.decode()
@@ -97,13 +101,37 @@ class Webhooks:
         event = value if isinstance(value, Mapping) else {}
         if (challenge := sender.handshake(delivery, event)) is not None:
             return HandshakeView(challenge)
+        webhook = await self._webhook(delivery)
+        values = {EVENT: text}
+        if webhook.headers:
+            headers = {name: delivery.header(name.lower()).decode(errors="replace") for name in webhook.headers}
+            values[HEADERS] = msgspec.json.encode(headers).decode()
+        if webhook.id_header:
+            key = _named_id(delivery, webhook.id_header) or key
         digest = hashlib.sha256(delivery.body).hexdigest()
         if isinstance(signed := sender.signed_id(delivery, event), str) and signed:
             digest = hashlib.sha256(signed.encode(errors="replace")).hexdigest()  # a retry can have another body
             key = signed if _PLAIN_ID.fullmatch(signed) else ""
         key = key or f"sha256:{digest}"
-        request = RunRequest(key=key, body_hash=digest, origin=Origin.EVENT, params={EVENT: text}, why=f"event {key}")
+        request = RunRequest(key=key, body_hash=digest, origin=Origin.EVENT, params=values, why=f"event {key}")
         caller = Caller(f"{SENDER}:{delivery.job}", SENDER, address=delivery.address)  # each job has its own keys
         done = await self._runs.submit(delivery.project, delivery.job, request, caller)
         assert done.run is not None
         return DeliveryView(run_id=done.run.id, duplicate=done.duplicate)
+
+    async def _webhook(self, delivery: Delivery) -> WebhookTriggerSpec:
+        row = self._catalog.job(delivery.project, delivery.job)
+        trigger = (await self._catalog.job_blob(row)).job.trigger
+        if not trigger:
+            raise Refusal("stale", "the job's webhook was removed during the request", 409)
+        return trigger.webhook
+
+
+def _named_id(delivery: Delivery, header: str) -> str:
+    """Return the key for the id in a header, "" without that header. A refusal would lose the event."""
+    value = delivery.header(header.lower())
+    if not value:
+        log.warning("an event lacks its id_header", extra={"job": f"{delivery.project}/{delivery.job}"})
+        return ""
+    text = value.decode(errors="replace")
+    return text if _PLAIN_ID.fullmatch(text) else f"sha256:{hashlib.sha256(value).hexdigest()}"

@@ -151,3 +151,14 @@ async def test_p8_only_its_team_sees_and_dismisses_a_failed_event(tmp_path: Path
             report = await agent.ok("GET", "/api/v1/problems?consistent=true", headers=token)
             answer = await agent.call("POST", DISMISS, {"runs": [run], "reason": "no"}, headers=token)
             assert (report["failed_event_count"], answer[0]) == (count, status)
+
+
+@in_loop
+async def test_p2_a_named_id_tells_equal_bodies_apart_and_named_headers_reach_the_run(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, secret="HOOK, id_header: X-Id, headers: [X-Topic, X-Absent]")
+        events = [("1", "create"), ("2 " * 200, "{{ paid }}"), ("1", "repeated"), ("", "a"), ("", "b")]
+        answers = [(await send(agent, b"{}", BEARER | {"x-id": key, "x-topic": topic}))[1] for key, topic in events]
+        assert [answer["duplicate"] for answer in answers] == [False, False, True, False, True]
+        shown = await agent.ok("GET", f"/api/v1/runs/{answers[1]['run_id']}")
+        assert shown["params"]["headers"] == {"X-Topic": "{{ paid }}", "X-Absent": ""}
