@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from agent.cli.assistant.pages import page_of
 from agent.cli.assistant.results import BYTES_MAX, as_json, log_end
 from tests.cli.terminal import prime
 from tests.plugins.attempts import write
@@ -76,3 +77,19 @@ def test_a_large_result_stays_json_and_says_what_it_omits(large):
 
 def test_a_log_of_invalid_bytes_keeps_the_limit():
     assert len(log_end("head", [b"\xff" * BYTES_MAX]).encode()) <= BYTES_MAX
+
+
+@pytest.mark.parametrize("limit", [20, 200, 1000])
+def test_a_list_is_paged_to_its_end_with_each_item_once(limit):
+    tables = [{"name": number, "about": "x" * (10**5 if number == 7 else 300)} for number in range(500)]
+
+    def fetch(cursor):
+        start = int(cursor or 0)
+        end = start + limit
+        return {"tables": tables[start:end], "next_cursor": str(end) if end < len(tables) else None}
+
+    pages = [page_of(fetch, "tables", None)]
+    while cursor := json.loads(pages[-1])["next_cursor"]:
+        pages.append(page_of(fetch, "tables", cursor))
+    assert [table["name"] for page in pages for table in json.loads(page)["tables"]] == list(range(500))
+    assert max(map(len, pages)) <= BYTES_MAX

@@ -19,8 +19,14 @@ def as_json(value: object) -> str:
     while len(text.encode()) > BYTES_MAX and most:
         text = _encoded(_shortened(value, most))
         most = most * 3 // 4
-    fits = len(text.encode()) <= BYTES_MAX
-    return text if fits else _encoded({"omitted": "the whole result, which is too large; use the command line"})
+    if len(text.encode()) <= BYTES_MAX:
+        return text
+    return _encoded({"omitted": "the whole result, which is too large; use the command line"})
+
+
+def fits(value: object) -> bool:
+    """Return whether `as_json` omits nothing of a response."""
+    return len(_encoded(value).encode()) <= BYTES_MAX
 
 
 def log_end(head: str, pieces: Iterable[bytes]) -> str:
