@@ -177,7 +177,7 @@ def _depend(spec: Spec, upstreams: Upstreams, tick_inputs: Collection[str]) -> N
 def _timing(keys: Spec, *, has_steps: bool) -> Spec:
     """Return the schedule and the window. `agent/project/followers.py` adds what a job with `after` inherits."""
     schedule = {key: keys[short] for short, key in _SCHEDULE.items() if short in keys}
-    if isinstance(times := schedule.get("times"), Iterable) and not isinstance(times, str | list):
+    if isinstance(times := schedule.get("times"), Iterable) and not isinstance(times, str):
         schedule["times"] = keys["times"] = list(islice(times, TIMES_MAX + 1))  # a generator may have no end
     if after := listed(keys.get("after", [])):
         schedule["after"] = _name_of(after[0])

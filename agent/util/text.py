@@ -22,3 +22,8 @@ def listed(names: Collection[str], at_most: int = NAMES_MAX) -> str:
     """Return `a, b, c`; of a longer list the first names, and how many more there are."""
     first = ", ".join(islice(names, at_most))
     return first if len(names) <= at_most else f"{first} and {len(names) - at_most} more"
+
+
+def printable(text: str) -> str:
+    """Return a text as one line: line ends and other control characters become spaces."""
+    return "".join(character if character.isprintable() else " " for character in text)

@@ -88,3 +88,15 @@ async def test_a_mixed_cluster_notifies_of_an_approval(tmp_path: Path) -> None:
             await agent.submit("report")
             await agent.until(lambda: agent.replica.table.asking and not waiting(agent))
     assert json.loads(server.got["/hook"][0][1])["event"] == "approval"
+
+
+@in_loop
+async def test_slack_gets_no_control_characters(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent, receiver() as server:
+        await agent.apply()
+        await secret(agent, "NOTIFY_SLACK_HOOK", f"{server.url}/slack")
+        await apply(agent, asking("a\x1bb\u202ec", "  notify: [{on: approval, channels: ['slack://#hook']}]\n"))
+        async with delivering(agent):
+            await agent.submit("report")
+            await agent.until(lambda: agent.replica.table.asking and not waiting(agent))
+    assert "a b c" in json.loads(server.got["/slack"][0][1])["text"]

@@ -57,7 +57,8 @@ def read_times(schedule: Reader, location: str, start: str) -> str:
             schedule.problem("final", "has no effect without `times`; end_date ends an interval", Severity.WARNING)
         return ""
     if not 0 < len(texts) <= TIMES_MAX:
-        schedule.problem("times", f"expected a list of 1 to {TIMES_MAX} times, got {len(texts)}")
+        got = "more" if texts else "none"  # of a list in Python, only the beginning is read
+        schedule.problem("times", f"expected a list of 1 to {TIMES_MAX} times, got {got}")
         return ""
     if not (
         schedule.check_items("times", lambda text: _instant(text, zone)) and schedule.check_items("except", days_of)

@@ -25,6 +25,7 @@ from agent.leader.notify.notice import Notice, details_of, explanation, summary
 from agent.leader.notify.post import DeliveryResult
 from agent.outbound_http import ReservedAddress, Resolver
 from agent.runtable.rows.notification_rows import EventKind
+from agent.util.text import printable
 from agent.util.timestamps import moment
 
 if TYPE_CHECKING:
@@ -57,19 +58,14 @@ class Mail:
 def payload(notice: Notice) -> Mail:
     """Return the mail about an event."""
     event = notice.event
-    first = _printable(summary(notice))
-    lines = [first, "", *map(_printable, (*explanation(notice), *details_of(notice)))]
+    first = printable(summary(notice))
+    lines = [first, "", *map(printable, (*explanation(notice), *details_of(notice)))]
     if notice.link:
         lines += ["", notice.link]
     if event.run_id and event.kind not in {EventKind.REPLAY, EventKind.APPROVAL}:
         lines += ["", f"prime run explain {event.run_id}"]
     subject = first if len(first) <= SUBJECT_CHARACTERS else f"{first[:SUBJECT_CHARACTERS]}..."
     return Mail(notice.address.url, notice.rule.name, event.id, event.at_ms, subject, "\n".join(lines))
-
-
-def _printable(text: str) -> str:
-    """Return a text as one line: line ends and other control characters become spaces."""
-    return "".join(character if character.isprintable() else " " for character in text)
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ import msgspec
 from agent.leader.notify.notice import Notice, details_of, explanation, summary
 from agent.leader.notify.post import DeliveryResult, Message, WebhookClient
 from agent.runtable.rows.notification_rows import EventKind
+from agent.util.text import printable
 
 SLACK_CHARACTERS: Final = 4_000  # per text; Slack advises against more and truncates it at 40,000
 SLACK_PAUSE_MS: Final = 1_000  # a channel accepts one message a second, with short bursts
@@ -104,6 +105,7 @@ def _text(notice: Notice, *more: str) -> str:
     last_line = f"\n{link}" if notice.link else ""
     lines = (summary(notice), *explanation(notice), ", ".join((*details_of(notice), *more)))
     text = "\n".join(lines)[: SLACK_CHARACTERS - len(last_line)]
+    text = "\n".join(map(printable, text.split("\n")))
     return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;") + last_line
 
 
