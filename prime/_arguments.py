@@ -130,7 +130,9 @@ def unrendered(source: Source) -> str:
 # -- params ------------------------------------------------------------------------------------------------------------
 
 
-def params_of(calls: Iterable[tuple[Callable[..., Any], Mapping[str, Source]]], *, has_event: bool) -> dict[str, Any]:
+def params_of(
+    calls: Iterable[tuple[Callable[..., Any], Mapping[str, Source]]], of_webhook: Collection[str]
+) -> dict[str, Any]:
     """Return the params that the annotations of a job's functions declare. Raises ValueError.
 
     A param has a default only if that is the same literal in every function. Else each function keeps its own,
@@ -141,7 +143,7 @@ def params_of(calls: Iterable[tuple[Callable[..., Any], Mapping[str, Source]]], 
     for function, sources in calls:
         for name, (argument, hint) in _named(function).items():
             if "param" in sources[name]:
-                declared = _declaration(argument, hint) or ({"type": "json"} if has_event and name == "event" else {})
+                declared = _declaration(argument, hint) or ({"type": "json"} if name in of_webhook else {})
                 uses.setdefault(name, []).append((declared, _default(function, argument)))
                 now.setdefault(name, []).append(argument.default)
     params = {}

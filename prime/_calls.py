@@ -116,9 +116,8 @@ class Calls:
 
     def _spec(self, function: _Function, last: str) -> Spec:
         keys = self._keys
-        has_event = "webhook" in self._keys.get("trigger", ())
         calls = [(self._functions[name], sources) for name, sources in self._sources.items()]
-        more = {"description": inspect.getdoc(function), "params": params_of(calls, has_event=has_event)}
+        more = {"description": inspect.getdoc(function), "params": params_of(calls, _webhook_params(self._keys))}
         spec = {key: value for key, value in {**more, "inputs": [*dict.fromkeys(self._inputs)]}.items() if value}
         spec["requires_prime"] = "0.23"  # an older agent would call the function without its arguments
         task = dict(keys.get("task", {}))
@@ -149,7 +148,7 @@ class Calls:
             step["for_each"], form, split = self._items(keys["for_each"], function, keys)
             given.setdefault("item", {"item": form})
             reads = {"item": split} if split else {}
-        declared = [*self._keys.get("params", ()), *(["event"] if "webhook" in self._keys.get("trigger", ()) else [])]
+        declared = [*self._keys.get("params", ()), *_webhook_params(self._keys)]
         sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared)
         if any("state" in source for source in sources.values()) and not self._keys.get("state"):
             raise ValueError('prime.State needs the keyword `state` with the first values, such as state={"last": ""}')
@@ -254,3 +253,12 @@ def _definitions() -> dict[object, set[int]]:
 def _is_in_loop(function: _Function) -> bool:
     """Return whether the same `def` has made the functions of several jobs."""
     return len(_definitions().get(id(getattr(inspect.unwrap(function), "__code__", None)), ())) > 1
+
+
+def _webhook_params(keys: Mapping[str, Any]) -> list[str]:
+    """Return the params that the webhook of a job sets."""
+    trigger = keys.get("trigger")
+    if not isinstance(trigger, Mapping) or "webhook" not in trigger:
+        return []
+    names_headers = isinstance(trigger["webhook"], Mapping) and trigger["webhook"].get("headers")
+    return ["event", "headers"] if names_headers else ["event"]

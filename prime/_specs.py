@@ -178,7 +178,9 @@ def _timing(keys: Spec, *, has_steps: bool) -> Spec:
     """Return the schedule and the window. `agent/project/followers.py` adds what a job with `after` inherits."""
     schedule = {key: keys[short] for short, key in _SCHEDULE.items() if short in keys}
     if isinstance(times := schedule.get("times"), Iterable) and not isinstance(times, str):
-        schedule["times"] = keys["times"] = list(islice(times, TIMES_MAX + 1))  # a generator may have no end
+        schedule["times"] = list(islice(times, TIMES_MAX + 1))  # a generator may have no end
+        if not isinstance(times, list):
+            keys["times"] = schedule["times"]  # a generator can be read only once
     if after := listed(keys.get("after", [])):
         schedule["after"] = _name_of(after[0])
     elif "timezone" in keys:

@@ -228,3 +228,16 @@ def test_a_function_that_takes_the_batches_of_a_cursor_needs_all_its_ticks(folde
     write(folder, {"jobs/a_jobs.py": f"import prime\n{text}", "jobs/b/b_jobs.py": below})
     write(folder, {"jobs/b/this.yaml": "behavior: {needs_ticks: latest}"})
     assert {name for name, job in jobs_of(folder).items() if job.behavior.needs_ticks == "all"} == {"clean", "store"}
+
+
+def test_a_function_takes_the_named_headers_of_its_webhook(folder: Path) -> None:
+    trigger = {"webhook": {"secret": "HOOK", "headers": ["X-Topic"]}}
+    write(folder, {"jobs/a_jobs.py": f"import prime\n@prime.job(trigger={trigger})\ndef order(event, headers): ..."})
+    assert jobs_of(folder)["order"].params["headers"].type == "json"
+
+
+def test_only_the_beginning_of_a_huge_list_of_times_is_read(folder: Path) -> None:
+    times = "['2026-03-01T06:00:00'] * 1_000_000 + [object()]"
+    write(folder, {"jobs/a_jobs.py": f"import prime\n@prime.job(times={times}, start='2026-01-01')\ndef close(): ..."})
+    errors = prime("job", "validate", "-o", "json", folder=folder).json()["errors"]
+    assert [error["key"] for error in errors] == ["schedule.times"]

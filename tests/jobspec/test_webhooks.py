@@ -15,7 +15,7 @@ from agent.jobspec.jobspec import ParamType
 from agent.jobspec.template import render
 
 HEAD = "version: 3\nname: order\nowner: me\n"
-HOOK = "trigger: {webhook: {secret: HOOK, signature: {header: X-Signature, encoding: base64}}}\n"
+HOOK = "trigger: {webhook: {secret: HOOK, signature: {header: X-Hmac, encoding: base64}, id_header: A, headers: [B]}}\n"
 TASK = "task: {name: shell}\n"
 
 
@@ -42,6 +42,13 @@ def test_the_event_needs_no_declaration_and_the_job_is_written_back() -> None:
         ("trigger: {webhook: {secret: '{{ .secret.HOOK }}'}}", "trigger.webhook.secret"),
         ("trigger: {webhook: {secret: A, signature: {header: 'X-A: b'}}}", "trigger.webhook.signature.header"),
         ("trigger: {webhook: {secret: A, signature: {header: A, encoding: b}}}", "trigger.webhook.signature.encoding"),
+        *(
+            (HOOK.replace("[B]", f"[{header}]"), "trigger.webhook.headers[0]")
+            for header in ("Authorization", "cookie", "X-HMAC", "X-Gitlab-Token", "A-Secret", "Stripe-Signature", "a b")
+        ),
+        (HOOK.replace("[B]", str(["B"] * 21)), "trigger.webhook.headers"),
+        (HOOK.replace("id_header: A", "id_header: X-Hmac"), "trigger.webhook.id_header"),
+        (HOOK + "params: {headers: {type: string}}", "trigger.webhook"),
         ("trigger: {file: a}", "trigger.file"),
         (HOOK + "params: {event: {type: string}}", "trigger.webhook"),
         (HOOK + "params: {day: {type: date}}", "trigger.webhook"),
@@ -58,6 +65,7 @@ def test_a_webhook_that_could_start_no_run_is_reported(text: str, key: str) -> N
         "echo '{{ toJson .params }}'",
         "{{ range .params.event.files }}rm {{ . }};{{ end }}",
         'echo "id {{ shellQuote .params.event.id }}"',
+        "echo {{ .params.headers.B }}",
         "echo {{ .item }}",
         "echo {{ .task.ID }}",
         "#!/usr/bin/env python3\nprint({{ shellQuote .params.event.id }})",

@@ -54,7 +54,7 @@ def _messages(schedule: ScheduleSpec, version: int, spec: WindowSpec, today: dat
         if tick is None or windows.schedule.is_once or windows.at(tick).start >= windows.at(tick).end:
             return ()
         days_off = [seam for seam in _listed_seams(windows, schedule) if seam.gap >= _SHORTEST_DAY]
-        uncovered = _uncovered_day(windows, schedule, days_off)
+        uncovered = _uncovered_day(schedule, days_off)
         about_seams = uncovered or _unusual_seam(windows, schedule, spec, begin, days_off)
         found = (_other_zone(schedule, version, spec, tick), about_seams)
     except (ValueError, OverflowError):  # other checks report an invalid window or schedule
@@ -168,7 +168,7 @@ def _listed_seams(windows: _Windows, schedule: ScheduleSpec) -> Iterator[_Seam]:
             yield windows.seam_after(windows.schedule.prev(datetime.combine(day, time(), zone)))
 
 
-def _uncovered_day(windows: _Windows, schedule: ScheduleSpec, gaps: list[_Seam]) -> str:
+def _uncovered_day(schedule: ScheduleSpec, gaps: list[_Seam]) -> str:
     """Return a warning about the first day in these gaps that has a tick of its own, and so probably has data.
 
     A job runs on business days, and loads the day before. The run on Monday 11 May loads Sunday, and none loads Friday.

@@ -55,7 +55,10 @@ def _webhook(reader: Reader) -> WebhookTriggerSpec:
     check = partial(_check_readable, signature=signature)
     id_header = reader.string("id_header", "")
     if id_header:
-        reader.check_items("id_header", check)
+        try:
+            check(id_header)
+        except ValueError as error:
+            reader.problem("id_header", str(error))
     headers = reader.strings("headers")
     reader.check_items("headers", check)
     if len(headers) > HEADERS_MAX:

@@ -18,7 +18,7 @@ import msgspec
 
 from agent.jobspec import state
 from agent.jobspec.bundle import Bundle, Planned, SensorSpec, before, names_of, plan, spec_of
-from agent.jobspec.errors import PluginError, Problem, SecretsNeeded, Severity, SpecError
+from agent.jobspec.errors import Code, PluginError, Problem, SecretsNeeded, Severity, SpecError
 from agent.jobspec.files.params import Value
 from agent.jobspec.instances import has_items, plugin_key, task_called, task_path
 from agent.jobspec.intervals import interval_of
