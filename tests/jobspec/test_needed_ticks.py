@@ -10,7 +10,7 @@ from agent.jobspec.errors import Severity
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import NeedsTicks, WindowSpec
-from agent.jobspec.needed_ticks import needed_ticks
+from agent.jobspec.needed_ticks import followed_input, needed_ticks
 from tests.jobspec.specs import job
 
 KEY = "behavior.needs_ticks"
@@ -79,3 +79,10 @@ def test_a_contradiction_or_an_unknown_value_is_refused(rest: str) -> None:
 def test_latest_with_the_incremental_window_gets_a_warning(window: str, presets: tuple[str, ...], warned: bool) -> None:
     problems = check_job(job(text("needs_ticks: latest", window)), {}, "job.yaml", presets=presets)
     assert [(problem.key, problem.severity) for problem in problems] == [(KEY, Severity.WARNING)] * warned
+
+
+@pytest.mark.parametrize(("after", "followed"), [("poll", "poll"), ("p/poll", "poll"), ("q/poll", ""), ("other", "")])
+def test_a_job_takes_the_value_of_the_followed_job_only_by_its_inputs(after: str, followed: str) -> None:
+    keys = f"schedule: {{after: {after}}}, dependencies: [{{job: poll}}], inputs: [poll], task: {{name: shell}}"
+    reader = parse_job(f"{{version: 3, name: store, owner: me, {keys}}}", "job.yaml").draft
+    assert followed_input("p", reader) == followed

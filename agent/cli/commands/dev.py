@@ -6,7 +6,6 @@ import errno
 import os
 import signal
 import socket
-import subprocess
 import threading
 import time
 from collections.abc import Callable
@@ -26,10 +25,10 @@ from agent.cli.systems import DATA, PUBLISHED, refuse_windows, suggest_container
 from agent.cli.terminal import formatting
 from agent.client_errors import ClientError, Refused
 from agent.util import logging
-from agent.util.python import python_command
 
 if TYPE_CHECKING:
     from agent.cli import api
+    from agent.cli.commands.dev_agents import AgentProcess
     from agent.cli.project.dev_apply import Applier
     from agent.config.settings import AgentConfig
     from agent.daemon.components import Components
@@ -160,6 +159,7 @@ def _run_one(config: AgentConfig, ready: Ready) -> None:
 
 def _run_many(config: AgentConfig, count: int, host: str, port: int, ready: Ready, log_level: str) -> None:
     """Run each agent in its own process, so that you can kill one and see the others continue."""
+    from agent.cli.commands.dev_agents import start_agent
     from agent.config.settings import WILDCARDS, is_loopback
     from agent.security.cluster_keys import Keys, create, new_key
 
@@ -179,8 +179,8 @@ def _run_many(config: AgentConfig, count: int, host: str, port: int, ready: Read
     _refuse_used_ports(host, ports)
     agents = []
     for number, (http_port, peer_port) in enumerate(ports, 1):
-        command = [
-            *python_command("agent.cli.main", "agent", "start", "--data-dir", str(config.data_dir / str(number))),
+        options = [
+            *("--data-dir", str(config.data_dir / str(number))),
             *("--http", f"{host}:{http_port}", "--bind", f"{inner}:{peer_port}", "--join", join),
             *("--bootstrap-expect", str(count), "--cluster-key", str(key), "--database", config.database),
             *("--lease-ttl", f"{config.lease_ttl_s}s"),
@@ -191,7 +191,7 @@ def _run_many(config: AgentConfig, count: int, host: str, port: int, ready: Read
             *(("--bootstrap-token", config.bootstrap_token) if config.bootstrap_token else ()),
             *("--task-environment", ",".join(config.task_environment), "--python-cache", config.python_cache),
         ]
-        agents.append(subprocess.Popen(command))
+        agents.append(start_agent(options, plain=config.plain))
     try:
         urls = [f"http://{LOOPBACK if host in WILDCARDS else host}:{http_port}" for http_port, _peer in ports]
         _wait_until_ready(agents, urls)
@@ -237,7 +237,7 @@ def _free_ports(host: str, count: int) -> list[tuple[int, int]]:
     return list(zip(ports[::2], ports[1::2], strict=True))
 
 
-def _wait_until_ready(agents: list[subprocess.Popen[bytes]], urls: list[str]) -> None:
+def _wait_until_ready(agents: list[AgentProcess], urls: list[str]) -> None:
     """Wait until all agents take work, however long that takes. An agent that cannot continue exits by itself."""
     from agent.client import Client
 
@@ -257,7 +257,7 @@ def _wait_until_ready(agents: list[subprocess.Popen[bytes]], urls: list[str]) ->
             time.sleep(LOOK_S)
 
 
-def _watch(agents: list[subprocess.Popen[bytes]], urls: list[str]) -> None:
+def _watch(agents: list[AgentProcess], urls: list[str]) -> None:
     """Report each agent that exits, and return after the last one."""
     running = dict(zip(urls, agents, strict=True))
     while running:

@@ -1,0 +1,1 @@
+"""`prime dev` until the first result and while idle, beside another installation."""
