@@ -361,6 +361,7 @@ class DependencyPlanView(TypedDict, closed=True):
     warnings: list[str]
     revisions: list[PlannedRevisionView]
     restates: list[RestatedView]
+    unused_state: list[UnusedStateView]
 
 class DiffAnswer(TypedDict, closed=True):
     run: str
@@ -710,6 +711,7 @@ class JobsAppliedView(TypedDict, closed=True):
     warnings: list[ProblemView]
     notes: list[str]
     jobs: list[str]
+    unused_state: list[UnusedStateView]
 
 class JobsBody(TypedDict):
     specs: Sequence[JobSpecFile]
@@ -1068,6 +1070,7 @@ class PlannedJobView(TypedDict, closed=True):
     dependencies: list[PlannedDependencyView]
     ticks_with_data: int
     window: MovedWindowView | None
+    unused_state: list[UnusedStateView]
 
 class PlannedRevisionView(TypedDict, closed=True):
     job: str
@@ -1189,6 +1192,8 @@ class ProblemView(TypedDict, closed=True):
     key: str
     message: str
     severity: str
+    code: str
+    name: str
 
 class ProblemsAnswer(TypedDict, closed=True):
     open_ticks: int
@@ -1887,6 +1892,11 @@ class UnsentView(TypedDict, closed=True):
     endpoint: str
     instance: str | None
 
+class UnusedStateView(TypedDict, closed=True):
+    job: str
+    keys: list[str]
+    note: str
+
 class ValueView(TypedDict, closed=True):
     type: str
     size: int
@@ -2504,7 +2514,7 @@ class Client(client.Client):
     @overload
     def post(self, path: tuple[Literal["logout"]], body: LogoutBody, *, key: str = ..., read_s: float | None = ...) -> AppliedView: ...
     @overload
-    def delete(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["jobs"], str], **query: Unpack[DeleteJobQuery]) -> AppliedView: ...
+    def delete(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["jobs"], str], **query: Unpack[DeleteJobQuery]) -> JobsAppliedView: ...
     @overload
     def delete(self, path: tuple[Literal["projects"], str, Literal["secrets"], str], **query: Unpack[DeleteSecretQuery]) -> AppliedView: ...
     @overload

@@ -246,7 +246,7 @@ async def test_plan_and_apply_name_stored_state_that_goes_out_of_use(tmp_path: P
         assert keys(plan) == keys(await house.apply(changed)) == [["other"], ["seen"]]
         plan = await agent.ok("POST", "/api/v1/projects/p/dependencies/plan", {"drafts": [], "deleted": ["poll"]})
         deleted = await agent.ok("DELETE", "/api/v1/projects/p/namespaces/n/jobs/poll")
-        assert keys(plan) == keys(deleted) == [["seen", "other"]]
+        assert keys(plan) == keys(deleted) == [["other", "seen"]]
 
 
 @in_loop
