@@ -40,9 +40,9 @@ def signing_keys(document: Mapping[str, Any]) -> list[PyJWK]:
     import jwt
 
     listed = document.get("keys")
-    keys = []
     if not isinstance(listed, list):
-        return keys
+        return []
+    keys = []
     for one in listed[:KEYS_MAX]:
         algorithm = ALGORITHMS.get(str(one.get("kty"))) if isinstance(one, dict) else None
         if algorithm is None or one.get("alg", algorithm) != algorithm or one.get("use", "sig") != "sig":

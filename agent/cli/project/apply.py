@@ -276,7 +276,7 @@ def removed_job_notes(client: api.Client, selection: Selection, where: Path, app
 def unapplied_match_notes(client: api.Client, selection: Selection) -> list[str]:
     """Return a note for each job outside the applied path that does not wait yet for a job that its pattern matches."""
     folder = selection.folder
-    notes = []
+    notes: list[str] = []
     assert folder.project is not None
     changed = set(map(selection.name_of, selection.changed)) if selection.below is not None else set()
     paths = {job.file.path for job in selection.jobs}

@@ -321,7 +321,7 @@ class Applier:
         applied.jobs = {path: job for path, job in applied.jobs.items() if path in jobs}
         kept = {*names, *(job.name for job in applied.jobs.values())}
         broken = [job.file.text for path, job in jobs.items() if path in self.refused]
-        deleted = []
+        deleted: list[str] = []
         for name in sorted(applied.namespaces.keys() - kept):
             if not any(name in text for text in broken):
                 deleted += delete_jobs(self.client, self.project, {applied.namespaces[name]: [name]})

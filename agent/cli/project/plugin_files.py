@@ -70,9 +70,9 @@ def unapplied_problems(
     except Refused as error:
         if error.code != "unknown_project":
             raise
-    problems = []
     if not own:
-        return problems
+        return []
+    problems = []
     for job in jobs:
         parsed = job.file.parsed
         if parsed.job is None:

@@ -247,7 +247,7 @@ class Reader:
 
     def string_map(self, key: str) -> dict[str, str]:
         """Return a mapping of texts to texts. Null and invalid values become an empty text."""
-        texts = {}
+        texts: dict[str, str] = {}
         node = self._mapping(key)
         if not node:
             return texts

@@ -41,7 +41,7 @@ class WrittenFiles:
             return
         for path in self._written():
             writer = next((writer for writer in self._writers if _names(writer, path)), None)
-            if writer and removal and self._is_move(path, writer, removal, statement):
+            if writer and self._is_move(path, writer, removal, statement):
                 what = f"{path} would be deleted with the attempt's folder, and {statement.place()} deletes its source"
                 raise Failure(f"{writer.place()}: {what}; {_CURE}", WRONG_CONFIG)
 
