@@ -10,11 +10,11 @@ import pytest
 
 from agent.util.value_file import header_of
 from prime import _values
-from prime._contract import CALL_FILE
+from prime._contract import CALL_FILE, STOPPED
 from tests.plugins.attempts import Host, finish
 
 FUNCTIONS = """
-import asyncio, multiprocessing, signal, sys, tempfile, time
+import asyncio, functools, multiprocessing, os, signal, sqlite3, sys, tempfile, threading, time
 from pathlib import Path
 import prime
 
@@ -82,6 +82,32 @@ def swallows():
 def handles():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("released"))
     wait()
+
+def writes():
+    reading, writing = os.pipe()
+    threading.Thread(target=lambda: (os.read(reading, 1), print("waits"))).start()
+    try:
+        os.write(writing, bytes(2**22))
+    finally:
+        time.sleep(1.2)
+        print("released")
+
+def queries():
+    database = sqlite3.connect(":memory:")
+    database.create_function("say", 1, functools.partial(os.write, 1))  # no code in Python, which would see the stop
+    count = "WITH RECURSIVE numbers(n) AS (SELECT say(?) UNION ALL SELECT 1 FROM numbers) SELECT sum(n) FROM numbers"
+    try:
+        database.execute(count, [b"waits\\n"])
+    finally:
+        print("released")
+
+def finishes():
+    def handle(*_):
+        signal.signal(signal.SIGTERM, before)
+        time.sleep(1.2)
+        sys.exit("released")
+    before = signal.signal(signal.SIGTERM, handle)
+    wait()
 """
 
 
@@ -115,7 +141,10 @@ def test_a_file_that_the_function_itself_has_deleted_is_gone(host: Host) -> None
     assert ("old.csv" in header.gone, header.by_code) == (True, True)
 
 
-@pytest.mark.parametrize(("name", "code"), [("plain", -15), ("awaited", -15), ("swallows", -15), ("handles", 1)])
+@pytest.mark.parametrize(
+    ("name", "code"),
+    [("plain", -15), ("awaited", -15), ("swallows", -15), ("handles", 1), ("writes", -15), ("finishes", 1)],
+)
 def test_a_stopped_function_cleans_up_and_never_succeeds(host: Host, name: str, code: int) -> None:
     with start(host, name) as attempt:
         assert attempt.stdout.readline() == "waits\n"
@@ -126,3 +155,14 @@ def test_a_stopped_function_cleans_up_and_never_succeeds(host: Host, name: str, 
 
 def test_a_stop_between_two_steps_of_a_coroutine_lets_it_clean_up(host: Host) -> None:
     assert finish(start(host, "between_steps")) == (-15, "released\n")
+
+
+def test_a_function_that_cannot_react_to_a_stop_ends_without_its_finally(host: Host) -> None:
+    with start(host, "queries") as attempt:
+        assert attempt.stdout.readline() == "waits\n"
+        attempt.send_signal(signal.SIGTERM)
+        try:
+            assert attempt.wait(60) == STOPPED
+        finally:
+            attempt.kill()
+        assert "released" not in attempt.stdout.read()
