@@ -9,7 +9,6 @@ import ast
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from types import FrameType
 from typing import Final
 
 from prime._contract import LIBRARIES
@@ -32,16 +31,14 @@ _NEVER: Final = ("TYPE_CHECKING", "typing.TYPE_CHECKING", "__name__ == '__main__
 
 
 class LeadingImports:
-    """The finder of leading imports. Create it before the modules are imported.
+    """The finder of leading imports.
 
     files_of: returns the project's files that the import of a name runs, each after the folder at which it starts.
     """
 
     def __init__(self, files_of: Callable[[str], list[tuple[Path, Path]]]) -> None:
         self._files_of = files_of
-        self._with_effect: set[str] = set()  # the packages whose import has changed a variable or the folder
         self._found: dict[str, list[str]] = {}
-        sys.addaudithook(self._at_event)
 
     def of(self, module: str) -> list[str]:
         """Return the leading imports of an imported module. The first is its main library."""
@@ -52,23 +49,12 @@ class LeadingImports:
             self._found[module] = sorted(names, key=lambda name: (LIBRARIES.index(_top(name)), name))
         return self._found[module]
 
-    def _at_event(self, event: str, _values: object) -> None:
-        if event in ("os.putenv", "os.unsetenv", "os.chdir"):
-            importing = set()
-            frame: FrameType | None = sys._getframe(1)  # noqa: SLF001  documented
-            while frame is not None:
-                if frame.f_code.co_name == "<module>":
-                    importing.add(_top(str(frame.f_globals.get("__name__"))))
-                frame = frame.f_back
-            if importing.isdisjoint(LIBRARIES):  # else a server does the same
-                self._with_effect |= importing
-
     def _passes(self, name: str, found: set[str], seen: set[Path]) -> bool:
         """Add the leading imports of a module, and return whether its whole import is without effect."""
         if not (files := self._files_of(name)):
             if _top(name) in LIBRARIES and name in sys.modules:
                 found |= {_top(name), name}
-            return _top(name) not in self._with_effect
+            return _is_harmless(name)
         for base, path in files:
             if path not in seen:
                 seen.add(path)
@@ -91,6 +77,25 @@ def imported_by(node: ast.AST, package: tuple[str, ...]) -> Iterator[str]:
 
 def _top(name: str) -> str:
     return name.partition(".")[0]
+
+
+def _is_harmless(name: str) -> bool:
+    """Return whether a library may be imported before a module that is no file of the project.
+
+    An unknown package can patch others during its import, as gevent does, and must then come first.
+    """
+    if _top(name) in sys.stdlib_module_names or _top(name) in ("prime", *LIBRARIES):
+        return True
+    return _is_only_folders(name)
+
+
+def _is_only_folders(name: str) -> bool:
+    """Return whether the import of a name has run no code, as for a folder `jobs/` without `__init__.py`."""
+    spec = getattr(sys.modules.get(name), "__spec__", None)
+    if spec is None or spec.origin is not None:
+        return False
+    parent = name.rpartition(".")[0]
+    return not parent or _is_only_folders(parent)
 
 
 def _has_effect(node: ast.AST, *, is_inner: bool = False) -> bool:

@@ -130,6 +130,13 @@ def test_in_doubt_a_function_starts_cold(agent: AgentProcess, ask: Prime, folder
     one = [run(agent, client, "hides") for _ in range(2)][1]
     assert (client.value(one["id"]), one["start"], "ctypes" in one["why_cold"], one["log"]) == (7, "cold", True, "")
 
+    code = "import prime, sys\n@prime.job(files=['vendor'])\ndef hides():\n    sys.path[:0] = ['vendor']\n"
+    code += "    return __import__('ctypes').OWN\n"
+    (folder / "ctypes.py").unlink()
+    apply(ask, folder, {"jobs/jobs.py": code, "vendor/ctypes.py": "OWN = 8"})
+    one = run(agent, client, "hides")
+    assert (client.value(one["id"]), "jobs/jobs.py" in one["why_cold"]) == (8, True)
+
 
 @pytest.mark.system
 def test_a_changed_local_package_gets_a_new_server(

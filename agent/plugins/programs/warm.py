@@ -7,8 +7,10 @@ process, unless a new interpreter could give another result (docs/design/warm-st
 from __future__ import annotations
 
 import gc
+import io
 import json
 import os
+import re
 import shutil
 import sys
 from collections.abc import Iterable, Iterator, Sequence
@@ -24,6 +26,8 @@ from prime._contract import FORK_SERVER, LIBRARIES, PLUGIN_FOLDER
 from . import environment, fork_server, packages
 
 _SINCE: Final = {"duckdb": 2}  # before that version its import can open a database, with a random generator
+_REHEARSALS: Final = 10  # Python rewrites the code of a function at its eighth call, which would copy its page
+_PREPENDS_TO_PATH: Final = re.compile(rb"path(\.insert\(|(?<=sys\.path) *(\[[^\]\n]*\] *)?=[^=])")
 
 
 class Start(Protocol):
@@ -81,6 +85,34 @@ def _is_too_old(module: str) -> bool:
     return int(version(library).partition(".")[0]) < _SINCE[library]
 
 
+def _file_that_prepends_to_path() -> str:
+    """Return a Python file of the job with a statement such as `sys.path.insert(0, "vendor")`; "" = there is none.
+
+    A new interpreter would then find `vendor/resource.py`, but a server has already imported Python's `resource`.
+    """
+    for folder, folders, names in os.walk("."):
+        folders[:] = [name for name in folders if not name.startswith(".")]
+        for name in names:
+            if not name.endswith(".py"):
+                continue
+            file = Path(folder, name)
+            if _PREPENDS_TO_PATH.search(file.read_bytes()):
+                return str(file)
+    return ""
+
+
+def _rehearse() -> None:
+    """Pass a sample frame as a value. Else each copy would load and set up what pandas and Arrow need for that."""
+    pandas = sys.modules.get("pandas")
+    values = sys.modules.get("prime._values")
+    if pandas is None or values is None:
+        return
+    with suppress(Exception):  # as with a pyarrow that is too old. A task that passes a frame reports the same error
+        for _ in range(_REHEARSALS):
+            sent = pandas.DataFrame({"text": ["a", "b"], "number": [1, 2]})
+            values.load(io.BytesIO(b"".join(values.pack(sent))))
+
+
 @contextmanager
 def _as_interpreter(path: str, version: str) -> Iterator[None]:
     """Pass for the interpreter that starts tasks, which decides the name and the Python of their environments."""
@@ -115,6 +147,7 @@ class _Server:
         self._task = module_from_spec(spec)
         self._code = spec.loader.get_code(spec.name)
         self._run(spec.name)  # for its imports
+        _rehearse()
         sys.meta_path.remove(self)
 
     def _run(self, name: str) -> None:
@@ -127,12 +160,15 @@ class _Server:
         """In a copy, return why a new interpreter with the same packages could give another result; "" = it cannot."""
         if variable := self.imported.outdated_by(os.environ):
             return f"an import reads {variable}, which is different for this task"
-        for folder in filter(self.imported.is_of_the_job, dict.fromkeys(sys.path)):
+        own_folders = [folder for folder in dict.fromkeys(sys.path) if self.imported.is_of_the_job(folder)]
+        for folder in own_folders:
             with suppress(OSError):
                 files = os.listdir(folder)  # noqa: PTH208  names, not paths
                 names = {file.partition(".")[0] if file.endswith((".py", ".pyc", ".so")) else file for file in files}
                 if hiding := names & self._sought:
                     return f"the job has its own module {min(hiding)}"
+        if own_folders and (file := _file_that_prepends_to_path()):
+            return f"{file} puts a folder at the front of sys.path"
         return ""
 
     def run_task(self, arguments: Sequence[str]) -> NoReturn:
