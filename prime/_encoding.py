@@ -388,10 +388,23 @@ class Decoder:
 
     def read(self, at: list[int]) -> bytes:
         """Return a range of the data."""
-        self._file.seek(self._start + at[0])
-        if len(data := self._file.read(at[1])) != at[1]:
+        if len(data := self.file_at(at).read(at[1])) != at[1]:
             raise EOFError("its data is incomplete")
         return data
+
+    def file_at(self, at: list[int]) -> IO[bytes]:
+        """Return the file, at the start of a range of the data."""
+        self._file.seek(self._start + at[0])
+        return self._file
+
+    def mapped(self) -> memoryview | None:
+        """Return the whole file without a copy; None if it cannot be mapped into memory. A change stays private."""
+        import mmap
+
+        try:
+            return memoryview(mmap.mmap(self._file.fileno(), 0, access=mmap.ACCESS_COPY))
+        except OSError:  # it is no real file, or its file system lacks this
+            return None
 
     def read_tree(self, at: list[int]) -> Any:
         """Return the value of a tree that is in the data."""

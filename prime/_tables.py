@@ -11,13 +11,15 @@ import sys
 from collections.abc import Callable
 from datetime import timedelta, timezone
 from importlib import import_module
-from typing import Any, Final, Protocol
+from typing import IO, Any, Final, Protocol
 
 from prime._basics import Fail
 from prime._packed import Unsupported, dumps, name_of
 
 COLUMNS_MAX: Final = 100  # in a description
 TEXT_MAX: Final = 100
+LARGE_BYTES: Final = 64 * 1024  # for a smaller array, a copy costs less than avoiding it
+_PLAIN_KINDS: Final = "biufcmM"  # of NumPy's types: booleans, numbers and times
 _SAFE_ARROW: Final = (14, 0, 1)  # earlier releases unpickle a part of what they read
 Tag = dict[str, Any]
 
@@ -36,6 +38,8 @@ class Decoder(Protocol):
 
     def decode(self, tree: Any) -> Any: ...
     def read(self, at: list[int]) -> bytes: ...
+    def file_at(self, at: list[int]) -> IO[bytes]: ...
+    def mapped(self) -> memoryview | None: ...
     def read_tree(self, at: list[int]) -> Any: ...
 
 
@@ -95,12 +99,38 @@ def _of_numpy(encoder: Encoder, numpy: Any, value: Any) -> Tag | None:
 def _npy(encoder: Encoder, array: Any) -> list[int]:
     if array.dtype.hasobject:
         raise Unsupported(f"has a NumPy array of the type {_shown(array.dtype)}; convert that array with tolist()")
+    if array.nbytes >= LARGE_BYTES and array.dtype.kind in _PLAIN_KINDS:
+        return _npy_from_memory(encoder, array)
     import_module("numpy").save(buffer := io.BytesIO(), array, allow_pickle=False)
     return encoder.add(buffer.getbuffer())
 
 
+def _npy_from_memory(encoder: Encoder, array: Any) -> list[int]:
+    """Add the bytes that `numpy.save` would write. Only an array with gaps, such as `array[::2]`, is copied."""
+    npy = import_module("numpy.lib.format")
+    header = npy.header_data_from_array_1_0(array)
+    buffer = io.BytesIO()
+    npy.write_array_header_1_0(buffer, header)
+    elements = array.ravel("F" if header["fortran_order"] else "C")
+    offset, header_size = encoder.add(buffer.getvalue())
+    encoder.add(memoryview(elements.view("u1")))
+    return [offset, header_size + array.nbytes]
+
+
 def _array(decoder: Decoder, at: list[int]) -> Any:
-    return import_module("numpy").load(io.BytesIO(decoder.read(at)), allow_pickle=False)
+    """Return an array with its own memory. NumPy reads a large one from the file straight into that."""
+    file = decoder.file_at(at) if at[1] >= LARGE_BYTES else io.BytesIO(decoder.read(at))
+    return import_module("numpy").load(file, allow_pickle=False)
+
+
+def _mapped_column(decoder: Decoder, at: list[int], mapped: memoryview) -> Any:
+    """Return the array of a column as a view of the mapped file. `frombuffer` refuses a type with objects."""
+    npy = import_module("numpy.lib.format")
+    file = decoder.file_at(at)
+    if npy.read_magic(file) != (1, 0):
+        return _array(decoder, at)
+    (length,), _is_fortran, kind = npy.read_array_header_1_0(file)
+    return import_module("numpy").frombuffer(mapped, kind, length, file.tell())
 
 
 def _objects(decoder: Decoder, tag: Tag) -> Any:
@@ -299,14 +329,34 @@ def _series(decoder: Decoder, pandas: Any, column: Tag) -> Any:
     return pandas.Series(values, dtype=values.dtype, copy=False)  # the type keeps pandas from inferring another
 
 
+def _frame(decoder: Decoder, pandas: Any, tags: list[Tag], length: int) -> Any:
+    """Return a frame with numbered rows and columns.
+
+    pandas copies the columns of one type into one block. Large ones come straight from the file, so that is their only
+    copy. With a block for each column, pandas would warn of a fragmented frame, and `frame.values` would be a copy.
+    """
+    mapped = decoder.mapped() if any(map(_is_large_array, tags)) else None
+    columns = {}
+    for number, tag in enumerate(tags):
+        if mapped is not None and _is_large_array(tag):
+            values = _mapped_column(decoder, tag["npy"], mapped)
+            columns[number] = pandas.Series(values, dtype=values.dtype, copy=False)
+        else:
+            columns[number] = _series(decoder, pandas, tag)
+    return pandas.DataFrame(columns, index=pandas.RangeIndex(length), copy=True)
+
+
+def _is_large_array(column: Tag) -> bool:
+    return column.keys() == {"npy"} and column["npy"][1] >= LARGE_BYTES
+
+
 def _pandas_table(decoder: Decoder, pandas: Any, tag: Tag) -> Any:
     index = _pandas_index(decoder, pandas, tag["index"])
     if "column" in tag:
         table = _series(decoder, pandas, tag["column"])
         table.name = decoder.decode(tag["name"])
     else:
-        columns = {number: _series(decoder, pandas, column) for number, column in enumerate(tag["columns"])}
-        table = pandas.DataFrame(columns, index=pandas.RangeIndex(len(index)))
+        table = _frame(decoder, pandas, tag["columns"], len(index))
         table.columns = _pandas_index(decoder, pandas, tag["names"])
     table.attrs = decoder.decode(tag["attrs"])
     table.index = index

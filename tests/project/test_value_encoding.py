@@ -343,3 +343,72 @@ def test_a_folder_arrives_with_its_files_and_no_link_leads_out_of_it(tmp_path):
         (folder / "newest").unlink()
         (folder / "newest").symlink_to(target)
         assert "newest" in _values.pack(prime.File(folder)).header["gone"]
+
+
+def read_from(path):
+    with path.open("rb") as file:
+        return _values.load(file)
+
+
+LAYOUTS = {
+    "whole": lambda array: array,
+    "transposed": lambda array: array.T,
+    "rows": lambda array: array[7:],
+    "gaps": lambda array: array[::2, ::-1],
+    "column": lambda array: array[:, 1],
+    "reversed": lambda array: array.ravel()[::-1],
+    "repeated": lambda array: np.broadcast_to(array[1, 1], array.shape),
+}
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_a_large_array_has_the_bytes_that_earlier_releases_read_and_write(layout, tmp_path):
+    for kind in ("?", ">i2", "f8", "c8", "M8[s]", "m8[ns]", "S2", "i1,f4"):
+        sent = LAYOUTS[layout](np.arange(2**17).reshape(-1, 2).astype(kind))
+        packed = _values.pack([b"odd", sent, b"after"])
+        np.save(saved := io.BytesIO(), sent)
+        assert b"".join(packed.parts) == b"odd" + saved.getvalue() + b"after"
+        _packed.save(tmp_path / "value", packed)
+        _before, got, after = read_from(tmp_path / "value")
+        assert np.array_equal(got, sent)
+        assert (got.dtype, got.flags.writeable, got.flags.aligned, after) == (sent.dtype, True, True, b"after")
+
+
+LARGE_FRAMES = {
+    "mixed": lambda: mixed_frame().iloc[np.arange(9000) % 3],
+    "sliced": lambda: pd.DataFrame(np.arange(90_000.0).reshape(-1, 3)).iloc[::-2, 1:],
+    "one column": lambda: pd.DataFrame({"at": pd.date_range("2026-01-01", periods=9000, freq="s")}),
+    "wide": lambda: pd.DataFrame(np.arange(9000 * 101).reshape(9000, -1)),
+}
+
+
+@pytest.mark.filterwarnings("error::pandas.errors.PerformanceWarning")
+@pytest.mark.parametrize("name", LARGE_FRAMES)
+def test_each_reader_of_a_large_frame_gets_its_own_in_whole_blocks(name, tmp_path):
+    sent = LARGE_FRAMES[name]()
+    path = tmp_path / "value"
+    _packed.save(path, _values.pack(sent))
+    first = read_from(path)
+    first.iloc[0, 0] = first.iloc[1, 0]
+    first["more"] = 1
+    second = read_from(path)
+    path.write_bytes(bytes(path.stat().st_size))
+    for got in (second, passed(sent)):
+        assert got.equals(sent)
+        assert list(got.dtypes) == list(sent.dtypes)
+
+
+def test_slices_of_large_tables_of_polars_and_arrow_arrive(tmp_path):
+    columns = {"number": list(range(20_000)), "text": ["a", None] * 10_000}
+    for sent in (pl.DataFrame(columns)[3::2], pa.table(columns).slice(3)):
+        _packed.save(tmp_path / "value", _values.pack(sent))
+        assert read_from(tmp_path / "value").equals(sent)
+
+
+def test_a_large_column_that_is_cut_off_or_claims_to_have_objects_is_refused(tmp_path):
+    for sent in (np.arange(9000), pd.DataFrame(np.arange(9000))):
+        whole = b"".join(_values.pack(sent))
+        for damaged in (whole[:-1], whole.replace(b"'<i8'", b"'|O' ")):
+            (tmp_path / "value").write_bytes(damaged)
+            with pytest.raises(prime.Fail):
+                read_from(tmp_path / "value")
