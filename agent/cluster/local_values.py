@@ -14,9 +14,10 @@ import msgspec
 
 from agent.jobspec.timing import duration
 from agent.replication.replica import Replica
+from agent.runtable import levels
 from agent.store.errors import NoRoom
 from agent.store.value_eviction import Demand, DemandOf, Needs, demands, evicted
-from agent.store.values import ValueStore
+from agent.store.values import Opener, ValueStore, crc32c_of, sha256_of
 from agent.util.notify import Notify
 from agent.util.pacing import in_slices
 from agent.util.value_file import Held
@@ -76,15 +77,25 @@ class LocalValues:
         """The size of the values on this disk."""
         return sum(held.size for held in (*self.held.values(), *self._coming.values()))
 
-    async def put(self, held: Held, pieces: AsyncIterable[bytes]) -> Held:
-        """Store a value on this disk, and return it with its hashes. Raises ValueGone, and what `pieces` raises."""
+    @property
+    def checksum_of(self) -> Callable[[bytes], str]:
+        """The checksum for the pieces of a new value. Every agent of the cluster can check it."""
+        return crc32c_of if self._replica.table.rows.level >= levels.VALUE_CRC else sha256_of
+
+    async def put(self, held: Held, pieces: AsyncIterable[bytes], opener: Opener | None = None) -> Held:
+        """Store a value on this disk, and return it with its checksums. Raises ValueGone, and what `pieces` raises.
+
+        Args:
+            held: the value. That of another agent keeps its checksums, and the caller checks its pieces.
+            pieces: its content.
+            opener: opens a file with that content, which is linked in place of a copy if that is safe.
+        """
         self.sizes[held.project, held.job] = max(held.size, self.sizes.get((held.project, held.job), 0))
         try:
             async with self._evicting:
                 await self._make_room(held)
                 self._coming[held.id] = held
-            hashes = [await asyncio.to_thread(self._store.append, held.id, piece) async for piece in pieces]
-            held = msgspec.structs.replace(held, pieces=tuple(hashes))
+            held = await self._write(held, pieces, opener)
             await asyncio.to_thread(self._store.complete, held)
             self.held[held.id] = held
         except OSError as error:
@@ -96,6 +107,17 @@ class LocalValues:
             self._coming.pop(held.id, None)
             self._changed.notify()
         return held
+
+    async def _write(self, held: Held, pieces: AsyncIterable[bytes], opener: Opener | None) -> Held:
+        is_linked = opener is not None and await asyncio.to_thread(self._store.link, held, opener)
+        checksum_of = self.checksum_of
+        checksums = []
+        async for piece in pieces:
+            if not is_linked:
+                await asyncio.to_thread(self._store.append, held.id, piece)
+            if not held.pieces:
+                checksums.append(await asyncio.to_thread(checksum_of, piece))
+        return msgspec.structs.replace(held, pieces=held.pieces or tuple(checksums))
 
     async def piece(self, held: Held, number: int) -> bytes | None:
         """Return a checked piece of a value; None if it is not here. A damaged value is deleted."""

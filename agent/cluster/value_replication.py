@@ -6,7 +6,6 @@ An agent that lacks a value pulls it piece by piece, and checks each piece (P9).
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
@@ -24,7 +23,7 @@ from agent.replication.replica import Replica
 from agent.runtable import levels
 from agent.store.errors import BlobMissing, NoRoom, ValueGone
 from agent.store.value_eviction import Needs
-from agent.store.values import ValueStore
+from agent.store.values import Opener, ValueStore, is_intact
 from agent.util.notify import Notify
 from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of, hash_of, header_of, span_of
 from transport.frames import Lane
@@ -110,22 +109,27 @@ class Values:
 
     # -- storing -------------------------------------------------------------------------------------------------------
 
-    async def store(self, held: Held, read: Callable[[int, int], bytes]) -> Held:
-        """Store a new value here, or without room on the other agents. Return it with its hashes. Raises ValueGone.
+    async def store(self, held: Held, read: Callable[[int, int], bytes], opener: Opener | None = None) -> Held:
+        """Store a new value here, or without room on the other agents. Raises ValueGone.
 
-        read: returns the bytes at an offset, up to a size. It blocks, and raises ValueGone or OSError.
+        Args:
+            held: the value. It is returned with its checksums.
+            read: returns the bytes at an offset, up to a size. It blocks, and raises ValueGone or OSError.
+            opener: see `LocalValues.put`.
         """
         offsets = range(0, held.size, PIECE_BYTES)
         try:
-            return await self.local.put(held, (await asyncio.to_thread(read, at, PIECE_BYTES) for at in offsets))
+            pieces = (await asyncio.to_thread(read, at, PIECE_BYTES) for at in offsets)
+            return await self.local.put(held, pieces, opener)
         except NoRoom as error:
             if self._calls is None or not self._durable():
                 raise
             self.local.remember([held.id], str(error))
         self._offered[held.id] = read
         try:
-            hashes = (hashlib.sha256(read(at, PIECE_BYTES)).hexdigest() for at in offsets)
-            held = msgspec.structs.replace(held, pieces=await asyncio.to_thread(tuple, hashes))
+            checksum_of = self.local.checksum_of
+            checksums = (checksum_of(read(at, PIECE_BYTES)) for at in offsets)
+            held = msgspec.structs.replace(held, pieces=await asyncio.to_thread(tuple, checksums))
             while True:  # `spread` gives up after STORE_MS
                 with suppress(Refusal):
                     await self.spread(held)
@@ -249,7 +253,7 @@ class Values:
             asked = (GetValue(held.id, offset) for offset in offsets[at : at + PARTS_AT_ONCE])
             parts += await asyncio.gather(*(self._calls.request(node, one, ValuePart, lane=Lane.BULK) for one in asked))
         piece = b"".join(part.data for part in parts)
-        if (await asyncio.to_thread(hashlib.sha256, piece)).hexdigest() == held.pieces[number]:
+        if await asyncio.to_thread(is_intact, piece, held.pieces[number]):
             return piece
         await self._calls.request(node, GetValue(held.id, offsets[0], check=True), ValuePart, lane=Lane.BULK)
         return None

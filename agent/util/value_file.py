@@ -40,7 +40,7 @@ class Held(msgspec.Struct, frozen=True, omit_defaults=True):
         id: random, so that no other value has its file.
         run, tick_ms: the run that has produced it, and its scheduled time.
         at_ms: when it was stored.
-        pieces: the SHA-256 of each piece.
+        pieces: the CRC-32C of each piece, or its SHA-256 if the cluster had an agent of 0.24.0 or older.
         spare: no task reads it, as with the compiled SQL of dbt. It gives way to any value.
     """
 

@@ -56,20 +56,25 @@ class LargeValue:
     async def store(self, values: Values, run: Run, now_ms: int) -> bytes:
         """Store it, and return the blob that refers to it. Raises ValueGone."""
         origin = run.project, run.namespace, run.job, run.id, run.scheduled_at_ms
-        held = await values.store(Held(randomness.token_hex(16), *origin, now_ms, self.size), self._piece)
+        new = Held(randomness.token_hex(16), *origin, now_ms, self.size)
+        held = await values.store(new, self._piece, self._open)
         return blob_of(replace(self.header, held=held), self.tree)
 
-    def _piece(self, offset: int, size: int) -> bytes:
-        """Return a piece that has no secret, nor the beginning of one. Raises ValueGone, OSError."""
-        size = min(size, self.size - offset)
-        overlap = max(map(len, self.secrets), default=0)
+    def _open(self) -> IO[bytes]:
+        """Open its file. Raises ValueGone, OSError."""
         try:
             file = self.opened()
         except OutputsRefused:
             file = None
         if file is None:
             raise ValueGone("its file was replaced while the agent read it")
-        with file:
+        return file
+
+    def _piece(self, offset: int, size: int) -> bytes:
+        """Return a piece that has no secret, nor the beginning of one. Raises ValueGone, OSError."""
+        size = min(size, self.size - offset)
+        overlap = max(map(len, self.secrets), default=0)
+        with self._open() as file:
             file.seek(offset)
             data = file.read(size + overlap)
         if len(data) < size:

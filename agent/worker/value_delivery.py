@@ -13,7 +13,7 @@ from agent.cluster.local_values import RESERVE_BYTES
 from agent.cluster.value_replication import Values
 from agent.store.blobs import BlobStore
 from agent.store.errors import ValueGone
-from agent.util.value_file import BYTES_MAX, gone_value, header_of
+from agent.util.value_file import BYTES_MAX, gone_value, header_of, span_of
 from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.inputs import Source
 from agent.worker.output_collector import VALUE
@@ -26,7 +26,9 @@ async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobS
     """
     await _need_room(sum(source.size for source in sources), folder, values)
     for number, source in enumerate(sources):
-        blob = await asyncio.to_thread(blobs.get, source.blob)
+        blob = await asyncio.to_thread(_deliver_if_small, source, number, folder, blobs)
+        if blob is None:
+            continue
         with await asyncio.to_thread(folder.new_value, number) as file:
             try:
                 await _write(values.content(blob, source.position), file)
@@ -36,6 +38,22 @@ async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobS
                 by_code = (header := header_of(blob)) is not None and header.by_code
                 ticks = {"of_tick": source.of_tick, "for_tick": source.for_tick}
                 file.write(gone_value(str(error), source.run, by_code=by_code, **ticks))
+
+
+def _deliver_if_small(source: Source, number: int, folder: AttemptFolder, blobs: BlobStore) -> bytes | None:
+    """Write a value that is wholly in its blob, and return None. Return the blob of any other value. Blocks.
+
+    Most values are small, and each change of threads costs more than their copy.
+    """
+    blob = blobs.get(source.blob)
+    header = header_of(blob)
+    assert header is not None
+    if header.gone or header.url or header.held is not None:
+        return blob
+    offset, size = span_of(header, blob, source.position)
+    with folder.new_value(number) as file:
+        file.write(blob[offset : offset + size])
+    return None
 
 
 async def receive_value(pieces: AsyncIterable[bytes], size: int, folder: AttemptFolder, values: Values) -> None:

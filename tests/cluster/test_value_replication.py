@@ -9,9 +9,10 @@ from types import SimpleNamespace as Row
 import msgspec
 import pytest
 
-from agent.cluster.local_values import MIB, ValueLimits
+from agent.cluster.local_values import MIB, LocalValues, ValueLimits
 from agent.cluster.value_replication import UNKNOWN_CAUSE, Values
 from agent.errors import Refusal
+from agent.runtable import levels
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
 from agent.runtable.rows.model import Kept
 from agent.store.errors import BlobMissing, ValueGone
@@ -19,7 +20,7 @@ from agent.store.value_eviction import Demand, Needs, demands, evicted
 from agent.store.values import ValueStore
 from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of
 from tests.cluster.replicas import cluster
-from tests.runtable.builders import START_MS
+from tests.runtable.builders import START_MS, table_at
 from tests.small_disk import fill, small_disk
 from tests.virtual_time import in_virtual_time
 from tests.waiting import async_until
@@ -208,3 +209,45 @@ async def test_an_agent_without_room_hands_its_value_to_the_others_and_waits_for
         await small.spread(held := await storing)
         assert [held in values.local.stored for values in (small, *others)] == [False, True, True]
         assert await read(small, held) == LARGE
+
+
+@in_virtual_time
+async def test_a_mixed_cluster_writes_sha256_and_later_copies_keep_it(tmp_path):
+    async with cluster(tmp_path) as one:
+        mixed = Row(table=table_at(levels.VALUE_CRC - 1))
+        local = LocalValues(ValueStore(one.members[1].directory / "values"), (), mixed, ValueLimits())
+        old = await put(Row(local=local), "old", b"123456789")
+        assert old.pieces == (hashlib.sha256(b"123456789").hexdigest(),)
+
+        first, second, _third = map(values_of, one.up)
+        await first.spread(old)
+        await async_until(lambda: second.local.stored == [old])
+        assert await read(second, old) == b"123456789"
+        assert (await put(first, "new", b"123456789")).pieces == ("e3069283",)  # the check value of CRC-32C
+        file_of(one.members[1], old).write_bytes(b"123456780")
+        assert await first.local.piece(old, 0) is None
+
+
+@in_virtual_time
+async def test_a_linked_file_is_still_searched_and_checked(tmp_path):
+    def read_range(offset, size):
+        return LARGE[offset : offset + size]
+
+    def find_secret(_offset, _size):
+        raise ValueGone("a secret")
+
+    written = tmp_path / "value"
+    written.write_bytes(LARGE)
+    async with cluster(tmp_path, 1) as one:
+        values = values_of(one.members[1])
+        with pytest.raises(ValueGone, match="a secret"):
+            await values.store(held_of("a", len(LARGE)), find_secret, lambda: written.open("rb"))
+        assert written.stat().st_nlink == 1
+
+        held = await values.store(held_of("b", len(LARGE)), read_range, lambda: written.open("rb"))
+        assert written.samefile(file_of(one.members[1], held))
+        assert await read(values, held) == LARGE
+        written.chmod(0o600)
+        written.write_bytes(LARGE[::-1])
+        with pytest.raises(ValueGone, match="damaged"):
+            await read(values, held)

@@ -33,7 +33,7 @@ def collected(attempt, value, secrets=()):
 
 
 def stored(large):
-    async def store(held, read):
+    async def store(held, read, _opener):
         got.extend([read(at, PIECE_BYTES) for at in range(0, held.size, PIECE_BYTES)])
         return held
 
