@@ -19,6 +19,8 @@ from agent.util.files import open_if, remove_tree, write_all
 from prime._contract import COPY_FOLDER, PLUGIN_FOLDER, VALUES_FOLDER
 
 PIECE_BYTES: Final = 256 * 1024
+_SECRET_FILE: Final = ".secret"  # noqa: S105  a name
+_PYTHON_START: Final = "programs/python_start.py"  # also in a project's copy of the plugin
 _PARENTS: Final = threading.Lock()  # a removal must not take the empty parent that a new attempt has just found
 
 
@@ -28,13 +30,14 @@ class AttemptFolder:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
 
-    def fill(self, compiled: Compiled, *, closed: bool = False) -> None:
+    def fill(self, compiled: Compiled, *, is_local: bool = False) -> None:
         """Write `in/`: the files, and `.env` and `.secret` as Optimus' images expect them.
 
         All files may hold secrets, but an image may run as any user, so every user can read them. The directory above
         is open to the agent's user only.
 
-        closed: close the directory itself, for a local task. The user of an earlier attempt can pass the one above.
+        is_local: the task is a process on this host. The directory itself is closed then, because the user of an
+        earlier attempt can pass the one above.
         """
         if self.directory.exists() and self.directory.lstat().st_uid != os.geteuid():  # of a start on a full disk
             remove_tree(self.directory)
@@ -43,7 +46,7 @@ class AttemptFolder:
             self.directory.mkdir(mode=0o700, exist_ok=True)
         into = self.directory / "in"
         out = self.directory / "out"
-        own_mode = 0o700 if closed else 0o755
+        own_mode = 0o700 if is_local else 0o755
         for folder, mode in ((self.directory, own_mode), (into, 0o755), (out, 0o777)):
             folder.mkdir(exist_ok=True)
             folder.chmod(mode)  # independent of the agent's umask
@@ -60,7 +63,18 @@ class AttemptFolder:
         if compiled.script:
             _write_new(into / SCRIPT_FILE, compiled.script, 0o755)
         _write_new(into / ".env", shell_lines(compiled.environment).encode(), 0o644)
-        _write_new(into / ".secret", shell_lines(compiled.secrets).encode(), 0o644)
+        self._write_secrets(compiled, is_local=is_local)
+
+    def _write_secrets(self, compiled: Compiled, *, is_local: bool) -> None:
+        """Write `in/.secret`. A local Python task works in `in/` and may pack that folder, so it gets only a link."""
+        file = self.directory / "in" / _SECRET_FILE
+        is_local_python = is_local and _PYTHON_START in compiled.programs
+        if is_local_python and compiled.secrets:
+            link = file
+            file = self.directory.absolute() / _SECRET_FILE
+            link.unlink(missing_ok=True)
+            link.symlink_to(file)
+        _write_new(file, shell_lines(compiled.secrets).encode(), 0o644)
 
     def unpack(self, entry: str, archive: Iterable[bytes], assets: Collection[str]) -> None:
         """Write the files of an entry of `files` into `in/`, after `fill`. Blocks; raises ArchiveError, OSError.
@@ -103,6 +117,7 @@ class AttemptFolder:
         if not self.directory.is_symlink():
             remove_tree(self.directory / "in")
             remove_tree(self.directory / COPY_FOLDER)
+            remove_tree(self.directory / _SECRET_FILE)
 
     def remove(self, root: Path) -> None:
         """Remove the directory, and the directories of its run that are empty then, below `root`.

@@ -245,13 +245,14 @@ class Preparer:
             raise OSError(errno.ENOSPC, "too little space to start an attempt", str(data))
         attempt.rendered_blobs = self._renderer.store(masked)
         attempt.compiled = attempt.rendered_blobs[-1]
+        attempt.reads_secrets = masked.reads_secrets
         if isinstance(compiled, Exception):
             raise compiled
         bundle = self._renderer.bundle(run.bundle)
         attempt.masked = self._to_mask(attempt, compiled.secret_values) if attempt.masks else ()
         attempt.masked_note = note_of(attempt.masked, self._renderer.keyring, attempt.name)
         spec = self._spec(attempt, run, bundle, compiled)
-        AttemptFolder(spec.directory).fill(compiled, closed=attempt.executor == "process")
+        AttemptFolder(spec.directory).fill(compiled, is_local=attempt.executor == "process")
         if spec.workspace is not None and attempt.workspace is None:
             spec.workspace.mkdir(exist_ok=True)
             spec.workspace.chmod(0o777)
@@ -300,6 +301,8 @@ class Preparer:
         current = {**current, **known}
         collect_ = partial(_collect_and_scrub, self._settings.attempts, self._directory_of(attempt), attempt.fetched)
         attempt.scrubbed = True
+        if not attempt.reads_secrets:
+            return await asyncio.to_thread(collect_, tuple)
         try:
             return await asyncio.to_thread(collect_, _require_secrets)
         except _SecretsNeeded:  # there are outputs that may contain a secret

@@ -323,3 +323,15 @@ def test_a_shell_reads_back_what_was_quoted() -> None:
     script = shell_lines(values) + 'printf "%s\\0" "$A" "$B" "$C" "$D" "$E"'
     done = subprocess.run(["sh", "-c", script], capture_output=True, check=True)
     assert done.stdout.decode().split("\0")[:-1] == list(values.values())
+
+
+@pytest.mark.parametrize("is_local", [True, False])
+def test_p8_the_folder_of_a_local_python_task_has_only_a_link_to_its_secrets(tmp_path: Path, is_local: bool) -> None:
+    attempt = AttemptFolder(tmp_path / "1")
+    for _ in range(2):  # as after a start on a full disk
+        attempt.fill(replace(compiled({}), programs={"programs/python_start.py": b""}), is_local=is_local)
+    file = attempt.directory / "in" / ".secret"
+    assert SECRET in file.read_text()
+    assert file.resolve().parent == (attempt.directory if is_local else file.parent)
+    attempt.scrub()
+    assert [path.name for path in attempt.directory.iterdir()] == ["out"]

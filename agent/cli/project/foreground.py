@@ -76,7 +76,7 @@ def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
     start = launch(execution.bundle, compiled.instance, config, executor, compiled.secrets)
     with _closed_folder() as root:
         folder = AttemptFolder(root / "job")
-        folder.fill(compiled)
+        folder.fill(compiled, is_local=not execution.in_container)
         for entry, archive in execution.archives.items():
             folder.unpack(entry, [archive], compiled.files)
         for number, pieces in enumerate(execution.values):
