@@ -13,7 +13,7 @@ import re
 import sys
 import traceback
 from collections.abc import Collection, Iterator
-from functools import cache
+from functools import cache, partial
 from importlib.machinery import SourceFileLoader
 from pathlib import Path
 from types import FrameType, ModuleType
@@ -22,6 +22,7 @@ from typing import Any, Final
 import prime
 from prime._contract import CALL, IMPORTS, call_head
 from prime._leading import LeadingImports, imported_by
+from prime._skips import can_skip
 from prime._sources import Sources
 from prime._specs import lacking, plain, spec_of
 
@@ -164,6 +165,7 @@ def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
         raise TypeError("assets: expected texts by their paths")
     modules = calls.modules if calls is not None else []
     code = {path.as_posix(): entry for module in modules for path, entry in _entries(module, namespaces).items()}
+    has_steps = calls is not None and len(spec.get("steps", ())) > 1
     return {
         "line": job.line,
         "spec": json.loads(json.dumps(spec, allow_nan=False, default=plain)),
@@ -174,6 +176,7 @@ def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
         "lacks": lacking(job),
         "timezone": str(job.keys.get("timezone", "")),
         "has_run": calls is None or calls.has_run,
+        "skips_after_steps": has_steps and can_skip(job.function, partial(_inside, Path.cwd())),
         "warnings": calls.warnings if calls is not None else [],
     }
 

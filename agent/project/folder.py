@@ -108,6 +108,8 @@ class Folder(Reader):
         dags: the result of each namespace's DAG files, once they are read.
         dag_importing: imports them; None = a child process does, without secrets.
         importer: runs the jobs files and DAG files; None = they are left out.
+        imports_at_once: its jobs files are imported on all cores. They can get in each other's way and lose jobs, so
+            this is not for commands that change a cluster, or for their plans.
         inherits_windows: false = its jobs in Python lack what they take from the job in `after`.
         listings: what dbt has listed, or the error, by the hash of its config and files (`dbt_listing.py`).
     """
@@ -122,6 +124,7 @@ class Folder(Reader):
     program_files: list[Path] = field(default_factory=list)
     unread: list[str] = field(default_factory=list)
     reads_assets: bool = True
+    imports_at_once: bool = False
     inherits_windows: bool = True
     dags: dict[str, DagFolder] = field(default_factory=dict, repr=False, compare=False)
     dag_importing: Importing | None = field(default=None, repr=False, compare=False)
@@ -166,7 +169,7 @@ class Folder(Reader):
         for name, base in bases.items():
             others = frozenset(str(other) for other in bases.values() if other != base)
             files[name] = self._job_files(base, others, below and below.resolve())
-        if chosen is None:
+        if chosen is None and self.imports_at_once:
             self._read_ahead(Path(path) for found in files.values() for path, _ in found if path.endswith(".py"))
         for name, base in bases.items():
             yield from self._jobs_in(name, base, files[name], chosen)

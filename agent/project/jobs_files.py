@@ -50,6 +50,7 @@ class Defined:
         lacks: what it takes from the job in `after` (`followers.py`): "window" and "time zone".
         timezone: its keyword of that name.
         has_run: whether its tasks may read their window.
+        skips_after_steps: whether it has steps, and its own function can raise `prime.Skip`.
     """
 
     path: str
@@ -63,6 +64,7 @@ class Defined:
     lacks: tuple[str, ...] = ()
     timezone: str = ""
     has_run: bool = True
+    skips_after_steps: bool = False
 
 
 @dataclass(slots=True)
@@ -116,6 +118,7 @@ class Importer:
         self._packer = packer
         self.kept = kept
         self._ahead: dict[object, Found | None] = {}  # by `_key`
+        self._accepts_concurrent = False
         self._installing = threading.Lock()
         self._pythons: dict[tuple[str, ...], list[str]] = {}
         self.results: dict[str, Imported] = {}
@@ -125,7 +128,9 @@ class Importer:
         """Import jobs files on all cores, for `load`. texts: by the name of the file. Raises nothing.
 
         `load` repeats an import that has failed, because two files can get in each other's way, as with a DuckDB file.
+        A file can also define too few jobs without an error, as when it reads a cache that another one is writing.
         """
+        self._accepts_concurrent = True
         pending: list[tuple[object, str, _Packages]] = []
         for file, text in texts.items():
             with suppress(*_FAILURES):
@@ -138,6 +143,7 @@ class Importer:
         def run(key: object, file: str, packages: _Packages) -> None:
             with suppress(*_FAILURES):
                 found = self._import(file, packages, namespaces)
+                found.was_concurrent = True
                 self._ahead[key] = None if found.result["errors"] else found
 
         with ThreadPoolExecutor(_cores()) as pool:
@@ -146,7 +152,10 @@ class Importer:
     def _known(self, key: object) -> Found | None:
         if key not in self._ahead and self.kept is not None:
             self._ahead[key] = self.kept.get(key)
-        return self._ahead.get(key)
+        found = self._ahead.get(key)
+        if found is not None and found.was_concurrent and not self._accepts_concurrent:
+            return None  # `prime dev` must not apply what `job exec` has kept of such an import
+        return found
 
     def _import(self, file: str, packages: _Packages, namespaces: Sequence[str]) -> Found:
         if "." in file.removesuffix(".py"):
@@ -397,4 +406,5 @@ def _defined(file: str, job: dict[str, Any], packages: _Packages) -> Defined:
         lacks=tuple(job["lacks"]),
         timezone=job["timezone"],
         has_run=job["has_run"],
+        skips_after_steps=job["skips_after_steps"],
     )

@@ -34,12 +34,14 @@ class Found:
         begin_ns: the time at which its import began.
         importable: the modules that a task can import, each with the hashes of the task's files.
         state: the hash of the state of the result's sources; "" until it is kept.
+        was_concurrent: whether other files were imported at the same time.
     """
 
     result: dict[str, Any]
     begin_ns: int
     importable: list[str] = field(default_factory=list)
     state: str = ""
+    was_concurrent: bool = False
 
 
 class KeptImports:

@@ -31,10 +31,11 @@ def define(folder: Path, name: str, code: str = "text = ''", job: str = "") -> N
     write(folder, {f"jobs/{name}_jobs.py": f"import os, prime\n{note}\n{code}\n{function}"})
 
 
-def read(folder: Path, *named: str, keeps: bool = True) -> tuple[str, list[str]]:
+def read(folder: Path, *named: str, keeps: bool = True, at_once: bool = False) -> tuple[str, list[str]]:
     """Return the names of the files that a command imports, and the descriptions of the jobs."""
     folder.with_name("imported").write_text("")
     project = load_folder(folder)
+    project.imports_at_once = at_once
     if keeps:
         project.keep_imports(named)
     texts = [job.file.parsed.job.description for job in project.jobs()]
@@ -117,7 +118,14 @@ except OSError:
 while not os.path.exists('../met'): time.sleep(0.02)"""
     for name in "ab":
         define(folder, name, code)
-    assert read(folder, keeps=False) in (("aab", ["None"] * 2), ("abb", ["None"] * 2))
+    assert read(folder, keeps=False, at_once=True) in (("aab", ["None"] * 2), ("abb", ["None"] * 2))
+
+
+def test_a_command_that_changes_the_cluster_takes_no_result_of_imports_that_ran_at_once(folder: Path) -> None:
+    for name in "ab":
+        define(folder, name)
+    imported = [read(folder, at_once=at_once)[0] for at_once in (True, True, False, False, True)]
+    assert imported == ["ab", "", "ab", "", ""]
 
 
 @pytest.mark.system

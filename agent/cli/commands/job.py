@@ -487,6 +487,7 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
     from agent.testing.case_files import SUFFIX, read_tests
 
     folder = in_environment(load_folder(where))
+    folder.imports_at_once = True
     if secrets:
         from agent.cli.commands.catalog import secrets_in
         from agent.project.airflow.imports import Imported

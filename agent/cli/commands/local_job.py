@@ -95,6 +95,7 @@ def find(name: str, *, keeps_imports: bool = False) -> tuple[Folder, FolderJob, 
     folder = in_environment(load_folder(Path()))
     if folder.project is None:
         folder = open_folder()  # exits with the reason
+    folder.imports_at_once = True
     if keeps_imports:
         folder.keep_imports([name])
     try:

@@ -97,6 +97,7 @@ def test(
 
     folder = _folder_of(what)
     place = _environment(folder, environment or environment_name())
+    folder.imports_at_once = not place.host
     folder.keep_imports(what)
     chosen = _select(folder, Selection(what, text, level == "render"), changed_since)
     if place.host and not listing and running(place, chosen.cases):

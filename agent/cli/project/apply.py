@@ -34,6 +34,7 @@ def apply_jobs(client: api.Client, selection: Selection, *, move: bool = False) 
     move: let them come from other namespaces.
     """
     from agent.cli.project.plugin_files import refuse_unapplied
+    from agent.cli.project.skip_warnings import skip_warnings
 
     folder = selection.folder
     jobs = selection.jobs
@@ -50,6 +51,9 @@ def apply_jobs(client: api.Client, selection: Selection, *, move: bool = False) 
                 raise _with_advice(whole, client, folder, selection.changed) from error
             progress.done += len(batch)
     _add_input_warnings(responses, selection)
+    if responses:
+        last = responses[-1]
+        last["warnings"] += map(problem_view, skip_warnings(client, selection, last["index"]))
     return responses
 
 
