@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass, field
-from datetime import date
 
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataWindows
@@ -27,21 +26,22 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
     assert days is not None
     if days.first > days.last:
         raise Refusal("invalid", f"the first day {days.first} is after the last day {days.last}", 422)
-    selection = Selection(excepted={*choice.called(table, readable, choice.excepted)}, reach=reach)
+    excepted = set(choice.called(table, readable, choice.excepted))
+    selection = Selection(excepted=excepted, reach=reach)
     ticks = _DayTicks(days, now_ms)
     async for key in in_slices(choice.with_excepted(table, readable, reach)):
-        if "/".join(key) in table.rows.records:
-            try:
-                selection.times[key] = ticks.of(key, DataWindows.of(await catalog.timing(*key)))
-            except ValueError as error:
-                if key in selection.excepted:
-                    continue
+        has_schedule = "/".join(key) in table.rows.records
+        if not has_schedule:
+            if choice.jobs:
+                ticks.note(key, "these jobs have no schedule; run them with `prime job run`")
+            continue
+        try:
+            windows = DataWindows.of(await catalog.timing(*key))
+            selection.times[key] = ticks.of(key, windows)
+        except ValueError as error:
+            if key not in excepted:
                 raise Refusal("invalid", f"the window of {key[1]}: {error}; leave it out with --except", 422) from error
-        elif choice.jobs:
-            ticks.lacking["these jobs have no schedule; run them with `prime job run`"].append(key)
-    for what, keys in ticks.lacking.items():
-        if names := [name for project, name in keys if (project, name) not in selection.excepted]:
-            selection.notes.append(f"{what}: {listed(names)}")
+    selection.notes = ticks.notes(excepted)
     return selection
 
 
@@ -55,29 +55,65 @@ class _DayTicks:
 
     def of(self, key: JobKey, windows: DataWindows) -> Times:
         """Return the due ticks with data of the days. Of a job that needs only its latest tick, return that one."""
-        timeline = windows.timeline
-        if windows.bundle.job.state:
-            self.lacking[f"a job with state is left out, because {why_not_repeated('JOB')}"].append(key)
+        bundle = windows.bundle
+        if bundle.job.state:
+            self.note(key, f"a job with state is left out, because {why_not_repeated('JOB')}")
             return []
-        if windows.latest and not needed_ticks(windows.bundle.job, windows.bundle.preset).dated:
-            latest_ms = timeline.latest_ms(self.now_ms)
-            if latest_ms is None:
-                self.lacking["no tick is due yet"].append(key)
-            return [] if latest_ms is None else [(latest_ms, latest_ms)]
+        if windows.latest and not needed_ticks(bundle.job, bundle.preset).dated:
+            return self._newest_due(key, windows)
         start_ms, end_ms = windows.period(self.days.first, self.days.last)
-        first_ms = timeline.next_ms(-1)
-        last_ms = timeline.latest_ms(self.now_ms)
-        if first_ms is not None and _begins_later(windows, first_ms, start_ms, self.days.first):
-            what = f"the days before {windows.days(first_ms)[0]} have no ticks; set an earlier schedule.start_date"
-            self.lacking[what].append(key)
-        next_ms = timeline.next_ms(self.now_ms)
-        if next_ms is not None and windows.at(next_ms)[0] < end_ms:
-            self.lacking[f"the ticks with the data from {windows.days(next_ms)[0]} on are not due yet"].append(key)
-        elif next_ms is None and last_ms is not None and windows.days(last_ms)[1] < self.days.last:
-            self.lacking[f"the days after {windows.days(last_ms)[1]} have no ticks, as the schedule ends"].append(key)
-        return list(filter(None, [windows.overlapping(start_ms, end_ms, self.now_ms)]))
+        self._note_early_days(key, windows, start_ms)
+        self._note_late_days(key, windows, end_ms)
+        period = windows.overlapping(start_ms, end_ms, self.now_ms)
+        return [period] if period else []
 
+    def note(self, key: JobKey, reason: str) -> None:
+        """Record why the backfill cannot load all of its days for a job."""
+        self.lacking[reason].append(key)
 
-def _begins_later(windows: DataWindows, first_ms: int, start_ms: int, day: date) -> bool:
-    """Return whether the first tick of a job lacks data from the start of a day."""
-    return windows.at(first_ms)[0] > start_ms if windows.has_length else windows.days(first_ms)[0] > day
+    def notes(self, excepted: set[JobKey]) -> list[str]:
+        """Return one sentence for each recorded reason, with its jobs. Excepted jobs are not mentioned."""
+        notes = []
+        for reason, keys in self.lacking.items():
+            names = [key[1] for key in keys if key not in excepted]
+            if names:
+                notes.append(f"{reason}: {listed(names)}")
+        return notes
+
+    def _newest_due(self, key: JobKey, windows: DataWindows) -> Times:
+        """Return the newest due tick of a job as a period, whichever days it has."""
+        tick_ms = windows.timeline.latest_ms(self.now_ms)
+        if tick_ms is None:
+            self.note(key, "no tick is due yet")
+            return []
+        return [(tick_ms, tick_ms)]
+
+    def _note_early_days(self, key: JobKey, windows: DataWindows, start_ms: int) -> None:
+        """Note if the backfill begins before a job's data: it asks for March 1, and the first tick has March 3."""
+        first_ms = windows.timeline.next_ms(-1)
+        if first_ms is None:
+            return
+        first_day, _last_day = windows.days(first_ms)
+        if windows.has_length:
+            data_start_ms, _data_end_ms = windows.at(first_ms)
+            begins_later = data_start_ms > start_ms
+        else:
+            begins_later = first_day > self.days.first
+        if begins_later:
+            self.note(key, f"the days before {first_day} have no ticks; set an earlier schedule.start_date")
+
+    def _note_late_days(self, key: JobKey, windows: DataWindows, end_ms: int) -> None:
+        """Note if the backfill ends after a job's data: it asks for today, which is due tomorrow or never."""
+        next_ms = windows.timeline.next_ms(self.now_ms)
+        if next_ms is not None:
+            data_start_ms, _data_end_ms = windows.at(next_ms)
+            if data_start_ms < end_ms:
+                next_day, _last_day = windows.days(next_ms)
+                self.note(key, f"the ticks with the data from {next_day} on are not due yet")
+            return
+        last_ms = windows.timeline.latest_ms(self.now_ms)
+        if last_ms is None:
+            return
+        _first_day, last_day = windows.days(last_ms)
+        if last_day < self.days.last:
+            self.note(key, f"the days after {last_day} have no ticks, as the schedule ends")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from agent.jobspec.reads import Read
 from agent.leader.repairs.goal_ticks import TickInputs
 from agent.lineage import job_links
 from agent.runtable.indexes.dependencies import JobKey
@@ -14,49 +15,79 @@ from agent.runtable.runs.tick_waits import is_to_come
 from agent.runtable.ticks.tick_data import awaited
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.problems.open_ticks import OpenTickFinder
-from agent.service.repair.plan import PlannedTick, RepairPlan
+from agent.service.repair.plan import PlannedJob, PlannedTick, RepairPlan
 
 HELD_UP: Final = UNDER_WAY | {TickState.BLOCKED, TickState.UPSTREAM_FAILED, TickState.FOLLOWED_FAILED, TickState.STALE}
 """The states of open ticks that have not failed by themselves."""
 
 
-def tick_for_readers(finder: OpenTickFinder, key: JobKey, *, repeats: bool) -> int | None:
-    """Return the newest due tick of an enabled build, if no schedule runs it. repeats: also if it has had a run."""
+def tick_for_readers(finder: OpenTickFinder, key: JobKey, *, also_after_run: bool) -> int | None:
+    """Return the newest due tick of a build, which a plan can run for the build's readers.
+
+    The result is None if the job is no enabled build, or if its schedule is about to run that tick.
+    also_after_run: return the tick even if it has had a run.
+    """
     table = finder.table
-    text = "/".join(key)
-    if not (job_links.may_be_build(table, key) and table.rows.schedules[text].runs):
+    path = "/".join(key)
+    if not job_links.may_be_build(table, key) or not table.rows.schedules[path].runs:
         return None
-    tick_ms = finder.timelines.of(text).latest_ms(finder.now_ms)
+    tick_ms = finder.timelines.of(path).latest_ms(finder.now_ms)
     if tick_ms is None or is_to_come(table, *key, tick_ms):
         return None
-    return tick_ms if repeats or state_of(table, *key, tick_ms) in {TickState.NONE, TickState.DISABLED} else None
+    if also_after_run or state_of(table, *key, tick_ms) in {TickState.NONE, TickState.DISABLED}:
+        return tick_ms
+    return None
+
+
+def planned_builds(plan: RepairPlan, above: TickInputs) -> list[PlannedTick]:
+    """Return for each build that a tick reads the last tick of the plan that writes it."""
+    builds = []
+    for read in above.reads:
+        job = plan.jobs.get(read.job)
+        if job is not None and job.writing and job.key in above.reader.builds:
+            builds.append(job.writing[-1])
+    return builds
 
 
 def planned_inputs(
-    plan: RepairPlan, above: TickInputs, own: Sequence[GatePlan], *, reads_all: bool
-) -> tuple[list[PlannedTick], list[PlannedTick]]:
-    """Return `PlannedTick.inputs` and `builds` of a tick.
+    plan: RepairPlan, above: TickInputs, own_past: Sequence[GatePlan], *, reads_all: bool
+) -> list[PlannedTick]:
+    """Return the ticks of a plan that a tick waits for or reads.
 
     Args:
-        own: the earlier ticks of its job on which it builds.
-        reads_all: it reads all earlier ticks. The last one that runs stands for them.
+        plan: it has the jobs above the tick already.
+        above: what the tick takes from upstream jobs.
+        own_past: the earlier ticks of its own job on which it builds.
+        reads_all: it reads all earlier ticks of its upstream jobs. The last one that runs stands for them.
     """
-    inputs = [found for each in (*above.ticks(), *awaited(own)) if (found := plan.find(*each))]
-    builds: list[PlannedTick] = []
+    found = [plan.find(*tick) for tick in (*above.ticks(), *awaited(own_past))]
     for read in above.reads:
         job = plan.jobs.get(read.job)
         if job is None:
             continue
-        if read.job in above.reader.builds:
-            builds += job.writing[-1:]
-            last = job.writing[-1] if job.writing else job.ticks[max(job.ticks)]
-            if last.tick_ms <= read.until_ms if reads_all else _is_awaited(last, read.ticks):
-                inputs.append(last)
+        if job.key in above.reader.builds:
+            found.append(_input_from_build(job, read, reads_all=reads_all))
         elif reads_all:
-            inputs += [tick for tick in job.writing if tick.tick_ms <= read.until_ms][-1:]
-    return inputs, builds
+            found.append(_last_written(job, read.until_ms))
+    return [tick for tick in found if tick is not None]
 
 
-def _is_awaited(build: PlannedTick, ticks: Sequence[int]) -> bool:
-    """Return whether a build's tick is among these. A success that runs again for its sources concerns no reader."""
-    return build.state is not TickState.STALE and build.tick_ms in ticks
+def _input_from_build(build: PlannedJob, read: Read, *, reads_all: bool) -> PlannedTick | None:
+    """Return the last planned tick of a build, if it counts as an input of one reader's tick.
+
+    The failed build of March 5 is an input of the report of March 5, which waits for it. A successful build that runs
+    again for a late load of March 3 is not: it outdates only readers of all earlier days (`reads_all`).
+    """
+    last = build.writing[-1] if build.writing else build.ticks[max(build.ticks)]
+    if reads_all:
+        return last if last.tick_ms <= read.until_ms else None
+    is_awaited = last.state is not TickState.STALE and last.tick_ms in read.ticks
+    return last if is_awaited else None
+
+
+def _last_written(job: PlannedJob, until_ms: int) -> PlannedTick | None:
+    """Return the last planned tick of a job up to a time whose task runs."""
+    for tick in reversed(job.writing):
+        if tick.tick_ms <= until_ms:
+            return tick
+    return None

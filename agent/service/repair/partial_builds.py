@@ -1,27 +1,36 @@
-"""Which nodes the repair of a failed dbt run builds. If in doubt, it builds all (docs/design/dbt.md)."""
+"""Whether the repair of a failed dbt run may skip finished models. If in doubt, it builds all (docs/design/dbt.md)."""
 
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.tables import dbt_models
-from agent.jobspec.tables.dbt_models import Graph, Model, Node
+from agent.jobspec.tables.dbt_models import Graph
+from agent.leader.repairs.goal_ticks import TickInputs
 from agent.rendering.renderer import encrypted_secrets
-from agent.runtable.rows.model import Instance, Run
+from agent.runtable.commands import KeptInstance
+from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import INSTANCE_UNSUCCESSFUL, Instance, InstancePlan, InstanceState, Reason, Run
 from agent.service.context import Context
 from agent.service.file_changes import Comparison
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
+from agent.service.repair.dbt_nodes import nodes_to_run
+from agent.service.repair.job_edits import changed_assets, has_same_work
+from agent.service.repair.kept_work import ONLY_WAIT, tasks_in, with_later
+from agent.service.repair.new_input import has_new_input
 from agent.service.tables.listings import Listings
 from agent.service.tables.model_results import Outcome, Outcomes, Results
+from agent.store.errors import BlobError
 from agent.store.history.listing import RunFilter
-from prime._dbt_contract import ABSENT, DONE, ERROR, FAILED, KEPT, RESULTS, SELECT
+from prime._dbt_contract import ABSENT, KEPT, RESULTS, SELECT
 
 RUNS_MAX: Final = 50  # P12: since the failed one
 
@@ -44,44 +53,21 @@ class Rebuild(NamedTuple):
     outputs: bytes = b""
 
 
-def nodes_to_run(old: Graph, new: Graph, state: Callable[[Model | Node], str], touched: Collection[str]) -> set[str]:
-    """Return the ids of the nodes of a new listing that a repair runs.
+class NewRun(NamedTuple):
+    """The run that a repair would create.
 
-    state: returns the letter of a node in the failed run. touched: the nodes that a selection has run since.
+    Attributes:
+        plans: its instances.
+        kept: those that it takes from the earlier run.
+        above: what it takes from upstream jobs.
+        own_past: the earlier ticks of its own job on which it builds.
     """
-    before = {one.id: one for one in _nodes(old)}
-    above = dict[str, list[str]]()
-    below = defaultdict[str, list[str]](list)
-    for model in new.models:
-        above[model.table.lower()] = _inputs(model)
-        for table in _inputs(model):
-            below[table].append(model.table.lower())
 
-    def is_due(node: Model | Node) -> bool:
-        is_same = node.id in before and before[node.id].checksum == node.checksum
-        return not is_same or state(node) not in DONE or node.id in touched
-
-    failed = (one for one in old.tests if one.id.startswith("test.") and state(one) in (FAILED, ERROR))
-    corrected = _reached((table for test in failed for table in _inputs(test)), above)
-    tables = _reached((*corrected, *(one.table.lower() for one in new.models if is_due(one))), below)
-    tests = (one.id for one in new.tests if is_due(one) or not tables.isdisjoint(_inputs(one)))
-    return {*(one.id for one in new.models if one.table.lower() in tables), *tests}
-
-
-def _nodes(graph: Graph) -> Sequence[Model | Node]:
-    return (*graph.models, *graph.tests)
-
-
-def _inputs(node: Model | Node) -> list[str]:
-    return [table.lower() for table in (*node.reads, *node.after)]
-
-
-def _reached(starts: Iterable[str], links: Mapping[str, Sequence[str]]) -> set[str]:
-    line = [*(found := {*starts})]
-    for table in line:  # grows in the loop
-        line += (more := {*links.get(table, ())} - found)
-        found |= more
-    return found
+    bundle: Bundle
+    plans: Sequence[InstancePlan]
+    kept: Sequence[KeptInstance]
+    above: TickInputs
+    own_past: Sequence[GatePlan]
 
 
 class PartialBuilds:
@@ -94,79 +80,159 @@ class PartialBuilds:
         self._listings = Listings(context, catalog)
         self._outcomes = Outcomes(context, self._listings)
 
-    async def of(self, run: Run, failed: Instance, old: Bundle, new: Bundle, doubt: str) -> Rebuild:
-        """Return what a run of a new bundle builds. Raises BlobError, Refusal, ValueError.
+    async def of(self, run: Run, new: NewRun, doubt: str = "") -> Rebuild | None:
+        """Return which models the repair of a run builds, or None unless dbt has failed in that run.
 
-        doubt: a reason to build all, such as another config or a new input; "" = the caller has none.
+        doubt: the caller's reason to build all models, if it has one.
         """
+        tasks = _dbt_tasks(run, new.bundle)
+        failed = [task for task in tasks if task.state in INSTANCE_UNSUCCESSFUL and task.current]
+        if not failed or not dbt_models.assets_of(new.bundle.job, new.bundle.assets):
+            return None
         try:
-            if not doubt:
-                return await self._partial(run, failed, old, new)
-        except _InDoubt as reason:
-            doubt = str(reason)
-        return Rebuild(f"builds all {len((await self._listings.of_bundle(new)).of)} models, because {doubt}")
+            return await self._some_or_all(run, failed[0], new, doubt)
+        except (BlobError, Refusal, ValueError):  # nothing shows that its work is still valid
+            return Rebuild("builds all models, because its run cannot be read")
 
-    async def _partial(self, run: Run, failed: Instance, old: Bundle, new: Bundle) -> Rebuild:
+    async def _some_or_all(self, run: Run, failed: Instance, new: NewRun, doubt: str) -> Rebuild:
+        """Return a build of only the remaining models, or of all models with the first doubt that forbids less."""
+        old = bundles.decode(await self._context.load(run.bundle))
+        if not doubt:
+            try:
+                self._check_run(run, failed, old, new)
+                return await self._remaining(run, failed, old, new.bundle)
+            except _InDoubt as reason:
+                doubt = str(reason)
+        listing = await self._listings.of_bundle(new.bundle)
+        return Rebuild(f"builds all {len(listing.of)} models, because {doubt}")
+
+    def _check_run(self, run: Run, failed: Instance, old: Bundle, new: NewRun) -> None:
+        """Raise _InDoubt unless the new dbt task has the same input, config and surroundings as the failed one."""
+        table = self._context.replica.table
+        job = new.bundle.job
+        if len(_dbt_tasks(run, new.bundle)) > 1 or len(dbt_models.asking_tasks(job)) > 1:
+            raise _InDoubt("several steps or items run dbt")
+        if failed.reason is Reason.MARKED:
+            raise _InDoubt("its run was marked")
+        if has_new_input(table, run, new.above, new.own_past, began=failed.read_index):
+            raise _InDoubt("an input has changed")
+        if old.job.revision != job.revision:
+            raise _InDoubt("the job has a new revision")
+        if not has_same_work(old, new.bundle, failed.plan.in_job):
+            raise _InDoubt("its config or its variables have changed")
+        if _follows_repeated_work(failed.plan.name, new):
+            raise _InDoubt("a step or a hook before it runs again")
+        if run.workspace is not None:
+            raise _InDoubt("it has a workspace")
+
+    async def _remaining(self, run: Run, failed: Instance, old: Bundle, new: Bundle) -> Rebuild:
+        """Return a build that skips the models which are still right. Raises _InDoubt if prime cannot tell which."""
         outcome = await self._outcomes.of(run, failed.left)
         if outcome is None or not outcome.results.resumable:
             raise _InDoubt("its run has left no results that a retry could rely on")
-        before, now = [(await self._listings.of_bundle(bundle)).graph for bundle in (old, new)]
-        if not all(one.checksum for graph in (before, now) for one in graph.models):
+        old_graph = (await self._listings.of_bundle(old)).graph
+        new_graph = (await self._listings.of_bundle(new)).graph
+        if not all(model.checksum for model in (*old_graph.models, *new_graph.models)):
             raise _InDoubt("prime cannot compare the files of its project")
-        if old.files == new.files and run.repeats and KEPT in outcome.results.states:
+        was_partial_repair = run.repeats and KEPT in outcome.results.states
+        if was_partial_repair and old.files == new.files:
             raise _InDoubt("a repair of only some models has failed, and no file has changed since")
-        began_ms = min(one.assigned_at_ms for one in failed.current)
-        touched = await self._touched(run, began_ms)
-        await self._check_files(old, new, {*before.files, *now.files})
+        began_ms = min(attempt.assigned_at_ms for attempt in failed.current)
+        touched = await self._nodes_run_since(run, began_ms)
+        await self._check_files(old, new, {*old_graph.files, *new_graph.files})
         await self._check_secrets(new, began_ms)
-        return await asyncio.to_thread(_remainder, failed, before, now, outcome, touched)
+        return await asyncio.to_thread(_partial_rebuild, failed, old_graph, new_graph, outcome, touched)
 
     async def _check_files(self, old: Bundle, new: Bundle, of_nodes: Collection[str]) -> None:
+        """Raise _InDoubt if a file has changed that belongs to no single model or test, such as a macro."""
         changes = await Comparison(self._catalog.archives).changes(old.files or {}, new.files or {})
         paths = {change.path for change in changes if change.path not in of_nodes}
-        paths |= {path for path, _digest in old.assets.items() ^ new.assets.items() if path not in dbt_models.ASSETS}
+        paths |= changed_assets(old, new).difference(dbt_models.ASSETS)
         if paths:
             raise _InDoubt(f"{min(paths)} has changed")
 
     async def _check_secrets(self, bundle: Bundle, since_ms: int) -> None:
-        """Raise _InDoubt if a secret that the job names is new. It can lead to another database."""
-        table = self._context.replica.table
-        sealed = encrypted_secrets(table, bundle.project, bundle.namespace).items()
-        rows = {name: table.rows.secrets[one[0]] for name, one in sealed if isinstance(one, tuple)}
-        if names := sorted(name for name, row in rows.items() if row.updated_at_ms >= since_ms):
-            assets = (digest for path, digest in bundle.assets.items() if path not in dbt_models.ASSETS)
-            texts = [msgspec.json.encode(bundle.job), *[await self._context.load(digest) for digest in assets]]
-            if used := [name for name in names if any(name.encode() in text for text in texts)]:
-                raise _InDoubt(f"the secret {used[0]} has changed")
+        """Raise _InDoubt if a secret that the job names was set since a time. It can lead to another database."""
+        names = self._secrets_set_since(bundle, since_ms)
+        if not names:
+            return
+        texts = [msgspec.json.encode(bundle.job)]
+        for path, digest in bundle.assets.items():
+            if path not in dbt_models.ASSETS:
+                texts.append(await self._context.load(digest))
+        for name in names:
+            if any(name.encode() in text for text in texts):
+                raise _InDoubt(f"the secret {name} has changed")
 
-    async def _touched(self, run: Run, since_ms: int) -> set[str]:
-        """Return the nodes that selections have run since a time. Raises _InDoubt for any other run."""
-        page = await self._queries.page(RunFilter(project=run.project, job=run.job, ended_since_ms=since_ms), RUNS_MAX)
+    def _secrets_set_since(self, bundle: Bundle, since_ms: int) -> list[str]:
+        """Return the sorted names of the stored secrets that a job can read, and that were set since a time."""
+        table = self._context.replica.table
+        names = []
+        for name, sealed in encrypted_secrets(table, bundle.project, bundle.namespace).items():
+            if not isinstance(sealed, tuple):
+                continue
+            row = table.rows.secrets[sealed[0]]
+            if row.updated_at_ms >= since_ms:
+                names.append(name)
+        return sorted(names)
+
+    async def _nodes_run_since(self, run: Run, since_ms: int) -> set[str]:
+        """Return the nodes that the job's other runs have run since a time. Raises _InDoubt if that is unknown."""
+        ended_since = RunFilter(project=run.project, job=run.job, ended_since_ms=since_ms)
+        page = await self._queries.page(ended_since, RUNS_MAX)
         if len(page.runs) >= RUNS_MAX:
             raise _InDoubt("many other runs have followed")
-        touched: set[str] = set()
         if self._context.replica.table.concurrency.active((run.project, run.job)):  # as `kept_instances.py` finds
             raise _InDoubt("another run is under way")
-        for other in (one for one in page.runs if one.id != run.id):
-            attempts = [each for one in other.instances if one.plan.sensor is None for each in one.attempts]
-            if not any((one.finished_at_ms or since_ms) >= since_ms for one in attempts):
-                continue
-            outcomes = [*filter(None, [await self._outcomes.of(other, one.outputs) for one in attempts])]
-            if not (other.final and outcomes) or {*(await self._queries.bundle(other)).overrides} != {SELECT}:
-                raise _InDoubt("another run has begun since")
-            for outcome in outcomes:
-                touched.update(
-                    node for node, place in outcome.places.of.items() if outcome.results.states[place] != ABSENT
-                )
-        return touched
+        nodes: set[str] = set()
+        for other in page.runs:
+            if other.id != run.id:
+                nodes |= await self._selected_nodes(other, since_ms)
+        return nodes
+
+    async def _selected_nodes(self, run: Run, since_ms: int) -> set[str]:
+        """Return the nodes of a run that has worked since a time. Raises _InDoubt unless it only ran a `--select`."""
+        workers = [instance for instance in run.instances if instance.plan.sensor is None]
+        attempts = [attempt for instance in workers for attempt in instance.attempts]
+        if all(attempt.finished_at_ms and attempt.finished_at_ms < since_ms for attempt in attempts):
+            return set()
+        of_attempts = [await self._outcomes.of(run, attempt.outputs) for attempt in attempts]
+        outcomes = [outcome for outcome in of_attempts if outcome]
+        if not outcomes or not await self._is_ended_selection(run):
+            raise _InDoubt("another run has begun since")
+        nodes = set()
+        for outcome in outcomes:
+            for node, place in outcome.places.of.items():
+                if outcome.results.states[place] != ABSENT:
+                    nodes.add(node)
+        return nodes
+
+    async def _is_ended_selection(self, run: Run) -> bool:
+        """Return whether a run has ended, and its request has changed nothing but the selection of models."""
+        if not run.final:
+            return False
+        bundle = await self._queries.bundle(run)
+        return set(bundle.overrides) == {SELECT}
 
 
-def _remainder(failed: Instance, old: Graph, new: Graph, outcome: Outcome, touched: Collection[str]) -> Rebuild:
+def _dbt_tasks(run: Run, bundle: Bundle) -> list[Instance]:
+    """Return the tasks, steps and items of a run that build dbt models, according to a bundle of its job."""
+    names = dbt_models.asking_tasks(bundle.job)
+    return [task for task in tasks_in(run) if task.plan.in_job in names]
+
+
+def _follows_repeated_work(name: str, new: NewRun) -> bool:
+    """Return whether a new run repeats a step or a hook that comes before the instance with this name."""
+    finished = {instance.name for instance in new.kept if instance.state is not InstanceState.PENDING}
+    working = {plan.name for plan in new.plans if plan.kind not in ONLY_WAIT}
+    repeated = working - finished - {name}
+    return name in with_later(new.plans, repeated)
+
+
+def _partial_rebuild(failed: Instance, old: Graph, new: Graph, outcome: Outcome, touched: Collection[str]) -> Rebuild:
+    """Return a build that continues a failed task. Its outputs mark each node that need not run as kept."""
     nodes = nodes_to_run(old, new, outcome.state, touched)
     states = "".join(ABSENT if node in nodes else KEPT for node in new.order)
     outputs = {RESULTS: Results(states, resumable=True, host=outcome.results.host)}
-    return Rebuild(
-        f"builds {sum(one.id in nodes for one in new.models)} of {len(new.models)} models",
-        failed,
-        msgspec.json.encode(outputs),
-    )
+    model_count = sum(model.id in nodes for model in new.models)
+    return Rebuild(f"builds {model_count} of {len(new.models)} models", failed, msgspec.json.encode(outputs))

@@ -1,16 +1,17 @@
-"""The producers of gone values in the plan of a repair or backfill (docs/design/values.md)."""
+"""The producers of gone values in the plan of a repair or backfill (docs/design/data.md)."""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator
+from collections import Counter, defaultdict
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from agent.errors import Refusal
 from agent.jobspec.reads import Reader, reads, value_ticks
 from agent.lineage.builds import value_ticks_of_build
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import INSTANCE_SUCCESSFUL, Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.gates import TICKS_MAX
@@ -30,142 +31,184 @@ from agent.util.value_file import Held
 REASON: Final = "its value is gone, and a repair runs it again"
 DISPLACED: Final = "it must make room in values-max for the earlier ticks of this plan"
 
+MakePlan = Callable[[], Awaitable[RepairPlan]]
+
+
+class _Gone(NamedTuple):
+    """The successful run whose value is gone, and why it is gone."""
+
+    run: Run
+    cause: str
+
 
 class Producers:
-    """The successful ticks whose gone values the plans of one request need."""
+    """The successful ticks whose values are gone, although ticks in the plans of one request would read them."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
-        self._seen: set[NamedTick] = set()
-        self._read: set[tuple[NamedTick, str]] = set()  # each with the namespace of its reader
-        self._gone: dict[NamedTick, tuple[Run, str]] = {}
+        self._read_in: dict[NamedTick, str] = {}  # each examined producer, with the namespace of its first reader
+        self._gone: dict[NamedTick, _Gone] = {}
         self._marked: set[NamedTick] = set()
         self._has_made_room = False
 
-    async def plan(
-        self, make: Callable[[], Awaitable[RepairPlan]], selection: Selection, rules: Rules, parallel: int
-    ) -> RepairPlan:
-        """Return the plan that `make` gives for a selection, with notes. With `stale` it has the producers too."""
-        while True:
-            if rules.stale:
-                for project, job, tick_ms in self._gone:
-                    selection.named.setdefault((project, job), set()).add(tick_ms)
-                    selection.gone.add(((project, job), tick_ms))
+    async def plan(self, make: MakePlan, selection: Selection, rules: Rules, parallel: int) -> RepairPlan:
+        """Return the plan that `make` gives, with notes on gone values. With `stale`, it also runs their producers."""
+        if rules.stale:
+            plan = await self._plan_with_producers(make, selection, parallel)
+        else:
             plan = await make()
-            known = len(self._gone)
-            async for job_plan in in_slices([*plan.jobs.values()]):
-                await self._examine(plan, job_plan)
-            if rules.stale and len(self._gone) == known:
-                await self._make_room(plan, parallel)
-            if not rules.stale or len(self._gone) == known:
-                break
-        by_cause: dict[str, list[str]] = {}
-        for tick, (_run, cause) in self._gone.items():
-            if (planned := plan.find(*tick)) is not None and planned.runs:
-                planned.why = f"its value is gone, so it is marked as failed and runs again: {cause}"
+            await self._find_gone(plan)
+        self._explain(plan, rules)
+        plan.notes += await self._notes_on_steps(plan)
+        return plan
+
+    async def _plan_with_producers(self, make: MakePlan, selection: Selection, parallel: int) -> RepairPlan:
+        """Add the producers of gone values to the selection and plan again, until no planned tick lacks a value."""
+        while True:
+            for tick in self._gone:
+                selection.named.setdefault(tick.key, set()).add(tick.tick_ms)
+                selection.gone.add((tick.key, tick.tick_ms))
+            plan = await make()
+            count_before = len(self._gone)
+            await self._find_gone(plan)
+            if len(self._gone) == count_before:
+                await self._find_displaced(plan, parallel)
+            if len(self._gone) == count_before:
+                return plan
+
+    async def _find_gone(self, plan: RepairPlan) -> None:
+        """Record the gone values that the ticks of a plan would read."""
+        async for job in in_slices(list(plan.jobs.values())):
+            if job.prepared is None:
+                continue
+            bundle = job.prepared.bundle
+            by_step = wanted_in(bundle)
+            if not any(wanted.jobs for wanted in by_step.values()):
+                continue
+            upstreams = await upstreams_of(self._catalog, bundle)
+            ticks = [tick for tick in job.ticks.values() if _may_run(tick)]
+            async for tick in in_slices(ticks):
+                running_steps = by_step.keys() - tick.keeps
+                jobs_read = {(bundle.project, name) for step in running_steps for name in by_step[step].jobs}
+                for producer in self._producers_of(upstreams.reader, tick, jobs_read):
+                    await self._examine(plan, producer, bundle.namespace)
+
+    async def _examine(self, plan: RepairPlan, producer: NamedTick, namespace: str) -> None:
+        """Record if the value of a tick is gone, unless the plan runs that tick anyway. namespace: of its reader."""
+        if producer in self._read_in:
+            return
+        planned = plan.find(*producer)
+        if planned is not None and planned.writes:
+            return
+        self._read_in[producer] = namespace
+        found = await gone_tick(self._context, *producer)
+        if found is None:
+            return
+        run, cause = found
+        if run.namespace == namespace:
+            self._gone[producer] = _Gone(run, cause)
+
+    def _producers_of(self, reader: Reader, tick: PlannedTick, jobs: Container[JobKey]) -> Iterator[NamedTick]:
+        """Yield the ticks of some upstream jobs whose values a tick would get if it ran now."""
+        table = self._context.replica.table
+        for read in reads(reader, tick.tick_ms, TICKS_MAX, jobs):
+            if not read.direct:
+                continue
+            times = list(value_ticks(reader, read))
+            if read.job in reader.builds:
+                times = value_ticks_of_build(table, reader, tick.tick_ms, read.job, times)
+            for tick_ms in times:
+                yield NamedTick(*read.job, tick_ms)
+
+    async def _find_displaced(self, plan: RepairPlan, parallel: int) -> None:
+        """Count as gone the stored values that the plan itself would delete before it reads them.
+
+        The store may be full with March 8 to 10. If the plan first loads March 1 to 7, their values take that room,
+        so March 8 to 10 must run again too. This is estimated once for a request.
+        """
+        values = self._context.values
+        if values is None or self._has_made_room:
+            return
+        self._has_made_room = True
+        store = values.local
+        first_read_ms = min((held.tick_ms for held in store.stored if self._is_read(held)), default=0)
+        least_bytes, most_bytes = _room_needed(plan, store.stored, first_read_ms, parallel)
+        if not least_bytes or not await store.displaced(least_bytes, self._is_read):
+            return
+        # The displaced ticks run too, so each job will have as many runs as it may.
+        for held in await store.displaced(most_bytes, self._is_read):
+            tick = _tick_of(held)
+            run = await successful_run(self._context, *tick)
+            if run is not None and run.id == held.run:
+                self._gone[tick] = _Gone(run, DISPLACED)
+
+    def _is_read(self, held: Held) -> bool:
+        """Return whether a tick of the plan reads a stored value, and the plan does not produce it again."""
+        tick = _tick_of(held)
+        return self._read_in.get(tick) == held.namespace and tick not in self._gone
+
+    def _explain(self, plan: RepairPlan, rules: Rules) -> None:
+        """Give the producers that a plan runs their reason, and name the others in its notes."""
+        by_cause = defaultdict[str, list[str]](list)
+        for tick, gone in self._gone.items():
+            planned = plan.find(*tick)
+            if planned is not None and planned.runs:
+                planned.why = f"its value is gone, so it is marked as failed and runs again: {gone.cause}"
             else:
-                by_cause.setdefault(cause, []).append(
-                    f"{tick.job} {plan.words((tick.project, tick.job), tick.tick_ms)}"
-                )
+                by_cause[gone.cause].append(f"{tick.job} {plan.words(tick.key, tick.tick_ms)}")
         cure = "they are left out" if rules.stale else "--stale marks them as failed and runs them first"
         for cause, names in by_cause.items():
             plan.notes.append(f"the values of {listed(names)} are gone, so their readers fail: {cause}; {cure}")
-        plan.notes += [note async for note in self._notes_on_steps(plan)]
-        return plan
 
-    async def _examine(self, plan: RepairPlan, job: PlannedJob) -> None:
-        """Find the gone values among the inputs of a job's ticks that the plan does not run anyway."""
-        if job.prepared is None or not any(one.jobs for one in wanted_in(job.prepared.bundle).values()):
-            return
-        wanted = wanted_in(job.prepared.bundle)
-        upstreams = await upstreams_of(self._catalog, job.prepared.bundle)
-        async for tick in in_slices([tick for tick in job.ticks.values() if _may_run(tick)]):
-            read = {name for step in wanted.keys() - tick.keeps for name in wanted[step].jobs}
-            for one in self._with_values(upstreams.reader, tick, {(job.key[0], name) for name in read}):
-                planned = plan.find(*one)
-                if one in self._seen or (planned is not None and planned.writes):
-                    continue
-                self._seen.add(one)
-                self._read.add((one, job.prepared.bundle.namespace))
-                found = await gone_tick(self._context, *one)
-                if found is not None and found[0].namespace == job.prepared.bundle.namespace:
-                    self._gone[one] = found
-
-    async def _make_room(self, plan: RepairPlan, parallel: int) -> None:
-        """Count as gone the inputs that the plan's earlier ticks would displace before they are read.
-
-        A new run is assumed to need as much room as the largest one of its job. This is done once for a request.
-        """
-        if (values := self._context.values) is None or self._has_made_room:
-            return
-        self._has_made_room = True
-
-        def is_read(held: Held) -> bool:
-            return (_tick_of(held), held.namespace) in self._read and _tick_of(held) not in self._gone
-
-        first_ms = min((held.tick_ms for held in filter(is_read, values.local.stored)), default=0)
-        of_runs = Counter[tuple[tuple[str, str], str]]()
-        least = 0
-        most = 0
-        for held in values.local.stored:
-            of_runs[(held.project, held.job), held.run] += held.size
-        for key, size in {key: size for (key, _run), size in reversed(of_runs.most_common())}.items():
-            ticks = plan.jobs[key].ticks.values() if key in plan.jobs else ()
-            if earlier := sum(tick.runs and tick.tick_ms < first_ms for tick in ticks):
-                least = least + min(earlier, parallel) * size
-                most = most + parallel * size
-        # The displaced ticks run too, and fill all places.
-        for held in (
-            await values.local.displaced(most, is_read)
-            if least and await values.local.displaced(least, is_read)
-            else ()
-        ):
-            run = await successful_run(self._context, *_tick_of(held))
-            if run is not None and run.id == held.run:
-                self._gone[_tick_of(held)] = run, DISPLACED
-
-    def _with_values(self, reader: Reader, tick: PlannedTick, jobs: Container[tuple[str, str]]) -> Iterator[NamedTick]:
-        """Yield the ticks of some jobs whose values a tick would get now."""
-        for read in reads(reader, tick.tick_ms, TICKS_MAX, jobs):
-            ticks = [*value_ticks(reader, read)] if read.direct else []
-            if read.direct and read.job in reader.builds:
-                ticks = value_ticks_of_build(self._context.replica.table, reader, tick.tick_ms, read.job, ticks)
-            yield from (NamedTick(*read.job, at_ms) for at_ms in ticks)
-
-    async def _notes_on_steps(self, plan: RepairPlan) -> AsyncIterator[str]:
-        """Yield a note for each cause for which successful steps must run again."""
-        earlier = EarlierRuns(self._context, self._catalog)
-        by_cause = dict[str, list[str]]()
+    async def _notes_on_steps(self, plan: RepairPlan) -> list[str]:
+        """Return notes on the successful steps of failed runs that must run again, because their values are gone."""
+        by_cause = defaultdict[str, list[str]](list)
         for job in plan.jobs.values():
-            if job.prepared is None or len(wanted_in(job.prepared.bundle)) < 2:
+            async for tick, step, cause in self._gone_steps(job):
+                by_cause[cause].append(f"{step} of {plan.name_of(tick)}")
+        return [
+            f"the values of the steps {listed(names)} are gone: {cause}; with --stale these steps run again"
+            for cause, names in by_cause.items()
+        ]
+
+    async def _gone_steps(self, job: PlannedJob) -> AsyncIterator[tuple[PlannedTick, str, str]]:
+        """Yield tick, step and cause for each gone value that a later step of one of a job's open ticks needs."""
+        if job.prepared is None:
+            return
+        bundle = job.prepared.bundle
+        if len(wanted_in(bundle)) < 2:  # no step can pass a value to another
+            return
+        earlier = EarlierRuns(self._context, self._catalog)
+        ticks = [tick for tick in job.ticks.values() if tick.is_open and _may_run(tick)]
+        async for tick in in_slices(ticks):
+            runs = await earlier.read([tick.run_id])
+            run = runs.get(tick.run_id)
+            if run is None:
                 continue
-            ticks = [one for one in job.ticks.values() if one.is_open and _may_run(one)]
-            async for tick in in_slices(ticks):
-                for run in (await earlier.read([tick.run_id])).values():
-                    unfinished = {one.plan.in_job for one in run.instances if one.state not in INSTANCE_SUCCESSFUL}
-                    done = {one.plan.in_job for one in run.instances} - unfinished
-                    for name, cause in (await gone_steps(self._context, run, job.prepared.bundle, done)).items():
-                        by_cause.setdefault(cause, []).append(
-                            f"{name} of {job.key[1]} {plan.words(job.key, tick.tick_ms)}"
-                        )
-        for cause, names in by_cause.items():
-            yield f"the values of the steps {listed(names)} are gone: {cause}; with --stale these steps run again"
+            causes = await gone_steps(self._context, run, bundle, _finished_steps(run))
+            for step, cause in causes.items():
+                yield tick, step, cause
 
     def unmarked(self, plan: RepairPlan) -> list[NamedTick]:
         """Return the producers that a plan runs, and that have yet to be marked as failed."""
-        planned = (tick for tick in self._gone if (found := plan.find(*tick)) is not None and found.runs)
-        return [tick for tick in planned if tick not in self._marked]
+        found = []
+        for tick in self._gone:
+            planned = plan.find(*tick)
+            runs = planned is not None and planned.runs
+            if runs and tick not in self._marked:
+                found.append(tick)
+        return found
 
     async def mark(self, plan: RepairPlan, actions: RunActions, caller: Caller) -> None:
-        """Mark the producers that a plan runs as failed, which outdates the plan. Raises Refusal."""
+        """Mark the producers that a plan runs as failed. The caller must then plan again. Raises Refusal."""
         for tick in self.unmarked(plan):
-            await actions.mark(self._gone[tick][0].id, None, "failed", replace(caller, why=REASON))
+            await actions.mark(self._gone[tick].run.id, None, "failed", replace(caller, why=REASON))
             self._marked.add(tick)
 
     @contextmanager
     def naming_marks(self) -> Iterator[None]:
-        """Add to a refusal which producers are marked already."""
+        """If the request is refused after it has marked producers as failed, name their jobs in the refusal."""
         try:
             yield
         except Refusal as refusal:
@@ -177,10 +220,47 @@ class Producers:
             raise Refusal(refusal.code, text, refusal.status, retry_after_s=refusal.retry_after_s) from refusal
 
 
+def _room_needed(plan: RepairPlan, stored: Iterable[Held], before_ms: int, parallel: int) -> tuple[int, int]:
+    """Return the bytes that the values of a plan's ticks before a time need at once: at least, and at most.
+
+    A new run is assumed to need as much as the largest stored run of its job.
+    """
+    least_bytes = 0
+    most_bytes = 0
+    for key, run_bytes in _largest_runs(stored).items():
+        job = plan.jobs.get(key)
+        if job is None:
+            continue
+        count = sum(tick.tick_ms < before_ms for tick in job.ticks_to_run)
+        if count:
+            least_bytes += min(count, parallel) * run_bytes
+            most_bytes += parallel * run_bytes
+    return least_bytes, most_bytes
+
+
+def _largest_runs(stored: Iterable[Held]) -> dict[JobKey, int]:
+    """Return for each job the most bytes that the stored values of one of its runs take."""
+    by_job = defaultdict[JobKey, Counter[str]](Counter)
+    for held in stored:
+        by_job[held.project, held.job][held.run] += held.size
+    return {key: max(by_run.values()) for key, by_run in by_job.items()}
+
+
+def _finished_steps(run: Run) -> set[str]:
+    """Return the names of the steps and hooks of a run that have succeeded with all their items."""
+    names = {instance.plan.in_job for instance in run.instances}
+    unfinished = {instance.plan.in_job for instance in run.instances if instance.state not in INSTANCE_SUCCESSFUL}
+    return names - unfinished
+
+
 def _tick_of(held: Held) -> NamedTick:
+    """Return the tick that has produced a stored value."""
     return NamedTick(held.project, held.job, held.tick_ms)
 
 
 def _may_run(tick: PlannedTick) -> bool:
-    """Return whether a plan runs a tick, or would with `stale` although it has no data."""
-    return tick.runs or (tick.left is LeftOut.STALE and tick.is_open and tick.state is not TickState.STALE)
+    """Return whether a plan runs a tick, or the tick is missing and would run with `--stale`."""
+    if tick.runs:
+        return True
+    is_missing = tick.is_open and tick.state is not TickState.STALE
+    return is_missing and tick.left is LeftOut.STALE

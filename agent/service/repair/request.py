@@ -40,6 +40,11 @@ class NamedTick(NamedTuple):
     job: str
     tick_ms: int
 
+    @property
+    def key(self) -> JobKey:
+        """Its project and job."""
+        return self.project, self.job
+
 
 class Backfill(NamedTuple):
     """The days of data of a backfill, both included. again: successful ticks run too."""
@@ -111,9 +116,21 @@ class Selection:
     reach: Reach = UNLIMITED
     notes: list[str] = field(default_factory=list)
 
+    @property
+    def jobs(self) -> set[JobKey]:
+        """The jobs that have selected periods or named ticks."""
+        return self.times.keys() | self.named.keys()
+
+    def has_job(self, key: JobKey) -> bool:
+        """Return whether a job has selected periods or named ticks."""
+        return key in self.times or key in self.named
+
     def has(self, key: JobKey, tick_ms: int) -> bool:
-        """Return whether a tick is selected."""
-        return self.names(key, tick_ms) or any(a <= tick_ms <= b for a, b in self.times.get(key, ()))
+        """Return whether a tick is named, or lies in a selected period."""
+        if self.names(key, tick_ms):
+            return True
+        periods = self.times.get(key, ())
+        return any(first_ms <= tick_ms <= last_ms for first_ms, last_ms in periods)
 
     def names(self, key: JobKey, tick_ms: int) -> bool:
         """Return whether the operator has named a tick."""
@@ -135,6 +152,16 @@ class Rules:
     backfill: Backfill | None = None
     retried: NamedTick | None = None
     failed: bool = True
+
+    @property
+    def is_backfill(self) -> bool:
+        """Whether the plan loads chosen days, and not only the ticks that are missing or stale."""
+        return self.backfill is not None
+
+    @property
+    def is_retry(self) -> bool:
+        """Whether the plan has the ticks below a run that the operator retries."""
+        return self.retried is not None
 
     @property
     def again(self) -> bool:
@@ -164,55 +191,97 @@ def select(
     reach = Reach.of(request.rights, role)
     choice = request.choice
     readable.require_namespace(table, choice.project, choice.namespace)
-    period = (
-        NEVER if request.since_ms is None else request.since_ms,
-        FOR_EVER if request.until_ms is None else request.until_ms,
-    )
-    if period[0] > period[1]:
-        raise Refusal("invalid", f"since {timestamp(period[0])} is after until {timestamp(period[1])}", 422)
-    others = [(_job(table, readable, *each[:2]), [each[2:]]) for each in request.ranges]
-    others += ((job_of(text), _times(found)) for text, found in of_problems.items())
-    has_jobs = choice.jobs or not (request.ranges or request.problems or request.ticks)
-    times = {key: [period] for key in (choice.with_excepted(table, readable, reach) if has_jobs else ())}
-    for key, wanted in others:
-        if choice.is_in_place(table, key):
-            times.setdefault(key, []).extend(_common(wanted, [period]))
+    times = _requested_times(table, request, of_problems, reach)
     if matching is not None:
-        times = {key: _common(wanted, _times(matching.get("/".join(key), ()))) for key, wanted in times.items()}
-    selection = Selection(times, excepted={*choice.called(table, readable, choice.excepted)}, reach=reach)
-    timelines = Timelines(table)
-    for project, job, tick_ms in request.ticks:
-        key = _job(table, readable, project or choice.project, job)
-        _check_tick(timelines, key, tick_ms, now_ms)
-        selection.named.setdefault(key, set()).add(tick_ms)
-    return selection
+        for key, periods in times.items():
+            matched = _periods_of(matching.get("/".join(key), ()))
+            times[key] = _intersection(periods, matched)
+    excepted = set(choice.called(table, readable, choice.excepted))
+    named = _named_ticks(table, request, now_ms)
+    return Selection(times, named, excepted, reach=reach)
 
 
 def narrow(selection: Selection, key: JobKey, days: DaySpan, windows: JobWindows, now_ms: int) -> None:
     """Narrow the selected times of a job to its ticks with data of some days. Raises Refusal("invalid")."""
-    ticks = windows.ticks("/".join(key), days, now_ms)
-    selection.times[key] = _common(selection.times[key], [ticks] if ticks else [])
+    period = windows.ticks("/".join(key), days, now_ms)
+    selection.times[key] = _intersection(selection.times[key], [period]) if period else []
 
 
-def _times(found: Iterable[Ticks]) -> Times:
-    return [(ticks.first_ms, ticks.last_ms) for ticks in found]
+def _requested_times(
+    table: Table, request: RepairRequest, of_problems: Mapping[str, Sequence[Ticks]], reach: Reach
+) -> dict[JobKey, Times]:
+    """Return by job the periods that a request selects with its jobs, ranges and problems, within since and until."""
+    readable = Reach.of(request.rights)
+    choice = request.choice
+    limits = _since_until(request)
+    parts: list[tuple[JobKey, Times]] = []
+    for project, job, first_ms, last_ms in request.ranges:
+        parts.append((_single_job(table, readable, project, job), [(first_ms, last_ms)]))
+    for path, ticks in of_problems.items():
+        parts.append((job_of(path), _periods_of(ticks)))
+
+    times: dict[JobKey, Times] = {}
+    selects_ticks = request.ranges or request.problems or request.ticks
+    if choice.jobs or not selects_ticks:  # a request that names nothing means all jobs
+        times = {key: [limits] for key in choice.with_excepted(table, readable, reach)}
+    for key, periods in parts:
+        if choice.is_in_place(table, key):
+            times.setdefault(key, []).extend(_intersection(periods, [limits]))
+    return times
 
 
-def _common(some: Times, others: Times) -> Times:
-    pairs = ((max(one[0], other[0]), min(one[1], other[1])) for one in some for other in others)
-    return [pair for pair in pairs if pair[0] <= pair[1]]
+def _since_until(request: RepairRequest) -> tuple[int, int]:
+    """Return the earliest and the latest scheduled time that a request allows. Raises Refusal("invalid")."""
+    since_ms = NEVER if request.since_ms is None else request.since_ms
+    until_ms = FOR_EVER if request.until_ms is None else request.until_ms
+    if since_ms > until_ms:
+        raise Refusal("invalid", f"since {timestamp(since_ms)} is after until {timestamp(until_ms)}", 422)
+    return since_ms, until_ms
 
 
-def _job(table: Table, readable: Reach, project: str | None, name: str) -> JobKey:
+def _named_ticks(table: Table, request: RepairRequest, now_ms: int) -> dict[JobKey, set[int]]:
+    """Return by job the ticks that a request names one by one. Raises Refusal if one of them does not exist."""
+    readable = Reach.of(request.rights)
+    timelines = Timelines(table)
+    named: dict[JobKey, set[int]] = {}
+    for project, job, tick_ms in request.ticks:
+        key = _single_job(table, readable, project or request.choice.project, job)
+        _require_past_tick(timelines, key, tick_ms, now_ms)
+        named.setdefault(key, set()).add(tick_ms)
+    return named
+
+
+def _periods_of(ranges: Iterable[Ticks]) -> Times:
+    """Return the first and the last time of each range of ticks."""
+    return [(ticks.first_ms, ticks.last_ms) for ticks in ranges]
+
+
+def _intersection(periods: Times, others: Times) -> Times:
+    """Return the times that lie in both lists: March 1 to 5 and March 4 to 9 give March 4 to 5."""
+    common = Times()
+    for first_ms, last_ms in periods:
+        for other_first_ms, other_last_ms in others:
+            from_ms = max(first_ms, other_first_ms)
+            to_ms = min(last_ms, other_last_ms)
+            if from_ms <= to_ms:
+                common.append((from_ms, to_ms))
+    return common
+
+
+def _single_job(table: Table, readable: Reach, project: str | None, name: str) -> JobKey:
+    """Return the job with a name. Raises Refusal if the name is a pattern, or the caller can see no such job."""
     if is_pattern(name):
         raise Refusal("invalid", f"a tick is of one job, and {name!r} is a pattern", 422)
     return jobs_called(table, readable, project, name)[0]
 
 
-def _check_tick(timelines: Timelines, key: JobKey, tick_ms: int, now_ms: int) -> None:
-    latest_ms = timelines.of("/".join(key)).latest_ms(min(tick_ms, now_ms))
-    if latest_ms != tick_ms:
-        next_ms = timelines.of("/".join(key)).next_ms(tick_ms)
-        near = [timestamp(at_ms) for at_ms in (latest_ms, next_ms) if at_ms is not None and at_ms <= now_ms]
-        hint = f"the nearest: {', '.join(near)}" if near else "it has none"
-        raise Refusal("no_ticks", f"{timestamp(tick_ms)} is no past tick of {key[1]}; {hint}", 422)
+def _require_past_tick(timelines: Timelines, key: JobKey, tick_ms: int, now_ms: int) -> None:
+    """Raise Refusal("no_ticks") unless a job was due at exactly this time. The message names the nearest ticks."""
+    timeline = timelines.of("/".join(key))
+    before_ms = timeline.latest_ms(min(tick_ms, now_ms))
+    if before_ms == tick_ms:
+        return
+    neighbours = (before_ms, timeline.next_ms(tick_ms))
+    nearest = [timestamp(at_ms) for at_ms in neighbours if at_ms is not None and at_ms <= now_ms]
+    hint = f"the nearest: {', '.join(nearest)}" if nearest else "it has none"
+    raise Refusal("no_ticks", f"{timestamp(tick_ms)} is no past tick of {key[1]}; {hint}", 422)

@@ -16,10 +16,12 @@ from typing import Final, NamedTuple
 
 PARSED_BYTES_MAX: Final = 1024 * 1024  # of one file (P12)
 _DEFINITIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
-_ANY: Final = "*"
+_ANY: Final = "*"  # among the names that a statement sets: it may change any name
 
 
 class _Statement(NamedTuple):
+    """A top-level statement, with the global names that it binds or changes, and those that it reads."""
+
     node: ast.stmt
     sets: frozenset[str]
     uses: frozenset[str]
@@ -36,18 +38,33 @@ def changed_functions(
     """
     before = _Version(old)
     after = _Version(new)
-    of_code = {str(one) for path in (*old, *new) for one in (path, *PurePosixPath(path).parents)}
-    data = {PurePosixPath(path).name for path in {*paths} - of_code}
+    changed_data = _names_of_data(paths, [*old, *new])
 
     def has_changed(function: str) -> bool:
+        """Return whether the statements of a function differ, or name a data file that has changed."""
         try:
-            was = before.code_of(function)
-            now = after.code_of(function)
-            return [*map(ast.dump, was)] != [*map(ast.dump, now)] or not data.isdisjoint(_named_files(now))
+            old_code = before.code_of(function)
+            new_code = after.code_of(function)
+            if _without_layout(old_code) != _without_layout(new_code):
+                return True
+            return not changed_data.isdisjoint(_named_files(new_code))
         except (SyntaxError, ValueError, RecursionError, MemoryError):  # such as the syntax of a newer Python
             return old != new
 
-    return set(filter(has_changed, functions))
+    return {function for function in functions if has_changed(function)}
+
+
+def _names_of_data(paths: Collection[str], python_files: Collection[str]) -> set[str]:
+    """Return the last part of each path that is neither a Python file nor a folder with one."""
+    of_code = set(python_files)
+    for path in python_files:
+        of_code.update(str(folder) for folder in PurePosixPath(path).parents)
+    return {PurePosixPath(path).name for path in paths if path not in of_code}
+
+
+def _without_layout(nodes: list[ast.stmt]) -> list[str]:
+    """Return statements in a form that can be compared, without their comments, spaces and line numbers."""
+    return [ast.dump(node) for node in nodes]
 
 
 class _Version:
@@ -64,58 +81,89 @@ class _Version:
         if path is None:  # of an installed package
             return []
         code = {path: _needed(self._statements(path), name)}
-        line = [*self._imported(path, code[path])]
-        for other in line:  # grows in the loop
+        imported = list(self._imported(path, code[path]))
+        for other in imported:  # grows in the loop
             if other not in code:
-                code[other] = [one.node for one in self._statements(other)]
-                line += self._imported(other, code[other])
-        if path in line:  # another module uses a part of the function's file
-            code[path] = [one.node for one in self._statements(path)]
-        return [node for _path, nodes in sorted(code.items()) for node in nodes]
+                code[other] = self._whole(other)
+                imported += self._imported(other, code[other])
+        if path in imported:  # another module uses a part of the function's file
+            code[path] = self._whole(path)
+        return [node for file in sorted(code) for node in code[file]]
+
+    def _whole(self, path: str) -> list[ast.stmt]:
+        """Return all top-level statements of a file."""
+        return [statement.node for statement in self._statements(path)]
 
     def _parse(self, path: str) -> list[_Statement]:
-        if len(self._files[path]) > PARSED_BYTES_MAX:
+        """Return the top-level statements of a file, without prime's decorators. The job's spec has those."""
+        source = self._files[path]
+        if len(source) > PARSED_BYTES_MAX:
             raise ValueError(f"{path} is too large")
-        nodes = [one for node in ast.parse(self._files[path]).body for one in _simplified(node)]
-        of_prime = {name for node in nodes if _is_import_of_prime(node) for name in _set_by(node)}
-        for node in nodes:  # the job's spec has what these decorators say
+        nodes: list[ast.stmt] = []
+        for node in ast.parse(source).body:
+            nodes += _simplified(node)
+        names_of_prime: set[str] = set()
+        for node in filter(_is_import_of_prime, nodes):
+            names_of_prime.update(_set_by(node))
+        statements = []
+        for node in nodes:
             if isinstance(node, _DEFINITIONS):
-                node.decorator_list = [one for one in node.decorator_list if _base_name(one) not in of_prime]
-        return [_Statement(node, frozenset(_set_by(node)) - of_prime, frozenset(_used_by(node))) for node in nodes]
+                node.decorator_list = [one for one in node.decorator_list if _base_name(one) not in names_of_prime]
+            sets = frozenset(_set_by(node)) - names_of_prime
+            statements.append(_Statement(node, sets, frozenset(_used_by(node))))
+        return statements
 
     def _paths(self, module: str, folder: str = "") -> Iterator[str]:
+        """Yield the files that a module's name can mean: at the top, in `src`, or in the importer's folder."""
         stem = module.replace(".", "/")
-        found = (f"{base}{stem}{end}" for base in ("", "src/", f"{folder}/") for end in (".py", "/__init__.py"))
-        return filter(self._files.__contains__, found)
+        for base in ("", "src/", f"{folder}/"):
+            for path in (f"{base}{stem}.py", f"{base}{stem}/__init__.py"):
+                if path in self._files:
+                    yield path
 
     def _imported(self, path: str, nodes: list[ast.stmt]) -> Iterator[str]:
-        """Yield the project's files that some statements of a file import, with their packages."""
+        """Yield the project's other files that some statements of a file import, with their packages."""
         folder = PurePosixPath(path).parent
-        for node in (inner for outer in nodes for inner in ast.walk(outer)):
+        for node in _walk(nodes):
             if not isinstance(node, ast.Import | ast.ImportFrom):
                 continue
-            base: list[str] = []
-            if isinstance(node, ast.ImportFrom):
-                base += folder.parts[: len(folder.parts) + 1 - node.level] if node.level else ()
-                base += node.module.split(".") if node.module else ()
-            for parts in ([*base, *alias.name.split(".")] for alias in node.names):
-                modules = (".".join(parts[: end + 1]) for end in range(len(parts)))
-                yield from (one for module in modules for one in self._paths(module, str(folder)) if one != path)
+            for module in _modules_of(node, folder):
+                yield from (found for found in self._paths(module, str(folder)) if found != path)
 
 
-def _needed(statements: list[_Statement], name: str) -> list[ast.stmt]:
-    """Return the statements that set a name, or a name that one of them uses."""
-    setting: dict[str, list[_Statement]] = {}
+def _modules_of(node: ast.Import | ast.ImportFrom, folder: PurePosixPath) -> Iterator[str]:
+    """Yield the modules that an import in a folder may load: `from a.b import c` gives a, a.b and a.b.c."""
+    package: list[str] = []
+    if isinstance(node, ast.ImportFrom):
+        if node.level:  # one dot is the folder itself, and two are its parent
+            package += folder.parts[: len(folder.parts) + 1 - node.level]
+        if node.module:
+            package += node.module.split(".")
+    for alias in node.names:
+        parts = package + alias.name.split(".")
+        for length in range(1, len(parts) + 1):
+            yield ".".join(parts[:length])
+
+
+def _walk(statements: list[ast.stmt]) -> Iterator[ast.AST]:
+    """Yield some statements and all nodes inside them."""
     for statement in statements:
-        for one in statement.sets:
-            setting.setdefault(one, []).append(statement)
-    line = [name, _ANY]
-    found = set[ast.stmt]()
-    for one in line:  # grows in the loop
-        for statement in setting.pop(one, ()):
-            found.add(statement.node)
-            line += statement.uses
-    return [statement.node for statement in statements if statement.node in found]
+        yield from ast.walk(statement)
+
+
+def _needed(statements: list[_Statement], function: str) -> list[ast.stmt]:
+    """Return the statements that define a function, those that set the names which it uses, and so on."""
+    setters: dict[str, list[_Statement]] = {}
+    for statement in statements:
+        for name in statement.sets:
+            setters.setdefault(name, []).append(statement)
+    names = [function, _ANY]
+    needed = set[ast.stmt]()
+    for name in names:  # grows in the loop
+        for statement in setters.pop(name, ()):
+            needed.add(statement.node)
+            names += statement.uses
+    return [statement.node for statement in statements if statement.node in needed]
 
 
 def _simplified(node: ast.stmt) -> Iterator[ast.stmt]:
@@ -132,6 +180,7 @@ def _simplified(node: ast.stmt) -> Iterator[ast.stmt]:
 
 
 def _is_import_of_prime(node: ast.stmt) -> bool:
+    """Return whether a statement is `import prime` or `from prime import ...`."""
     if isinstance(node, ast.ImportFrom):
         return node.module == "prime"
     return isinstance(node, ast.Import) and node.names[0].name == "prime"
@@ -141,8 +190,12 @@ def _set_by(node: ast.AST) -> Iterator[str]:
     """Yield the global names that a top-level statement binds, or whose objects it may change."""
     if isinstance(node, _DEFINITIONS):
         yield node.name
-        yield from (_base_name(one) for one in node.decorator_list if "register" in ast.unparse(one))
-        yield from (name for one in ast.walk(node) if isinstance(one, ast.Global) for name in one.names)
+        for decorator in node.decorator_list:
+            if "register" in ast.unparse(decorator):  # `@handlers.register` changes `handlers`
+                yield _base_name(decorator)
+        for inner in ast.walk(node):
+            if isinstance(inner, ast.Global):
+                yield from inner.names
         return
     if isinstance(node, ast.alias):
         yield node.asname or node.name.partition(".")[0]
@@ -162,15 +215,17 @@ def _base_name(node: ast.AST) -> str:
 
 
 def _used_by(node: ast.stmt) -> Iterator[str]:
-    """Yield the global names that a statement reads. An argument with the name of another step is none."""
+    """Yield the global names that a statement reads. A parameter does not count, even if a global has its name."""
     scopes = [symtable.symtable(ast.unparse(node), "", "exec")]
     for scope in scopes:  # grows in the loop
         scopes += scope.get_children()
-        yield from (one.get_name() for one in scope.get_symbols() if one.is_referenced() and one.is_global())
+        for symbol in scope.get_symbols():
+            if symbol.is_referenced() and symbol.is_global():
+                yield symbol.get_name()
 
 
 def _named_files(nodes: list[ast.stmt]) -> Iterator[str]:
-    """Yield the parts of the texts in some statements, as far as they can name a file or its folder."""
-    for node in (inner for outer in nodes for inner in ast.walk(outer)):
+    """Yield the file or folder that each string in some statements may name: a.sql for "sql/a.sql", sql for "sql/*"."""
+    for node in _walk(nodes):
         if isinstance(node, ast.Constant) and isinstance(node.value, str):
             yield PurePosixPath(node.value.partition("*")[0]).name

@@ -19,52 +19,71 @@ from agent.service.submit.gates import INLINE_TICKS_MAX, Upstreams, gates_at
 from agent.util.timestamps import moment
 
 _TRIED: Final = WROTE | {
-    *(TickState.FAILED, TickState.FAILED_ELSEWHERE, TickState.MARKED_FAILED),
-    *(TickState.LOST, TickState.CANCELLED, TickState.OVERLAP_CANCELLED),
-}  # of a build's ticks whose runs have ended, and may have written
+    TickState.FAILED,
+    TickState.FAILED_ELSEWHERE,
+    TickState.MARKED_FAILED,
+    TickState.LOST,
+    TickState.CANCELLED,
+    TickState.OVERLAP_CANCELLED,
+}
+"""The states of ticks whose runs have ended, and may have written."""
 
 
 async def inputs_at(table: Table, upstreams: Upstreams, tick_ms: int, *, backfill: bool) -> TickInputs:
-    """Return the inputs of a tick. Raises Refusal, ValueError."""
+    """Return what a tick waits for, what it reads, and what must be there before it gets a run.
+
+    Raises Refusal, ValueError.
+    """
     reader = upstreams.reader
     gates = await gates_at(upstreams, moment(tick_ms), strict=False, scheduled=True)
-    of_jobs = [gate for gate in gates if gate.kind is GateKind.TICKS]
-    if sum(len(gate.ticks_ms) for gate in of_jobs) > INLINE_TICKS_MAX:
-        found = await asyncio.to_thread(reads, reader, tick_ms, TICKS_MAX)
+    job_gates = [gate for gate in gates if gate.kind is GateKind.TICKS]
+    awaited_count = sum(len(gate.ticks_ms) for gate in job_gates)
+    if awaited_count > INLINE_TICKS_MAX:  # too long for the event loop
+        ticks_read = await asyncio.to_thread(reads, reader, tick_ms, TICKS_MAX)
     else:
-        found = reads(reader, tick_ms, TICKS_MAX)
-    built = _built(table, reader, of_jobs, backfill=backfill)
-    return TickInputs(gates, found, (*of_jobs, *built, *(_loaded(reader, found, of_jobs) if backfill else ())), reader)
+        ticks_read = reads(reader, tick_ms, TICKS_MAX)
+    needs = list(job_gates)
+    needs += _gates_on_builds(table, reader, job_gates, backfill=backfill)
+    if backfill:
+        needs += _gates_on_loads(reader, ticks_read, job_gates)
+    return TickInputs(gates, ticks_read, tuple(needs), reader)
 
 
-def _built(table: Table, reader: Reader, gates: Sequence[GatePlan], *, backfill: bool) -> Iterator[GatePlan]:
-    """Yield a gate for the newest tick of each build that has run, because a new run reads what that one has left.
+def _gates_on_builds(table: Table, reader: Reader, gates: Sequence[GatePlan], *, backfill: bool) -> Iterator[GatePlan]:
+    """Yield a gate for the newest tick that has run of each upstream build.
 
-    A backfill needs the first run of a build that has had none.
+    A report of March 3 that runs on March 10 reads the tables as the build of March 10 has left them, so that build
+    must have succeeded. If a build has never run, a backfill needs its newest due tick.
     """
     for gate in gates:
         key = gate.project, gate.job
         if key not in reader.builds or not reader.links[key].strict:
             continue
         timeline = reader.links[key].timeline
-        if (tick_ms := newest_tick(table, key, timeline, _TRIED)) is not None:
-            yield replace(gate, ticks_ms=(tick_ms,))
-        elif backfill and (tick_ms := timeline.latest_ms(table.rows.time_ms)) is not None:
-            yield replace(gate, ticks_ms=(tick_ms,), disabled=None)
+        tried_ms = newest_tick(table, key, timeline, _TRIED)
+        if tried_ms is not None:
+            yield replace(gate, ticks_ms=(tried_ms,))
+        elif backfill:
+            due_ms = timeline.latest_ms(table.rows.time_ms)
+            if due_ms is not None:
+                yield replace(gate, ticks_ms=(due_ms,), disabled=None)
 
 
-def _loaded(reader: Reader, found: Sequence[Read], gates: Sequence[GatePlan]) -> Iterator[GatePlan]:
-    """Yield gates that need a run of each tick with a part of a tick's data.
+def _gates_on_loads(reader: Reader, ticks_read: Sequence[Read], gates: Sequence[GatePlan]) -> Iterator[GatePlan]:
+    """Yield gates by which a tick of a backfill needs a run of each upstream tick that has a part of its data.
 
-    A scheduled run does without ticks from before the upstream's schedule began. A backfill is made of such ticks.
+    If a load was first applied on March 10, scheduled readers do without its earlier ticks. But a backfill of the
+    report of March 3 needs the load of March 3, also if a build lies between the two.
     """
-    of_jobs = {(gate.project, gate.job): gate for gate in reversed(gates)}
     if reader.own.latest:
         return
-    for read in found:
+    first_gates = {(gate.project, gate.job): gate for gate in reversed(gates)}
+    for read in ticks_read:
         if not read.direct:
             yield GatePlan(
                 GateKind.TICKS, *read.job, ticks_ms=read.awaited, rule=TriggerRule.NONE_FAILED, on_source=True
             )
-        elif (above := reader.links[read.job].windows) is not None and not above.latest:
-            yield replace(of_jobs[read.job], ticks_ms=read.of_window, disabled=None)
+            continue
+        windows = reader.links[read.job].windows
+        if windows is not None and not windows.latest:
+            yield replace(first_gates[read.job], ticks_ms=read.of_window, disabled=None)

@@ -1,0 +1,151 @@
+"""How the run of a tick could damage data: it may double rows, or replace new data with old data."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Final, NamedTuple
+
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.model import NEVER, Run
+from agent.runtable.rows.tick_rows import UNDER_WAY, TickState
+from agent.runtable.ticks.awaited_ticks import is_under_way
+from agent.runtable.ticks.tick_data import has_newer_data
+from agent.service.repair.advice import tick_option
+from agent.service.repair.plan import LeftOut, PlannedJob
+from agent.service.repair.planning import Candidate, Planning, Reason
+
+ONLY_NAMED: Final = {
+    TickState.CANCELLED: "it was cancelled, perhaps on purpose",
+    TickState.CANCELLED_AFTER_TASK: "it was cancelled, perhaps on purpose",
+    TickState.OVERLAP_CANCELLED: "a later run has cancelled it (behavior.overlap), perhaps halfway",
+    TickState.RESTORED: "it may have run before the cluster was restored",
+    TickState.LATE: "its job forbids a late start (behavior.start_within)",
+    TickState.STARTED_LATE: "its job forbids a late start (behavior.start_within)",
+    TickState.FAILED_ELSEWHERE: "another scheduler ran it, and may run it again",
+    TickState.LOST: "its work was lost, and may have ended or may still run",
+}
+"""The states in which a tick runs only if the request names it, each with the reason."""
+
+_REPEATS: Final = "its task or a step has succeeded and would run again, so a load that appends would double its rows"
+_OLDER: Final = "a later tick has run or begun, so old data might replace new data"
+_UNDECIDED: Final = UNDER_WAY | {TickState.NONE}
+
+
+class Risk(NamedTuple):
+    """A danger that the operator can accept, with the option that accepts it."""
+
+    reason: LeftOut
+    why: str
+    option: str
+
+
+class _WaitingTicks(NamedTuple):
+    """The newest ticks of a job whose runs have not begun; NEVER = there is none.
+
+    Attributes:
+        marked_ms: its waiting run is marked as a success.
+        queued_ms: its run waits only for another run of the job to end.
+    """
+
+    marked_ms: int
+    queued_ms: int
+
+
+class Dangers:
+    """Examines whether the ticks of one plan are safe to run."""
+
+    def __init__(self, planning: Planning) -> None:
+        self._planning = planning
+        self._table = planning.table
+        self._rules = planning.rules
+        self._waiting_ticks = cache(self._find_waiting_ticks)
+        self._last_replayed = cache(self._find_last_replayed)
+
+    def superseded(self, case: Candidate) -> Reason | None:
+        """Return why a tick must not run, if its job needs only its latest tick and a later one takes that place."""
+        if not case.job.latest:
+            return None
+        if self.is_overtaken(case):
+            return LeftOut.SUPERSEDED, "a later tick has run or is next, and the job needs only its latest one"
+        replayed_ms, replay_id = self._last_replayed(case.job.key)
+        if case.tick.tick_ms >= replayed_ms:
+            return None
+        replay = self._table.rows.replays.get(replay_id)
+        command = replay.command if replay else "prime replay"
+        advice = f"to run this one first, use `{command} cancel {replay_id}`"
+        return LeftOut.SUPERSEDED, f"the job needs only its latest tick, and other work has a later one; {advice}"
+
+    def risks(self, case: Candidate, *, repeats: bool) -> list[Risk]:
+        """Return the risks of a run that the request has not accepted. repeats: a successful task would run again."""
+        tick = case.tick
+        risks = []
+        doubt = self._why_only_if_named(case)
+        if doubt and not self._planning.is_named(tick):
+            option = "--again" if self._rules.is_backfill else tick_option(*tick.key, tick.tick_ms)
+            risks.append(Risk(LeftOut.NAMED, doubt, option))
+        if repeats and not self._may_repeat(case.job):
+            risks.append(Risk(LeftOut.STALE, _REPEATS, "--stale"))
+        if self.is_overtaken(case):
+            risks.append(Risk(LeftOut.OLDER, _OLDER, "--older"))
+        return risks
+
+    def is_overtaken(self, case: Candidate) -> bool:
+        """Return whether a job's ticks must keep their order, and a later tick than this one has run or is next.
+
+        If March 5 has written the job's table, a run of March 3 might put older rows in its place.
+        """
+        job = case.job
+        tick = case.tick
+        if not job.ordered:
+            return False
+        waiting = self._waiting_ticks(job.key)
+        if tick.tick_ms < waiting.marked_ms:
+            return True
+        later_is_next = tick.tick_ms < waiting.queued_ms and tick.state not in _UNDECIDED
+        if job.latest and later_is_next:
+            return True
+        return has_newer_data(self._table, *job.key, tick.tick_ms)
+
+    def _may_repeat(self, job: PlannedJob) -> bool:
+        """Return whether a job's successful task may run again: by request, or because it replaces all its data."""
+        return self._rules.stale or job.renewed or job.is_build
+
+    def _why_only_if_named(self, case: Candidate) -> str:
+        """Return why a tick runs only if the request names it, or "" if it needs no naming."""
+        tick = case.tick
+        if self._rules.again:
+            return ""
+        if tick.state is not TickState.STALE and self._planning.finder.is_dismissed(tick.path, tick.tick_ms):
+            return "it was dismissed"
+        if case.run is not None and any(instance.unproven for instance in case.run.instances):
+            return ONLY_NAMED[TickState.LOST]
+        if self._rules.is_backfill and tick.state is TickState.CANCELLED:
+            return ""  # as after a cancelled backfill, and the request names its day
+        return ONLY_NAMED.get(tick.state, "")
+
+    def _find_waiting_ticks(self, key: JobKey) -> _WaitingTicks:
+        """Return a job's newest tick whose waiting run is marked as a success, and its newest tick that is queued."""
+        runs = [run for run in self._unfinished_runs(key) if run.origin in TICK_ORIGINS]
+        marked = [run.scheduled_at_ms for run in runs if not run.begun and run.changes_data]
+        queued = [run.scheduled_at_ms for run in runs if run.held and is_under_way(run)]
+        return _WaitingTicks(max(marked, default=NEVER), max(queued, default=NEVER))
+
+    def _find_last_replayed(self, key: JobKey) -> tuple[int, str]:
+        """Return the newest tick of a job that a replay or repair runs or may run, with the id of that; else NEVER."""
+        found = [(run.scheduled_at_ms, run.replay) for run in self._unfinished_runs(key) if run.replay]
+        positions = self._table.replaying.of_jobs.get(key, {})
+        for replay_id, position in positions.items():
+            replay = self._table.rows.replays[replay_id]
+            _first_ms, last_ms = replay.plan.jobs[position].stretches[-1]
+            repair = replay.plan.repair
+            is_withheld = repair is not None and (position, last_ms) in repair.withheld
+            if not is_withheld:
+                found.append((last_ms, replay.parts[0]))
+        return max(found, default=(NEVER, ""))
+
+    def _unfinished_runs(self, key: JobKey) -> list[Run]:
+        """Return the runs of a job that work or wait."""
+        index = self._table.concurrency
+        run_ids = (*index.active(key), *index.held(key), *index.behind(key))
+        return [self._table.rows.runs[run_id] for run_id in run_ids]

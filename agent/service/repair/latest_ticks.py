@@ -1,0 +1,72 @@
+"""The last step of a plan: it spares the needless runs of jobs that need only their latest tick."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final
+
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.tick_rows import TickState
+from agent.service.repair.plan import Hold, LeftOut, PlannedJob, Unread
+from agent.service.repair.planning import Planning
+
+_UNREAD: Final = "it has succeeded, and no tick that runs needs another build; include it with --stale"
+
+
+def spare_needless_ticks(planning: Planning) -> None:
+    """Reduce each job that needs only its latest tick to that tick and to those that other planned ticks wait for.
+
+    The jobs are visited from the bottom, so that the readers of a job are final before the job is decided.
+    """
+    plan = planning.plan
+    awaited_ms = defaultdict[JobKey, set[int]](set)
+    builds_with_readers: set[JobKey] = set()
+    for job in reversed(list(plan.jobs.values())):
+        if job.latest:
+            if job.key not in builds_with_readers:
+                _spare_unread_build(job)
+            _spare_older_ticks(planning, job, awaited_ms[job.key])
+            if not job.ticks:
+                del plan.jobs[job.key]
+        for tick in job.ticks.values():
+            if tick.gets_result:
+                for upstream in tick.inputs:
+                    awaited_ms[upstream.key].add(upstream.tick_ms)
+            if tick.runs:
+                builds_with_readers.update(build.key for build in tick.builds)
+
+
+def _spare_unread_build(job: PlannedJob) -> None:
+    """Take back the runs of a build that were allowed only for the sake of its readers, none of which runs."""
+    for tick in job.ticks_to_run:
+        if tick.unread is Unread.DROPPED:
+            del job.ticks[tick.tick_ms]
+        elif tick.unread is Unread.NEEDS_STALE:
+            tick.leave(LeftOut.STALE, _UNREAD)
+            tick.cured_by = (LeftOut.STALE,)
+
+
+def _spare_older_ticks(planning: Planning, job: PlannedJob, awaited_ms: set[int]) -> None:
+    """Leave out the ticks of a job before its last planned one. If March 3, 4 and 5 have failed, only March 5 runs.
+
+    March 3 still runs if another planned tick waits for it (`awaited_ms`). It also runs if it has a waiting run, unless
+    the job is a build: the repair then ends that run.
+    """
+    ticks = job.ticks_to_run
+    may_end_runs = job.is_build and not planning.rules.is_retry
+    for tick in ticks[:-1]:
+        if tick.tick_ms in awaited_ms:
+            continue
+        has_waiting_run = tick.state is TickState.RUNNING
+        if has_waiting_run and not may_end_runs:
+            continue
+        tick.leave(LeftOut.SUPERSEDED, "the job needs only its latest tick, whose success closes this one")
+        if has_waiting_run:
+            tick.hold = Hold.END_RUN
+        elif planning.starts_as_follower(tick):
+            tick.hold = Hold.WITHHOLD
+
+    missing_ms = {tick.tick_ms for tick in ticks if tick.state is not TickState.STALE}
+    if missing_ms & awaited_ms:
+        later_success_suffices = planning.table.rows.schedules[job.path].terms.supersedes
+        job.awaited = not later_success_suffices

@@ -1,0 +1,95 @@
+"""The notes below a plan: hints, and warnings about what happens to new ticks during the repair."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from agent.runtable.rows.model import InstanceKind, Overlap
+from agent.runtable.rows.tick_rows import FOR_EVER
+from agent.runtable.table import Table
+from agent.service.auth.reach import stopped_at
+from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.repair.plan import ELSEWHERE, LeftOut, PlannedJob, RepairPlan
+from agent.service.repair.planning import Planning
+from agent.util.text import listed
+
+FREQUENT_MS: Final = 3_600_000  # between two ticks
+_HARMLESS: Final = ELSEWHERE | {LeftOut.SUPERSEDED}  # a tick that is left out so needs nothing from the operator
+
+
+def notes_on(planning: Planning) -> Iterator[str]:
+    """Yield the notes on a plan whose ticks are all decided."""
+    plan = planning.plan
+    need_older = dict.fromkeys(tick.key[1] for tick in plan.left_out if LeftOut.OLDER in tick.cured_by)
+    if need_older:
+        cure = "write `needs_ticks: all` under `behavior`, and its older ticks need no --older"
+        yield f"if a task writes only its own window, {cure}: {listed(need_older)}"
+    yield from _notes_on_new_ticks(plan, planning.finder)
+    if plan.up_to_date:
+        why = "these jobs run for no past day, because they need only their latest tick, and that has succeeded"
+        yield f"{why}: {listed(plan.up_to_date)}"
+
+
+def notes_on_approvals(plan: RepairPlan) -> Iterator[str]:
+    """Yield a note if runs of the plan will wait for a person's approval."""
+    names = [job.name for job in plan.jobs.values() if _asks_for_approval(job)]
+    if names:
+        yield f"each run of {listed(names)} asks for approval; `prime approval list` shows them"
+
+
+def notes_on_retry(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[str]:
+    """Yield which ticks below a retried run follow it, and which do not. repair_id: "" = none follows."""
+    if repair_id:
+        names = listed([plan.name_of(tick) for tick in plan.ticks])
+        yield f"the repair {repair_id} runs these after it, with the jobs as they are applied now: {names}"
+    left = [plan.name_of(tick) for tick in plan.left_out if tick.left not in _HARMLESS]
+    if left:
+        yield f"these do not follow it: {listed(left)}; `prime repair --dry-run` shows why"
+    yield from stopped_at(table, plan.stopped)
+
+
+def _notes_on_new_ticks(plan: RepairPlan, finder: OpenTickFinder) -> Iterator[str]:
+    """Name the jobs whose next scheduled ticks wait for the repair, cut it short, or may be skipped during it."""
+    jobs = plan.jobs.values()
+    waiting = [job.path for job in jobs if job.awaited]
+    if waiting:
+        risk = "after a cancel they go first, and no repair can run the older ones"
+        yield f"new ticks of {listed(waiting)} wait until the older ones are repaired; {risk}"
+    overtaken = [job.path for job in jobs if _is_soon_overtaken(job, finder)]
+    if overtaken:
+        yield f"once a new tick of {listed(overtaken)} has begun, older ones run only with --older"
+    skipping = [job.path for job in jobs if _may_skip_new_ticks(job, finder)]
+    if skipping:
+        yield f"`overlap: skip` may skip new ticks of {listed(skipping)} during the repair"
+
+
+def _is_soon_overtaken(job: PlannedJob, finder: OpenTickFinder) -> bool:
+    """Return whether a job that is due at least hourly has several ticks to run, which must precede its next one.
+
+    If the repair of 08:00 and 09:00 is still at 08:00 when the schedule starts 10:00, then 09:00 may no longer run.
+    """
+    if not job.ordered or job.latest:
+        return False
+    if len(job.ticks_to_run) < 2:
+        return False
+    next_ms = finder.timelines.next_ms(job.path, finder.now_ms)
+    if next_ms >= FOR_EVER:
+        return False
+    interval_ms = finder.timelines.next_ms(job.path, next_ms) - next_ms
+    return interval_ms <= FREQUENT_MS
+
+
+def _may_skip_new_ticks(job: PlannedJob, finder: OpenTickFinder) -> bool:
+    """Return whether a job with `overlap: skip` can become due while a run of the repair takes its place."""
+    if job.prepared is None or job.prepared.overlap is not Overlap.SKIP:
+        return False
+    has_next_tick = finder.timelines.next_ms(job.path, finder.now_ms) < FOR_EVER
+    return has_next_tick and bool(job.ticks_to_run)
+
+
+def _asks_for_approval(job: PlannedJob) -> bool:
+    """Return whether a job has an approval, and the task of one of its planned ticks runs."""
+    if job.prepared is None or not job.writing:
+        return False
+    return any(instance.kind is InstanceKind.APPROVAL for instance in job.prepared.plans)

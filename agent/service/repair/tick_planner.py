@@ -1,0 +1,308 @@
+"""Which of the examined ticks enter a plan, what their runs would keep, and how the plan explains each."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from itertools import islice
+from typing import Final
+
+from agent.lineage.changes import can_be_stale, has_data
+from agent.runtable.commands import KeptInstance
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.model import InstanceState, Run
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs import past
+from agent.runtable.ticks.tick_data import awaited, is_stale, last_run
+from agent.runtable.ticks.tick_record import state_of
+from agent.service.jobs.dependencies import relative_name
+from agent.service.repair.builds import HELD_UP, planned_builds, planned_inputs
+from agent.service.repair.dangers import ONLY_NAMED
+from agent.service.repair.exclusions import Exclusions
+from agent.service.repair.inheritance import EarlierRuns
+from agent.service.repair.kept_work import KEEP_NOTHING, repeats_task
+from agent.service.repair.new_input import has_new_input
+from agent.service.repair.other_work import OtherWork
+from agent.service.repair.partial_builds import NewRun, PartialBuilds
+from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairAction, Unread
+from agent.service.repair.planning import Candidate, Planning
+from agent.service.repair.tick_inputs import inputs_at
+from agent.service.repair.tick_search import FoundTicks
+from agent.service.submit.gates import Upstreams
+from agent.util.pacing import in_batches, in_slices
+from agent.util.text import listed
+
+AT_ONCE: Final = 100  # ticks whose runs are read from the history together
+_NO_OWN_FAILURE: Final = frozenset({TickState.UPSTREAM_FAILED, TickState.BLOCKED, TickState.SUCCESS})
+_WHY_IT_RUNS: Final = {
+    TickState.RUNNING: "its run waits",
+    TickState.STALE: "its input has changed, or runs again",
+    TickState.MARKED_FAILED: "it was marked as failed",
+    TickState.UPSTREAM_FAILED: "it could not start",
+    TickState.BLOCKED: "it could not start",
+    TickState.FAILED: "it has failed",
+    TickState.FAILED_AFTER_TASK: "it has failed",
+    TickState.SKIPPED: "it was skipped",
+    TickState.OVERLAP_SKIPPED: "it was skipped",
+    TickState.INPUT_SKIPPED: "it was skipped",
+    **{state: f"it is named, although {doubt}" for state, doubt in ONLY_NAMED.items()},
+}
+
+
+class TickPlanner:
+    """Adds ticks to one plan. A job must come after the jobs that it reads."""
+
+    def __init__(self, planning: Planning, earlier: EarlierRuns, builds: PartialBuilds) -> None:
+        self._planning = planning
+        self._table = planning.table
+        self._rules = planning.rules
+        self._plan = planning.plan
+        self._earlier = earlier
+        self._builds = builds
+        self._other_work = OtherWork(planning)
+        self._exclusions = Exclusions(planning, self._other_work)
+
+    async def add(self, job: PlannedJob, upstreams: Upstreams, found: FoundTicks) -> None:
+        """Add those of a job's found ticks that are selected, affected by the plan, or may be needed by readers."""
+        times = sorted(found.times() - job.ticks.keys())
+        async for batch in in_batches(times, AT_ONCE):
+            runs = await self._unsuccessful_runs(job.key, batch)
+            async for tick_ms in in_slices(batch):
+                case = await self._candidate(job, upstreams, tick_ms, runs)
+                case.tick.is_open = found.is_open(tick_ms)
+                if tick_ms in found.selected or (found.is_below(tick_ms) and self._is_affected(case)):
+                    await self._add_tick(case)
+                elif tick_ms == found.for_readers_ms:
+                    case.tick.unread = Unread.DROPPED
+                    await self._add_tick(case)
+        job.ticks = dict(sorted(job.ticks.items()))
+
+    # -- the facts about a tick ----------------------------------------------------------------------------------------
+
+    async def _unsuccessful_runs(self, key: JobKey, times: Sequence[int]) -> dict[str, Run]:
+        """Return the last runs of those of some ticks that have not succeeded, by their ids."""
+        run_ids = []
+        for tick_ms in times:
+            if state_of(self._table, *key, tick_ms) is not TickState.SUCCESS:
+                run_id, _row = last_run(self._table, *key, tick_ms)
+                run_ids.append(run_id)
+        return await self._earlier.read(run_ids)
+
+    async def _candidate(
+        self, job: PlannedJob, upstreams: Upstreams, tick_ms: int, runs: Mapping[str, Run]
+    ) -> Candidate:
+        """Return a tick with its state, its last run, and the ticks that it reads."""
+        above = await inputs_at(self._table, upstreams, tick_ms, backfill=self._rules.is_backfill)
+        own_past = self._own_past(job, tick_ms)
+        reads_all = above.reader.reads_all_earlier and self._planning.has_no_later_success(job.key, tick_ms)
+        run_id, _row = last_run(self._table, *job.key, tick_ms)
+        tick = PlannedTick(
+            job.key,
+            tick_ms,
+            self._planning.planned_state(job.key, tick_ms),
+            run_id,
+            inputs=planned_inputs(self._plan, above, own_past, reads_all=reads_all),
+            builds=planned_builds(self._plan, above),
+        )
+        return Candidate(job, tick, runs.get(run_id), above, own_past)
+
+    def _own_past(self, job: PlannedJob, tick_ms: int) -> Sequence[GatePlan]:
+        """Return gates for the earlier ticks on which a tick with `depends_on_past` builds.
+
+        March 5 builds on March 4. If the job's last planned tick before it is March 2, that one counts too.
+        """
+        if not past.is_needed(self._table, job.path):
+            return ()
+        previous_ms = self._planning.timeline(job.key).previous_ms(tick_ms)
+        gates = list(past.as_input(self._table, *job.key, previous_ms))
+        for planned_ms in reversed(job.ticks):
+            if planned_ms < tick_ms:
+                gates.append(GatePlan(GateKind.TICKS, *job.key, ticks_ms=(planned_ms,)))
+                break
+        return gates
+
+    # -- ticks that are not selected -----------------------------------------------------------------------------------
+
+    def _is_affected(self, case: Candidate) -> bool:
+        """Return whether an unselected tick belongs to the plan, because of the planned ticks that it reads."""
+        inputs = [upstream for upstream in case.tick.inputs if not upstream.only_for_readers]
+        if self._rules.is_backfill:
+            return self._follows_backfill(case, inputs)
+        return self._is_freed_by_build(case.tick) or self._follows_repair(case, inputs)
+
+    def _follows_backfill(self, case: Candidate, inputs: Sequence[PlannedTick]) -> bool:
+        """Return whether a tick of a job with `schedule.after` runs because a backfill loads one of its `inputs`.
+
+        That holds for a tick without a run, and for the current tick of a job that needs only its latest one.
+        """
+        tick = case.tick
+        if not any(upstream.gets_result for upstream in inputs):
+            return False
+        if case.job.latest and self._planning.has_no_later_success(tick.key, tick.tick_ms):
+            return True
+        return self._planning.starts_as_follower(tick)
+
+    def _is_freed_by_build(self, tick: PlannedTick) -> bool:
+        """Return whether an open tick has not failed by itself, and reads a build that the plan repairs."""
+        if not tick.is_open or tick.state not in HELD_UP:
+            return False
+        return any(self._plan.jobs[build.key].mends for build in tick.builds)
+
+    def _follows_repair(self, case: Candidate, inputs: Sequence[PlannedTick]) -> bool:
+        """Return whether a tick waits for its planned `inputs`, is open below them, or has data that they outdate."""
+        if not inputs:
+            return False
+        tick = case.tick
+        run = case.unfinished_run
+        has_waiting_run = run is not None and run.only_waits
+        if has_waiting_run or self._planning.starts_as_follower(tick):
+            return tick.is_open or any(upstream.gets_result for upstream in inputs)
+        state = state_of(self._table, *tick.key, tick.tick_ms)
+        if not self._rules.failed and state not in _NO_OWN_FAILURE:
+            return False  # a plain retry takes along only the ticks that it has held up
+        if tick.is_open:
+            return True
+        if not has_data(self._table, tick.key, tick.tick_ms, state):
+            return False
+        if not can_be_stale(self._table, tick.path, state):
+            return False
+        return any(upstream.outdates for upstream in inputs)
+
+    # -- the decision --------------------------------------------------------------------------------------------------
+
+    async def _add_tick(self, case: Candidate) -> None:
+        """Add a tick to the plan, either to run or as left out. A success that needs no run is only noted."""
+        job = case.job
+        tick = case.tick
+        is_fresh = tick.state is TickState.STALE and not is_stale(self._table, *tick.key, tick.tick_ms)
+        stays_fresh = is_fresh and not tick.is_below_change
+        why_anyway = self._why_fresh_tick_runs(job) if is_fresh else ""
+        if stays_fresh and not why_anyway:
+            self._note_fresh(job, tick)
+            return
+
+        job.ticks[tick.tick_ms] = tick
+        tick.changed = _has_job_changed(case)
+        kept = await self._kept(case)
+        repeats = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept)
+        self._exclusions.decide(case, repeats=repeats)
+        edits = await self._words_on_edited_steps(case)
+        if tick.runs:
+            tick.why = why_anyway or _why_it_runs(tick.state, edits)
+            await self._describe_run(case, kept)
+            return
+        if edits and tick.left is LeftOut.STALE:
+            tick.why = f"{edits}: {tick.why}"
+        if stays_fresh:
+            tick.state = TickState.SUCCESS
+
+    def _why_fresh_tick_runs(self, job: PlannedJob) -> str:
+        """Return why a job's success runs again although it is not stale, or "" if there is no reason."""
+        if job.renewed:
+            return "it gets new input"
+        if self._rules.again:
+            return "it runs again"
+        return ""
+
+    def _note_fresh(self, job: PlannedJob, tick: PlannedTick) -> None:
+        """Record that a requested tick needs no run. A repair names the tick, and a backfill counts it."""
+        plan = self._plan
+        if tick.only_for_readers:
+            return
+        if not self._rules.is_backfill:
+            plan.notes.append(f"{plan.name_of(tick)} has succeeded; `prime backfill --again` runs it again")
+            return
+        if not self._planning.caller_may_run(job.key):
+            return
+        if job.latest:
+            plan.up_to_date.append(job.name)
+        else:
+            plan.done += 1
+
+    def _gets_new_input(self, tick: PlannedTick) -> bool:
+        """Return whether the plan runs an input of a tick, and some input gets new data."""
+        return self._planning.runs_input_of(tick) and any(upstream.writes for upstream in tick.inputs)
+
+    async def _kept(self, case: Candidate) -> Sequence[KeptInstance]:
+        """Return the instances of a tick's earlier run that a new run would keep. New input makes them worthless."""
+        prepared = case.job.prepared
+        assert prepared is not None
+        if case.run is None or case.tick.state in KEEP_NOTHING:
+            return ()
+        renewed = self._gets_new_input(case.tick)
+        if has_new_input(self._table, case.run, case.above, case.own_past, renewed=renewed):
+            return ()
+        return await self._earlier.kept(case.run, prepared.bundle, prepared.plans)
+
+    # -- the explanation -----------------------------------------------------------------------------------------------
+
+    async def _words_on_edited_steps(self, case: Candidate) -> str:
+        """Return a sentence that names the steps which have succeeded in a tick's run and were edited since, or ""."""
+        assert case.job.prepared is not None
+        if case.run is None or not case.tick.changed:
+            return ""
+        steps = await self._earlier.changed_steps(case.run, case.job.prepared.bundle)
+        if not steps:
+            return ""
+        subject = "the step" if len(steps) == 1 else "each of the steps"
+        return f"{subject} {listed(steps)} has changed"
+
+    async def _describe_run(self, case: Candidate, kept: Sequence[KeptInstance]) -> None:
+        """Fill in what the new run of a tick does, and add to its reason what the operator should know."""
+        tick = case.tick
+        tick.keeps = tuple(instance.name for instance in kept if instance.state is InstanceState.SUCCESS)
+        if case.unfinished_run is not None:
+            tick.action = RepairAction.TAKE_OVER
+        elif kept:
+            tick.action = RepairAction.CONTINUE
+
+        if case.job.latest and (self._rules.is_backfill or tick.only_for_readers):
+            tick.why += "; the job needs only its latest tick, so this run serves all days"
+        tick.why += await self._words_on_models(case, kept)
+        if tick.ends_stale:
+            tick.why += "; it will be stale, as its input is"
+        tick.relies_on = self._input_left_to_other_work(case)
+        if tick.relies_on is not None:
+            tick.why += f"; its result depends on other work on {relative_name(tick.key[0], tick.relies_on)}"
+
+    def _input_left_to_other_work(self, case: Candidate) -> JobKey | None:
+        """Return the job of a tick's first input that another run, replay or schedule has yet to deliver."""
+        inputs = list(case.inputs)
+        if case.above.reader.builds:
+            inputs += awaited(case.above.gates)
+        for project, job, tick_ms in inputs:
+            if self._other_work.will_run(project, job, tick_ms):
+                return project, job
+        return None
+
+    async def _words_on_models(self, case: Candidate, kept: Sequence[KeptInstance]) -> str:
+        """Return how many models the repair of a failed dbt run builds, as an addition to its reason; else ""."""
+        prepared = case.job.prepared
+        if case.run is None or prepared is None or case.tick.state in KEEP_NOTHING:
+            return ""
+        new = NewRun(prepared.bundle, prepared.plans, kept, case.above, case.own_past)
+        rebuild = await self._builds.of(case.run, new, self._why_all_models(case))
+        return "" if rebuild is None else f"; it {rebuild.text}"
+
+    def _why_all_models(self, case: Candidate) -> str:
+        """Return what else in the plan keeps a dbt run from continuing where it has failed, or ""."""
+        if self._gets_new_input(case.tick):
+            return "an input runs again"
+        earlier_ticks = islice(reversed(case.job.ticks.values()), 1, AT_ONCE)  # the last one is this tick
+        if any(tick.runs for tick in earlier_ticks):
+            return "another tick runs before it"
+        return ""
+
+
+def _has_job_changed(case: Candidate) -> bool | None:
+    """Return whether the applied job differs from the one that the tick's last run had; None = unknown."""
+    assert case.job.prepared is not None
+    if case.run is None or not case.run.bundle:
+        return None
+    return case.run.bundle != case.job.prepared.digest
+
+
+def _why_it_runs(state: TickState, edits: str) -> str:
+    """Return why a tick in some state needs a run. edits: a sentence about its edited steps, or ""."""
+    why = _WHY_IT_RUNS.get(state, "it has not run yet")
+    return f"{why}, and {edits}" if edits else why

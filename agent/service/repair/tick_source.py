@@ -1,0 +1,76 @@
+"""What the leader reads from the applied jobs and the history when it starts the ticks of a repair."""
+
+from __future__ import annotations
+
+from agent.leader.repairs.goal_ticks import InputsAt, TickInputs
+from agent.lineage import job_links
+from agent.runtable import codec
+from agent.runtable.commands import Inheritance, KeptInstance
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import FinishedRow, InstanceState, Kept, Run
+from agent.runtable.rows.replay_rows import ReplayJob
+from agent.runtable.runs import past
+from agent.runtable.ticks.tick_data import last_run
+from agent.runtable.ticks.tick_record import state_of
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.repair.inheritance import EarlierRuns, alarms_of
+from agent.service.repair.kept_work import KEEP_NOTHING, repeats_task
+from agent.service.repair.new_input import has_new_input
+from agent.service.repair.partial_builds import NewRun, PartialBuilds
+from agent.service.repair.tick_inputs import inputs_at
+from agent.service.submit.gates import upstreams_of
+
+
+class RepairTickSource:
+    """The leader's `TickSource`. It applies the rules of the plan again, to the table as it is at a tick's start."""
+
+    def __init__(self, context: Context, catalog: Catalog) -> None:
+        self._context = context
+        self._catalog = catalog
+        self._earlier = EarlierRuns(context, catalog)
+        self._builds = PartialBuilds(context, catalog)
+
+    def upstreams(self, key: JobKey) -> list[JobKey]:
+        """Return the jobs on which a job depends."""
+        return job_links.upstreams(self._context.replica.table, key)
+
+    async def inputs_of(self, job: ReplayJob, *, backfill: bool) -> InputsAt:
+        """Return a function that gives the inputs of any tick of a repair's job."""
+        upstreams = await upstreams_of(self._catalog, await self._earlier.bundle(job.bundle))
+        return lambda tick_ms: inputs_at(self._context.replica.table, upstreams, tick_ms, backfill=backfill)
+
+    async def inheritance(self, job: ReplayJob, tick_ms: int, above: TickInputs) -> Inheritance:
+        """Return what the new run of a tick takes from its last run. Raises BlobError."""
+        table = self._context.replica.table
+        key = job.project, job.job
+        run_id, row = last_run(table, *key, tick_ms)
+        ended_index = row.index if isinstance(row, FinishedRow) else 0
+        state = state_of(table, *key, tick_ms)
+        runs = await self._earlier.read([run_id])
+        run = runs.get(run_id)
+        bundle = await self._earlier.bundle(job.bundle)
+        alarms = () if run is None else alarms_of(run)
+        if run is None or state in KEEP_NOTHING:
+            repeats = repeats_task(table, key, tick_ms, run, kept=())
+            return Inheritance(run_id, ended_index, (), repeats, alarms, None)
+
+        plans = codec.run_of(job).instances
+        own_past = past.as_input(table, *key, bundle.timeline.previous_ms(tick_ms))
+        kept: tuple[KeptInstance, ...] = ()
+        if not has_new_input(table, run, above, own_past):
+            kept = await self._earlier.kept(run, bundle, plans)
+        workspace = run.workspace if kept else None
+        repeats = repeats_task(table, key, tick_ms, run, kept)
+        kept += await self._continued_dbt_task(run, NewRun(bundle, plans, kept, above, own_past))
+        return Inheritance(run_id, ended_index, kept, repeats, alarms, workspace)
+
+    async def _continued_dbt_task(self, run: Run, new: NewRun) -> tuple[KeptInstance, ...]:
+        """Return a failed dbt task as pending, with outputs that name the models to skip. Nothing if it builds all."""
+        rebuild = await self._builds.of(run, new)
+        if rebuild is None or rebuild.failed is None:
+            return ()
+        (outputs,) = await self._context.store([rebuild.outputs])
+        failed = rebuild.failed
+        origin = Kept(run.id, outputs)
+        return (KeptInstance(failed.plan.name, InstanceState.PENDING, origin, read_index=failed.read_index),)
