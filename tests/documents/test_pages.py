@@ -84,7 +84,7 @@ def stop(agent: "an agent"):
 
 def test_every_alert_has_its_runbook() -> None:
     runbooks = re.findall(r"runbook: docs/reference/alerts.md#(\w+)", monitoring.ALERTS.read_text())
-    text = (ROOT / "docs" / "reference" / "alerts.md").read_text().lower()
+    text = (ROOT / "docs" / "reference" / "metrics.md").read_text().lower()
     assert [f"### {one}" for one in runbooks] == re.findall(r"### prime\w+", text)
 
 
@@ -96,7 +96,7 @@ def test_every_code_of_a_refusal_is_told_of() -> None:
 
 
 def test_every_metric_that_is_told_of_is_one() -> None:
-    pages = ("monitoring", "troubleshooting", "sizing", "disk", "notifications", "reference/limits")
+    pages = ("monitoring", "troubleshooting", "install", "notifications", "reference/limits")
     texts = [(ROOT / "docs" / f"{name}.md").read_text() for name in pages]
     assert {name for text in texts for name in _METRIC.findall(text)} <= MEASURES.keys()
 
@@ -106,7 +106,6 @@ def test_the_site_has_every_page_and_no_dead_link(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "sphinx", "--quiet", "--builder", "dummy", "-c", "docs", ".", str(tmp_path)]
     built = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
     assert built.stderr == ""
-    types = json.loads((tmp_path / "docs/reference/openapi.json").read_text())["components"]["schemas"]
-    named = re.findall(r"^- (?:Body|Response): [0-9 ]*`([A-Z]\w+)`", (ROOT / "docs/reference/api.md").read_text(), re.M)
-    assert set(named) - set(types) == set()
-    assert len(named) > 100
+    paths = json.loads((tmp_path / "docs/reference/openapi.json").read_text())["paths"]
+    named = re.findall(r"^\| `[A-Z]+ (/\S*)` ", (ROOT / "docs/reference/api.md").read_text(), re.MULTILINE)
+    assert set(named) == set(paths)

@@ -20,7 +20,7 @@ from agent.service.auth.tokens import new_token
 from tests.e2e.agents import JOB
 from tests.e2e.airflow_home import START_S, AirflowHome
 from tests.e2e.cluster import Member
-from tests.e2e.documents.reader import document
+from tests.e2e.documents.reader import chapter, document
 from tests.e2e.ports import free_ports
 from tests.times import time_at
 from tests.waiting import until
@@ -119,7 +119,8 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agent]:
 def airflow(agent: Agent, tmp_path_factory: pytest.TempPathFactory) -> Iterator[AirflowHome]:
     """An Airflow with the example and its connection as the page has them. The first agent that it names is away."""
     (nobody,) = free_ports(1)
-    guide = document("docs/airflow.md").replace("http://agent-1:9100", f"http://127.0.0.1:{nobody}")
+    guide = chapter(document("docs/airflow.md"), "Run prime beside Airflow")
+    guide = guide.replace("http://agent-1:9100", f"http://127.0.0.1:{nobody}")
     guide = guide.replace("http://agent-2:9100", agent.url)
     home = tmp_path_factory.mktemp("airflow") / "home"
     one = AirflowHome(Path(os.environ["AIRFLOW"]), home, guide, {"TOKEN": agent.make_user()})

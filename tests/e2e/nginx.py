@@ -19,7 +19,7 @@ import pytest
 from tests import certificates
 from tests.packages import install
 
-PAGE: Final = Path(__file__).parents[2] / "docs" / "proxies.md"
+PAGE: Final = Path(__file__).parents[2] / "docs" / "access.md"
 TEMPORARY: Final = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 
 

@@ -12,14 +12,14 @@ import pytest
 from agent.client import path
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
-from tests.e2e.documents.reader import Shell, document, follow
+from tests.e2e.documents.reader import Shell, chapter, document, follow
 
 pytestmark = pytest.mark.e2e
 
 
 def test_the_page_does_what_it_shows_and_the_policy_survives_a_crash(agent: AgentProcess, tmp_path: Path) -> None:
     paths = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    first, heading, rest = document("docs/policy.md").partition("## Reading it back")
+    first, heading, rest = chapter(document("docs/policy.md"), "Policies").partition("### Reading it back")
     agent.token = agent.client().post(path("tokens"), {"name": "boss", "role": "admin"})["token"]
     admin = {"PRIME_TOKEN": agent.token}
     with closing(Shell(tmp_path, os.environ | admin | {"PATH": paths, "PRIME_HOST": agent.url})) as shell:

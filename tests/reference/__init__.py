@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
-from tests.reference import api, cli, databases, keys, monitoring, settings
+from tests.reference import api, cli, databases, keys, monitoring, python_api, settings
 
 ROOT: Final = Path(__file__).parents[2]
 
@@ -19,14 +19,17 @@ Part = Callable[[str], str]
 
 DOCUMENTS: Final[Mapping[str, Mapping[str, Part]]] = {
     "docs/reference/settings.md": {"settings": settings.settings},
-    "docs/reference/alerts.md": {"alerts": monitoring.alerts},
-    "docs/reference/metrics.md": {"metrics": monitoring.metrics},
+    "docs/reference/metrics.md": {"metrics": monitoring.metrics, "alerts": monitoring.alerts},
     "docs/reference/sql.md": {"databases": databases.table},
     "docs/reference/access.md": {"keys": keys.table("access")},
     "docs/reference/api.md": {"routes": api.routes, "codes": api.codes},
     "docs/reference/cli.md": {"commands": cli.commands},
-    "docs/reference/job.md": {"keys": keys.tables("job")},
-    "docs/reference/project.md": {"keys": keys.tables("project"), "presets": keys.table("presets")},
+    "docs/reference/python-api.md": {"names": python_api.names},
+    "docs/reference/job.md": {
+        "keys": keys.tables("job"),
+        "project": keys.table("project"),
+        "presets": keys.table("presets"),
+    },
     "docs/reference/plugin.md": {"keys": keys.table("plugin")},
     "docs/reference/test.md": {"keys": keys.table("test"), "environments": keys.table("environments")},
 }

@@ -6,21 +6,17 @@ import ast
 import re
 from collections import defaultdict
 from collections.abc import Iterator
-from functools import cache
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from agent.api.app import ROUTES
-from agent.api.server.openapi import EVERY_ROUTE, document
+from agent.api.server.openapi import document
 from agent.runtable.apply import REFUSALS
 from agent.service.context import STATUS
 
 AGENT: Final = Path(__file__).parents[2] / "agent"
 BETWEEN_AGENTS: Final = {"cluster", "leases"}  # refusals there go to other agents, not to clients
 _HOLE: Final = "…"
-_OF_READS: Final = {"min_index", "consistent"}  # the page describes them once
-_ENDLESS: Final = 2**53  # the limit of JSON numbers; not shown as a limit of the API
-_SAID: Final = {"minimum": "at least", "maximum": "at most", "maxLength": "characters at most", "maxItems": "at most"}
 _TOLD: Final = {  # for codes with several messages, or with messages that this module cannot find
     "unknown_model": "the job has no such dbt model",
     "agent_stopped": "the agent is stopping; use another one",
@@ -58,67 +54,15 @@ _TOLD: Final = {  # for codes with several messages, or with messages that this 
 }
 
 
-@cache
-def _document() -> dict[str, Any]:
-    return document(ROUTES, "")
-
-
 def routes(_now: str) -> str:
-    """Return a section for each operation."""
-    paths = _document()["paths"]
-    return "\n".join(_route(method, path, one) for path, found in paths.items() for method, one in found.items())
-
-
-def _route(method: str, path: str, operation: dict[str, Any]) -> str:
-    lines = [f"### {method.upper()} {path}", "", f"{operation['summary']}.", ""]
-    if operation["x-role"] is not None:
-        lines.append(f"- Role: `{operation['x-role']}`, scope `{operation['x-scope']}`")
-    for place in ("query", "header"):
-        asked = [_parameter(one) for one in operation["parameters"] if one["in"] == place]
-        lines += [f"- {place.title()}: {', '.join(asked)}"] if asked else []
-    if "requestBody" in operation:
-        needed = "" if operation["requestBody"]["required"] else ", optional"
-        lines.append(f"- Body: {_content(operation['requestBody']['content'])}{needed}")
-    good, *refused = operation["responses"].items()
-    lines.append(f"- Response: {good[0]} {_content(good[1]['content'])}".rstrip())
-    more = sorted(code for code, _problem in refused if int(code) not in EVERY_ROUTE)
-    lines += [f"- Other errors: {', '.join(more)}"] if more else []
-    return "\n".join([*lines, ""])
-
-
-def _parameter(one: dict[str, Any]) -> str:
-    return f"`{one['name']}`" + ("" if one["name"] in _OF_READS else f" ({_kind(one['schema'])})")
-
-
-def _content(content: dict[str, Any]) -> str:
-    return ", or ".join(
-        f"{_kind(one['schema'])}{'' if media == 'application/json' else f' as `{media}`'}"
-        for media, one in content.items()
-    )
-
-
-def _kind(schema: dict[str, Any]) -> str:
-    """Return a short description of a JSON schema."""
-    if "$ref" in schema:
-        return f"`{schema['$ref'].rpartition('/')[2]}`"
-    if "anyOf" in schema or "oneOf" in schema:
-        return " or ".join(dict.fromkeys(_kind(one) for one in schema.get("anyOf") or schema["oneOf"]))
-    if "enum" in schema:
-        return " ".join(f"`{one}`" for one in schema["enum"])
-    if "properties" in schema and "event" in schema["properties"]:
-        told = schema["properties"]
-        return f"`{told['event']['const']}`: {_kind(told['data']['contentSchema'])}"
-    if schema.get("type") == "array":
-        return f"list of {_kind(schema.get('items', {}))}{_bounds(schema)}"
-    if isinstance(schema.get("additionalProperties"), dict):
-        return f"{_kind(schema['additionalProperties'])} by name"
-    word = {"date-time": "time", "byte": "base64"}.get(schema.get("format", ""), schema.get("type", "anything"))
-    return f"{schema.get('contentEncoding', word)}{_bounds(schema)}"
-
-
-def _bounds(schema: dict[str, Any]) -> str:
-    said = [f"{word} {schema[key]}" for key, word in _SAID.items() if key in schema and schema[key] < _ENDLESS]
-    return "".join(f", {one}" for one in said)
+    """Return a row for each operation."""
+    rows = ["| route | role | scope | purpose |", "|---|---|---|---|"]
+    for path, operations in document(ROUTES, "")["paths"].items():
+        for method, operation in operations.items():
+            role = operation["x-role"] or ""
+            scope = operation["x-scope"] if role else ""
+            rows.append(f"| `{method.upper()} {path}` | {role} | {scope} | {operation['summary']} |")
+    return "\n".join(rows)
 
 
 def codes(_now: str) -> str:

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
 
 import click
 
 from agent.cli.examples import examples_of
 from agent.cli.lazy import CommandOrGroup
 from agent.cli.main import cli
+
+_COMMON_FROM: Final = 6  # an option that so many commands have, with the same help, is described once
 
 
 def walk(command: click.Command, context: click.Context) -> Iterator[tuple[click.Command, click.Context]]:
@@ -25,37 +29,57 @@ def walk(command: click.Command, context: click.Context) -> Iterator[tuple[click
 
 
 def commands(_now: str) -> str:
-    """A section for each command."""
-    found = walk(cli, click.Context(cli, info_name="prime"))
-    return "\n".join(_section(command, context) for command, context in found)
+    """Return the options that many commands share, and a section for each command."""
+    found = list(walk(cli, click.Context(cli, info_name="prime")))
+    uses = Counter(option for command, context in found for option in _options(command, context))
+    common: dict[str, str] = {}
+    for (name, text), count in uses.most_common():
+        if count >= _COMMON_FROM:
+            common.setdefault(name, text)
+
+    blocks = ["## Common options", _table(sorted(common.items()))]
+    for command, context in found:
+        blocks += _section(command, context, common)
+    return "\n\n".join(blocks)
 
 
-def _section(command: click.Command, context: click.Context) -> str:
+def _options(command: click.Command, context: click.Context) -> Iterator[tuple[str, str]]:
+    """Yield the name and the help of each option, without those that the command has from `prime` itself."""
+    left_out = {"--help"}
+    if command is not cli:
+        left_out.update(name for option in cli.params for name in option.opts)
+    for option in command.get_params(context):
+        if isinstance(option, click.Option) and left_out.isdisjoint(option.opts):
+            record = option.get_help_record(context)
+            if record is not None:
+                yield record
+
+
+def _section(command: click.Command, context: click.Context, common: Mapping[str, str]) -> Iterator[str]:
     level = "##" if isinstance(command, click.Group | CommandOrGroup) else "###"
-    usage = " ".join([context.command_path, *command.collect_usage_pieces(context)])
-    told = {"--help"} if command is cli else {"--help", *(name for one in cli.params for name in one.opts)}
-    options = [
-        one for one in command.get_params(context) if isinstance(one, click.Option) and told.isdisjoint(one.opts)
-    ]
-    records = [record for one in options if (record := one.get_help_record(context)) is not None]
-    table = [f"| `{_cell(name)}` | {_cell(text)} |" for name, text in records]
-    head = ["", "| option | |", "|---|---|"] if table else []
-    name = f"{level} {context.command_path}"
-    examples = [f"    {example}" for example in examples_of(context.command_path)]
-    examples = ["", "Examples:", "", *examples] if examples else []
-    return "\n".join(
-        [
-            name,
-            "",
-            _text(command.help or "") + (f"\n\n{cli.epilog}" if command is cli else ""),
-            "",
-            f"    {usage}",
-            *head,
-            *table,
-            *examples,
-            "",
-        ]
-    )
+    yield f"{level} {context.command_path}"
+    yield _text(command.help or "")
+    if command is cli:
+        yield str(cli.epilog)
+    yield "    " + " ".join([context.command_path, *command.collect_usage_pieces(context)])
+
+    options = list(_options(command, context))
+    own = [(name, text) for name, text in options if common.get(name) != text]
+    if own:
+        yield _table(own)
+    shared = [f"`{name.rpartition(', ')[2]}`" for name, text in options if common.get(name) == text]
+    if shared:
+        yield f"[Common options](#common-options): {', '.join(shared)}."
+
+    examples = examples_of(context.command_path)
+    if examples:
+        yield "Examples:"
+        yield "\n".join(f"    {example}" for example in examples)
+
+
+def _table(options: Iterable[tuple[str, str]]) -> str:
+    rows = [f"| `{_cell(name)}` | {_cell(text)} |" for name, text in options]
+    return "\n".join(["| option | |", "|---|---|", *rows])
 
 
 def _text(text: str) -> str:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import itertools
+import re
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
@@ -39,10 +41,18 @@ def _part(path: str) -> str:
 
 
 def _rows(kind: str, paths: Iterable[str]) -> Iterator[str]:
+    """Yield a row for each key. Keys that are only described as "as `task.KEY`" share one row at the end."""
+    shared: dict[tuple[str, str, str], list[str]] = defaultdict(list)
     for path in paths:
         key, description = keys_of(kind)[path], descriptions_of(kind).get(path)
         if description is None:
             raise LookupError(f"the key {path} has no description; add it to agent/schema/{kind}.toml")
+        if same := re.fullmatch(r"as `(task\.window|task|hooks\[\])\.(\S+)`", description.text):
+            model, name = same.groups()
+            shared[path.removesuffix(name), description.of, model].append(f"`{name}`")
+            continue
         default = "needed" if key.needed else f"`{key.default}`" if key.default else ""
         value = key.value if key.schema or description.text.startswith("no effect") else "several forms"
         yield f"| `{path}` | {value} | {default} | {description.of} | {description.text} |"
+    for (prefix, of, model), names in shared.items():
+        yield f"| `{prefix}…` | | | {of} | as in `{model}`: {', '.join(names)} |"

@@ -75,7 +75,8 @@ def test_a_finished_run_lands_with_its_instances_and_attempts(mirror: Mirror, hi
 def test_the_document_names_every_table_and_column_and_its_questions_are_answered(
     mirror: Mirror, history: History, url: str
 ) -> None:
-    document = (Path(__file__).parents[2] / "docs" / "reference" / "database.md").read_text()
+    document = (Path(__file__).parents[2] / "docs" / "reference" / "storage.md").read_text()
+    document = document.partition("## The database")[2]
     rows = re.findall(r"^\| `(\w+)` \|.*\|(.*)\|$", document, re.MULTILINE)
     told = {table: re.findall(r"`(\w+)`", columns) for table, columns in rows}
     history.append([ended(1, tries=3, state="failed", reason="exit_code", finished_at_ms=1_790_000_000_000)])

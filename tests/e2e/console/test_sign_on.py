@@ -21,7 +21,7 @@ from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.cluster import Member, cluster
 from tests.e2e.console.browser import clean_page
 from tests.e2e.console.node_packages import node_packages
-from tests.e2e.documents.reader import Shell, document, follow
+from tests.e2e.documents.reader import Shell, chapter, document, follow
 from tests.e2e.nginx import nginx
 from tests.waiting import until
 
@@ -226,6 +226,7 @@ def test_the_page_does_what_it_shows(provider: str, agent: AgentProcess, tmp_pat
         "BROWSER": "curl -sL --noproxy * -o /dev/null -c /dev/null -A pay-ana %s",
         "COLUMNS": "200",
     }
-    text = re.sub(r"https://(id|gitlab)\.example\.com", provider, document("docs/sign-on.md"))
+    page = chapter(document("docs/access.md"), "Single sign-on")
+    text = re.sub(r"https://(id|gitlab)\.example\.com", provider, page)
     with closing(Shell(tmp_path, environment)) as shell:
         follow(text, shell)

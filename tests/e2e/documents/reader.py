@@ -159,6 +159,18 @@ def section(document: str, heading: str) -> str:
     return str(found)
 
 
+def chapter(document: str, heading: str) -> str:
+    """Return the part below a heading of the second level, with its subsections."""
+    (found,) = re.findall(rf"^## {re.escape(heading)}\n(.*?)(?=^## |\Z)", document, re.MULTILINE | re.DOTALL)
+    return str(found)
+
+
+def above(document: str, heading: str) -> str:
+    """Return everything before a heading of the second level."""
+    before, _after = document.split(f"\n## {heading}\n")
+    return before
+
+
 def follow(document: str, *shells: Shell, beside: Callable[[], Shell] | None = None) -> None:
     """Run all commands of a document, and compare. Fails with the line of the first that does something else.
 

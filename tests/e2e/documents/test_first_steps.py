@@ -15,6 +15,9 @@ pytestmark = [pytest.mark.timeout(600)]
 def test_the_readme_repairs_a_failed_day(empty: Shell) -> None:
     """`make pages` also types the commands of the clone. The examples have a project `shop` already."""
     readme = document("README.md").replace("shop", "cart")
+    # The shared `prime dev` watches another folder, so the test applies what the reader's own one would.
+    for command in ("prime backfill", "prime repair"):
+        readme = readme.replace(f"$ {command}", f"$ prime job apply\n$ {command}")
     follow(readme.partition("```console")[0] + section(readme, "Repair a failed day"), empty)
 
 

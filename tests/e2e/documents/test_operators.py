@@ -10,13 +10,12 @@ from typing import Final
 import pytest
 
 from tests.e2e.documents.machine import Machine, Start, hosts
-from tests.e2e.documents.reader import Shell, document, follow, section
+from tests.e2e.documents.reader import Shell, above, chapter, document, follow, section
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(1200)]
 
 TARGETS: Final = "localhost:9090/api/v1/targets"
-KEYS: Final = "## The cluster's key"  # of docs/secrets.md; the part before it is typed with tokens
 BY_HAND: Final = "The agents wait for their cluster"  # of docs/troubleshooting.md
 Open = Callable[..., Shell]
 
@@ -25,15 +24,15 @@ Open = Callable[..., Shell]
 def test_a_cluster_is_founded_changed_and_looked_after(start_machine: Start, open_terminal: Open) -> None:
     machines = hosts(4, start_machine)
     *three, fourth = map(open_terminal, machines)
-    text = document("docs/cluster.md")
+    text = above(document("docs/cluster.md"), "Scaling on demand")
     founding = section(text, "Three agents")
     follow(founding, *three)
     follow(text.replace(founding, ""), *three, fourth)
 
-    follow(document("docs/sizing.md"), *three)
+    follow(section(document("docs/install.md"), "Limits"), *three)
     text = document("docs/troubleshooting.md")
     follow(text.replace(section(text, BY_HAND), ""), *three)
-    text = document("docs/secrets.md").partition(KEYS)[2]
+    text = chapter(document("docs/access.md"), "The cluster's key")
     step = section(text, "Changing the key")
     follow(text.replace(step, ""), *three)
     for number in (1, 2, 3):
@@ -86,10 +85,10 @@ def test_users_are_known_by_tokens_prometheus_too_and_agents_by_certificates(
     first, *others = hosts(3, start_machine)
     shells = [open_terminal(one) for one in (first, *others)]
     follow(section(document("docs/cluster.md"), "Three agents"), *shells)
-    tokens, heading, rest = document("docs/security.md").partition("## TLS")
+    tokens, heading, rest = above(document("docs/access.md"), "Single sign-on").partition("## TLS")
     assert heading
     follow(tokens, *shells)
-    follow(document("docs/secrets.md").partition(KEYS)[0], *shells)
+    follow(document("docs/secrets.md"), *shells)
     shells[0].run("cd ..")
 
     first.add("prometheus")

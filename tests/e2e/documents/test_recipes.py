@@ -12,7 +12,7 @@ import stripe
 import urllib3
 
 from tests.e2e.documents.conftest import Agents
-from tests.e2e.documents.reader import Shell, document, follow
+from tests.e2e.documents.reader import Shell, chapter, document, follow
 from tests.e2e.ports import free_ports
 from tests.plugins.real_packages import CACHE
 from tests.postgresql import NoDatabase, own_server, without_database
@@ -45,10 +45,13 @@ def rows(database: str, query: str) -> list[tuple[object, ...]]:
         return sorted(connection.execute(query))
 
 
-def test_a_paged_api_is_loaded_once_despite_a_failed_page(reader: Shell, database: str) -> None:
-    follow(document("docs/recipes/api-to-postgresql.md").replace("8898", str(free_ports(1)[0])), reader)
+def test_a_paged_api_is_loaded_once_and_a_cursor_continues_after_a_failure(reader: Shell, database: str) -> None:
+    paged, cursor = free_ports(2)
+    page = on_request("docs/recipes/api-to-postgresql.md")
+    follow(page.replace("8898", str(paged)).replace("8897", str(cursor)), reader)
     expected = [(day * 10 + n, 100 * (n + 1)) for day in (20260301, 20260302, 20260303) for n in range(5)]
     assert rows(database, "SELECT id, cents FROM orders") == expected
+    assert rows(database, "SELECT * FROM tickets") == [(1, "closed"), (2, "open")]
 
 
 def test_each_file_of_a_bucket_is_loaded_once_and_a_bad_one_not_by_half(reader: Shell, database: str, tmp_path) -> None:
@@ -60,7 +63,8 @@ def test_each_file_of_a_bucket_is_loaded_once_and_a_bad_one_not_by_half(reader: 
         export(reader, **server.environment)
         # A schedule that has ended, so that only the test starts runs.
         ended = 'schedule={"interval": "*/5 * * * *", "start_date": "2020-01-01", "end_date": "2020-01-02"}'
-        follow(document("docs/recipes/s3-files.md").replace('cron="*/5 * * * *", start="2026-01-01"', ended), reader)
+        recipe = chapter(document("docs/recipes/files.md"), "In S3")
+        follow(recipe.replace('cron="*/5 * * * *", start="2026-01-01"', ended), reader)
         loaded = [("café, large", 420), ("tea", 350), ("tea", 350)]
         assert rows(database, "SELECT product, cents FROM sales") == loaded
 
@@ -90,10 +94,6 @@ def test_an_event_of_stripe_becomes_one_row(agents: Agents, reader: Shell, datab
     assert rows(database, "SELECT * FROM payments") == [("pi_1", 1900, "eur")]
 
 
-def test_the_books_close_on_the_third_business_day(empty: Shell) -> None:
-    follow(document("docs/recipes/business-days.md"), empty)
-
-
 def on_request(page: str) -> str:
     """Return a page whose job has no schedule, so that only the test starts runs."""
     return document(page).replace('cron="*/5 * * * *", start="2026-01-01", ', "")
@@ -102,7 +102,7 @@ def on_request(page: str) -> str:
 @pytest.mark.walk
 def test_files_are_loaded_whatever_their_names_and_times(reader: Shell, database: str, tmp_path) -> None:
     inbox = tmp_path / "inbox"
-    follow(on_request("docs/recipes/files.md").replace("/tmp/inbox", str(inbox)), reader)
+    follow(chapter(on_request("docs/recipes/files.md"), "In a folder").replace("/tmp/inbox", str(inbox)), reader)
     (inbox / "a ü.csv").write_bytes(b"\xef\xbb\xbfproduct,cents\r\nmate,5\r\n")
     os.utime(inbox / "a ü.csv", (0, 0))
     (inbox / "bad.csv").write_text("product,cents\nmilk,1\nmilk,much\n")
@@ -110,16 +110,6 @@ def test_files_are_loaded_whatever_their_names_and_times(reader: Shell, database
     (inbox / "bad.csv").unlink()
     assert reader.run("prime job run prices --wait")[0] == 0
     assert rows(database, "SELECT product, cents FROM prices") == [("mate", 5), ("tea", 380)]
-
-
-def test_only_the_approved_sum_is_published(reader: Shell, database: str) -> None:
-    follow(document("docs/recipes/approval.md").replace("behavior={", 'behavior={"starts_disabled": True, '), reader)
-    assert rows(database, "SELECT day::text, cents FROM takings") == [("2026-03-01", 420)]
-
-
-def test_a_cursor_continues_after_the_last_success(reader: Shell, database: str) -> None:
-    follow(on_request("docs/recipes/cursor.md").replace("8897", str(free_ports(1)[0])), reader)
-    assert rows(database, "SELECT * FROM tickets") == [(1, "closed"), (2, "open")]
 
 
 @pytest.mark.walk

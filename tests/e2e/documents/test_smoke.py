@@ -12,12 +12,14 @@ from tests.e2e.documents.reader import Shell, document, follow, section
 pytestmark = [pytest.mark.timeout(600)]
 
 
-def test_prime_is_installed_as_a_service(
+def test_prime_is_installed_as_a_service_with_tokens_and_tls(
     start_machine: Callable[[], Machine], open_terminal: Callable[..., Shell]
 ) -> None:
     machine = start_machine()
     machine.install()
-    follow(section(document("docs/install.md"), "As a service: systemd"), open_terminal(machine))
+    shell = open_terminal(machine)
+    for heading in ("As a service: systemd", "Open it to other hosts"):
+        follow(section(document("docs/install.md"), heading), shell)
 
 
 def test_a_cluster_is_founded_saved_and_given_a_first_token(
@@ -28,9 +30,7 @@ def test_a_cluster_is_founded_saved_and_given_a_first_token(
     follow(document("docs/secrets.md").partition("\n## ")[0], *shells)
     shells[0].run("cd ..")
     follow(section(document("docs/backup.md"), "Save"), *shells)
-    before_tokens, heading, _ = document("docs/security.md").partition("\n## Tokens")
-    assert heading
-    follow(before_tokens, *shells)
+    follow(section(document("docs/access.md"), "The first token"), *shells)
 
     assert shells[0].run("mkdir -p /etc/prometheus; id prometheus || useradd --system prometheus")[0] == 0
     before_prometheus, command, _ = document("docs/monitoring.md").partition("```console\n$ promtool")

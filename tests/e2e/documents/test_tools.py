@@ -14,7 +14,7 @@ from tests.e2e.documents.reader import Shell, document, follow
 pytestmark = pytest.mark.timeout(300)
 
 
-@pytest.mark.parametrize("page", ["docs/design/gossip.md", "docs/performance.md", "docs/design/verification.md"])
+@pytest.mark.parametrize("page", ["docs/performance.md", "docs/design/verification.md"])
 def test_a_tool_does_what_its_page_shows(page: str) -> None:
     shell = Shell(ROOT, os.environ)
     try:
