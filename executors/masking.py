@@ -1,4 +1,4 @@
-"""The masking of secrets in output (docs/design/masking.md). The supervisor imports this file: standard library only.
+"""The masking of secrets in output (docs/design/access.md). The supervisor imports this file: standard library only.
 
 Each byte of an occurrence of a sought text is *covered*, also where occurrences overlap. Each run of covered bytes
 becomes `***`. Line ends stay, so a value of three lines becomes three lines of stars.

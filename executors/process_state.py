@@ -16,7 +16,7 @@ has the intent before the start, and the end before that is reported. So the rec
 after long work (`sync_files`). After a restart of the machine, files that are missing or torn prove nothing.
 
 Each JSON file has the key "format"; without it the format is 1. The number of the record also holds for the lock, the
-socket and the log. docs/design/upgrades.md says when it changes, and what a reader does with a later one.
+socket and the log. docs/design/data.md says when it changes, and what a reader does with a later one.
 
 The supervisor imports this file, so it uses the standard library only.
 """

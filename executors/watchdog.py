@@ -75,7 +75,7 @@ from executors.watchdog_kill import Ends, problem_of
 from executors.watchdog_processes import send
 from executors.watchdog_state import FOREVER, LINES_MAX, NEVER, Guard, StateFile
 
-VERSION: Final = 2  # the format of the messages, see docs/design/upgrades.md
+VERSION: Final = 2  # the format of the messages, see docs/design/data.md#processes-across-releases
 SOCKET: Final = "watchdog.sock"
 LOCK: Final = "watchdog.lock"
 ERROR: Final = "watchdog.error"

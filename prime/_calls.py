@@ -1,4 +1,4 @@
-"""The task or the steps with which a job calls its functions (docs/design/functions.md)."""
+"""The task or the steps with which a job calls its functions (docs/design/tasks.md#calls-of-functions)."""
 
 from __future__ import annotations
 

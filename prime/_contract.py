@@ -1,4 +1,4 @@
-"""The names, exit codes, limits and shapes that an agent and its tasks share (docs/design/functions.md).
+"""The names, exit codes, limits and shapes that an agent and its tasks share (docs/design/tasks.md#calls-of-functions).
 
 Stored jobs and copied plugins have these values, so a released one never changes. Every task compiles this module,
 which therefore imports nothing. `_dag_contract.py` has what only DAGs need. The variables that the manual promises to

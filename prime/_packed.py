@@ -1,4 +1,4 @@
-"""The file of a value, and what its encoders share (docs/design/values.md)."""
+"""The file of a value, and what its encoders share (docs/design/data.md#values)."""
 
 from __future__ import annotations
 

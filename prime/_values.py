@@ -1,4 +1,4 @@
-"""The return value of a function as a file, and back (docs/design/values.md).
+"""The return value of a function as a file, and back (docs/design/data.md#values).
 
 Every task compiles the modules that it imports. This one therefore has only what JSON values need.
 """

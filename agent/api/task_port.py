@@ -1,6 +1,6 @@
 """The port that all agents share for pods: the routes of the callback listener, for the pods of any agent.
 
-Each request is checked against the current run table (P8). See docs/design/task-port.md.
+Each request is checked against the current run table (P8). See docs/design/tasks.md#the-port-for-pods.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 The rules are in `agent/replication/divergence.py`. The first comparison of a term comes before its first proposal
 (`ClusterClock.required`), as soon as a majority has responded. If none does within `ASK_S`, the leader uses its own
-clock. After each comparison the leader sends the cluster's time to all members (docs/design/time.md).
+clock. After each comparison the leader sends the cluster's time to all members (docs/design/cluster.md#time).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The election time, and the time-outs and lease terms that follow from it (docs/elections.md)."""
+"""The election time, and the time-outs and lease terms that follow from it (docs/cluster.md#busy-hosts-and-regions)."""
 
 from __future__ import annotations
 

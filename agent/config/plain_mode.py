@@ -1,4 +1,4 @@
-"""Whether `prime dev` and `prime test` start their agents in plain mode (docs/design/plain-mode.md)."""
+"""Whether `prime dev` and `prime test` start their agents in plain mode (docs/design/tasks.md#plain-mode)."""
 
 from __future__ import annotations
 

@@ -123,7 +123,7 @@ class AgentConfig:
     http: str = _setting(
         DEFAULT_HTTP,
         kinds.ADDRESS,
-        "Address of the HTTP API. On any address but loopback, clients need a token: docs/security.md.",
+        "Address of the HTTP API. On any address but loopback, clients need a token: docs/access.md.",
     )
     tls_cert: str = _setting(
         "",
@@ -155,7 +155,7 @@ class AgentConfig:
     ephemeral: bool = _setting(
         False,
         kinds.YES,
-        "Never vote, keep no data, and leave the cluster on SIGTERM, for autoscalers: docs/scaling.md.",
+        "Never vote, keep no data, and leave the cluster on SIGTERM, for autoscalers: docs/cluster.md.",
     )
     drain_time_s: float = _setting(
         300.0, kinds.TIME, "How long an ephemeral agent waits for its attempts after SIGTERM. The rest then moves."
@@ -174,7 +174,7 @@ class AgentConfig:
     election_time_s: float = _setting(
         election_time.DEFAULT_S,
         kinds.TIME,
-        "Silence of the leader after which another is elected, the same on all agents: docs/elections.md.",
+        "Silence of the leader after which another is elected, the same on all agents: docs/cluster.md.",
     )
     labels: tuple[tuple[str, str], ...] = _setting(
         (), kinds.PAIRS, "Labels of this agent. Jobs can require them.", example="gpu=yes,zone=eu"
@@ -191,13 +191,13 @@ class AgentConfig:
     run_as: str = _setting(
         "",
         kinds.TEXT,
-        "User that local processes run as. The agent needs root or six capabilities: docs/security.md.",
+        "User that local processes run as. The agent needs root or six capabilities: docs/access.md.",
         example="prime-jobs",
     )
     task_environment: tuple[str, ...] = _setting(
         (),
         kinds.LIST,
-        "Variables of the agent's environment that local processes get. Names may contain *: docs/executors.md.",
+        "Variables of the agent's environment that local processes get. Names may contain *.",
         example="PATH,SSL_CERT_FILE,UV_*",
     )
     task_nice: int = _setting(
@@ -209,7 +209,7 @@ class AgentConfig:
     python_cache: str = _setting(
         "",
         kinds.TEXT,
-        "Directory for packages of Python tasks: docs/python-scripts.md. Default: python-cache in the data directory.",
+        "Directory for packages of Python tasks: docs/scripts.md. Default: python-cache in the data directory.",
         example="/var/cache/prime-python",
     )
     python_cache_max_bytes: int = _setting(
@@ -262,7 +262,7 @@ class AgentConfig:
     database: str = _setting(
         "",
         kinds.URL,
-        "Database that receives the final states of runs, the same on all agents: docs/reference/database.md.",
+        "Database that receives the final states of runs, the same on all agents: docs/reference/storage.md.",
         example=DATABASE_EXAMPLE,
     )
     secret_key: str = _setting(

@@ -70,7 +70,7 @@ async def serve(
             log.warning("a limit is too low for this agent", extra={"limit": found.where, "why": found.message})
     access = Access.of(config)
     if not config.tls_cert and not is_loopback(host_port(config.http, "--http")[0]):
-        log.warning("the HTTP API has no TLS: tokens can be read on the network; see docs/security.md")
+        log.warning("the HTTP API has no TLS: tokens can be read on the network; see docs/access.md")
     if exposed := exposed_keys(config):
         log.warning("without a policy, tasks can read the keys of this agent", extra={"why": exposed})
     ending = stop or asyncio.Event()

@@ -1,4 +1,4 @@
-"""What agents know of a task that calls a Python function, or runs a task of Airflow (docs/design/functions.md)."""
+"""What agents know of a task that calls a Python function, or runs a task of Airflow (docs/design/tasks.md)."""
 
 from __future__ import annotations
 

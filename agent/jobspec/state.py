@@ -1,4 +1,4 @@
-"""The state of a job: its value, and the changes that instances make (docs/design/state.md)."""
+"""The state of a job: its value, and the changes that instances make (docs/design/tasks.md#state)."""
 
 from __future__ import annotations
 

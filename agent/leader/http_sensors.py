@@ -1,6 +1,6 @@
 """HTTP sensors: the leader polls the HTTP dependencies of runs and proposes each result as a command.
 
-A change of leader costs one request at most, because the next leader sends it again. docs/design/waiting.md describes
+A change of leader costs one request at most, because the next leader sends it again. docs/design/reads.md describes
 gates.
 """
 

@@ -86,7 +86,7 @@ def local_tasks(settings: LoadedSettings) -> Iterator[Finding]:
         find_parent(enable=False)
     except NoCgroups as error:
         text = "memory limits of local tasks would be measured, not enforced by the kernel"
-        yield Finding("cgroups", f"{text}: {error}; see docs/executors.md", Level.NOTE)
+        yield Finding("cgroups", f"{text}: {error}; see docs/reference/executors.md", Level.NOTE)
     if sys.platform == "linux" and os.statvfs(nearest_existing(config.data_dir / ATTEMPTS)).f_flag & os.ST_NOEXEC:
         text = "is mounted with noexec, so tasks cannot run their own programs; mount it with exec"
         yield Finding(settings.where("data_dir"), f"{config.data_dir} {text}")
@@ -107,7 +107,7 @@ def exposed_keys(config: AgentConfig) -> str:
     return (
         "while the cluster has no policy, local tasks run as the agent's user, so every user who may run a job can "
         "read the agent's keys and act as an admin; set --run-as, or remove `process` from --executors; see "
-        "docs/deploying-teams.md"
+        "docs/teams.md#deploy-the-agents"
     )
 
 

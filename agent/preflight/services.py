@@ -63,7 +63,7 @@ def database(settings: LoadedSettings) -> Iterator[Finding]:
     try:
         Mirror(settings.config.database, mirrored).check()
     except MirrorError as error:
-        yield Finding(settings.where("database"), f"{error}; check the URL and the rights: docs/reference/database.md")
+        yield Finding(settings.where("database"), f"{error}; check the URL and the rights: docs/reference/storage.md")
 
 
 def archive(settings: LoadedSettings) -> Iterator[Finding]:
@@ -71,5 +71,5 @@ def archive(settings: LoadedSettings) -> Iterator[Finding]:
     try:
         Archive(settings.config.log_archive, "", 1).check()
     except ArchiveAway as error:
-        text = "the agent must be able to write, read and delete there: docs/disk.md"
+        text = "the agent must be able to write, read and delete there: docs/install.md#logs-and-disk-space"
         yield Finding(settings.where("log_archive"), f"{error}; {text}")

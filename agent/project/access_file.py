@@ -1,4 +1,4 @@
-"""The reader of the access file, and its rows written as such a file (docs/policy.md)."""
+"""The reader of the access file, and its rows written as such a file (docs/teams.md#policies)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which claims of a CI system's JWT tell the jobs of a team from those of a stranger (docs/sign-on.md)."""
+"""Which claims of a CI system's JWT tell the jobs of a team from those of a stranger (docs/access.md)."""
 
 from __future__ import annotations
 

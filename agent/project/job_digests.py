@@ -1,4 +1,4 @@
-"""Hashes by which a command and an agent find that a job has not changed (docs/design/apply.md)."""
+"""Hashes by which a command and an agent find that a job has not changed (docs/design/ticks.md#applying-jobs)."""
 
 from __future__ import annotations
 

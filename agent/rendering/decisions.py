@@ -1,4 +1,4 @@
-"""The file in which the task of a DAG finds the decision about its question (docs/design/approval.md)."""
+"""The file in which the task of a DAG finds the decision about its question (docs/design/tasks.md#approval)."""
 
 from __future__ import annotations
 

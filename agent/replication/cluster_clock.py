@@ -1,4 +1,4 @@
-"""The cluster's time as one agent knows it. Every decision by the time of day reads it (docs/design/time.md).
+"""The cluster's time as one agent knows it. Every decision by the time of day reads it (docs/design/cluster.md#time).
 
 The time follows the host's steady clock, which cannot be set. The wall clocks of the voters correct it. A small
 difference counts at once, a jump only after it has lasted. `agent/cluster/divergence_monitor.py` compares the clocks.

@@ -1,4 +1,4 @@
-"""The gone values that the ticks of a repair or backfill would read (docs/design/values.md).
+"""The gone values that the ticks of a repair or backfill would read (docs/design/data.md#values).
 
 A plan names them. With `stale` it has their producers too, which are marked as failed when it starts. A step whose
 value is gone is not kept of an earlier run.

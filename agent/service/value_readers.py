@@ -1,4 +1,4 @@
-"""The ticks that read a large value, by which an agent chooses what gives way first (docs/design/values.md)."""
+"""The ticks that read a large value, by which an agent chooses what gives way first (docs/design/data.md#values)."""
 
 from __future__ import annotations
 

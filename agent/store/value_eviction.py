@@ -1,4 +1,4 @@
-"""Which large values an agent deletes to make room (docs/design/values.md)."""
+"""Which large values an agent deletes to make room (docs/design/data.md#values)."""
 
 from __future__ import annotations
 

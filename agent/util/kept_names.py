@@ -1,4 +1,4 @@
-"""The names of kept folders, and the labels by which agents offer them (docs/design/kept-folders.md)."""
+"""The names of kept folders, and the labels by which agents offer them (docs/design/dags.md#kept-folders)."""
 
 from __future__ import annotations
 

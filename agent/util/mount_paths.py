@@ -1,4 +1,4 @@
-"""The paths at which a job may have its files (docs/design/mounts.md)."""
+"""The paths at which a job may have its files (docs/design/dags.md#mounts)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Capabilities: the secrets with which attempts call agents. Any agent can check a pod's (docs/design/task-port.md)."""
+"""Capabilities: the secrets with which attempts call agents. Any agent can check a pod's (docs/design/tasks.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The users of namespaces on this agent: which of them its executors can run attempts as (docs/policy.md)."""
+"""The users of namespaces on this agent: which of them its executors can run attempts as (docs/teams.md#policies)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The folders that last on this agent: made, offered by labels, and given to attempts (docs/design/kept-folders.md).
+"""The folders that last on this agent: made, offered by labels, and given to attempts (docs/design/dags.md).
 
     KEEP_DIR/NAME/files              what the attempts of one namespace and user get
     KEEP_DIR/NAME/files/.prime-mark  the mark that the run table records

@@ -1,7 +1,7 @@
 """The note with the values that an attempt's log must not show, for the agent that continues the copy of that log.
 
 A secret may have changed since the attempt began. The journal and a pod therefore keep the values of the start,
-encrypted like stored secrets (docs/design/masking.md). An empty note means that there is nothing to mask.
+encrypted like stored secrets (docs/design/access.md#masking). An empty note means that there is nothing to mask.
 """
 
 from __future__ import annotations

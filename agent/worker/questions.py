@@ -1,4 +1,4 @@
-"""The attempts that ask a person, and those that read the decision (docs/design/approval.md)."""
+"""The attempts that ask a person, and those that read the decision (docs/design/tasks.md#approval)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which attempts may share a fork server, and what it does not get of them (docs/design/warm-starts.md)."""
+"""Which attempts may share a fork server, and what it does not get of them (docs/design/tasks.md#warm-starts)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The workspaces on this agent: opened for attempts, and deleted when no run needs them (docs/design/workspaces.md)."""
+"""The workspaces on this agent: opened for attempts, and deleted when no run needs them (docs/design/tasks.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-# Three agents on one host for several teams: docs/deploying-teams.md. For docker-compose 1.29 and `docker compose`.
+# Three agents on one host for several teams: docs/teams.md#deploy-the-agents. For docker-compose 1.29 and `docker compose`.
 # Unlike in ../compose.yaml, tasks run as other users than the agents and cannot read their keys.
 #
 # The agents listen on 127.0.0.1:9100, :9110 and :9120 and require a token.

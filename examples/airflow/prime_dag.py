@@ -1,7 +1,7 @@
 """An Airflow DAG that runs jobs of prime, and reports to prime what Airflow itself has run.
 
 Copy this file to Airflow's dags/ and change the settings under "What to change". It needs no package besides Airflow,
-because it uses HTTP and the standard library. docs/airflow.md describes it, and `make airflow` tests it.
+because it uses HTTP and the standard library. docs/from-airflow.md describes it, and `make airflow` tests it.
 
 The connection `prime` in Airflow has the URLs of the agents as its host, separated by commas. Requests go to the first
 agent that responds. If the agents require a token, the connection's password is a token of the role `user`.

@@ -1,4 +1,4 @@
-"""What a local attempt gets differently if its namespace has a policy (docs/policy.md)."""
+"""What a local attempt gets differently if its namespace has a policy (docs/teams.md#policies)."""
 
 from __future__ import annotations
 

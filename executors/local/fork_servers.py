@@ -2,7 +2,7 @@
 
 A server is the command of an attempt, started as a task is, with a socket as descriptor 3. It has a copy of the job's
 files, and only the variables that are the same for all its attempts. It can end at any time.
-docs/design/warm-starts.md has the protocol.
+docs/design/tasks.md#warm-starts has the protocol.
 
 The supervisor imports this file, so it uses the standard library only.
 """

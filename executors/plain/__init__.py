@@ -1,1 +1,1 @@
-"""Local processes with calls that Linux and macOS share, for development (docs/design/plain-mode.md)."""
+"""Local processes with calls that Linux and macOS share, for development (docs/design/tasks.md#plain-mode)."""

@@ -1,4 +1,4 @@
-"""A new revision against a real agent: its plan, its stale ticks and their repair (docs/revisions.md)."""
+"""A new revision against a real agent: its plan, its stale ticks and their repair (docs/failed.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No wrong clock comes into the time of the table or of a member (docs/design/time.md)."""
+"""No wrong clock comes into the time of the table or of a member (docs/design/cluster.md)."""
 
 from __future__ import annotations
 

@@ -83,7 +83,7 @@ def stop(agent: "an agent"):
 
 
 def test_every_alert_has_its_runbook() -> None:
-    runbooks = re.findall(r"runbook: docs/reference/alerts.md#(\w+)", monitoring.ALERTS.read_text())
+    runbooks = re.findall(r"runbook: docs/reference/metrics.md#(\w+)", monitoring.ALERTS.read_text())
     text = (ROOT / "docs" / "reference" / "metrics.md").read_text().lower()
     assert [f"### {one}" for one in runbooks] == re.findall(r"### prime\w+", text)
 

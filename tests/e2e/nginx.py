@@ -1,4 +1,4 @@
-"""A real nginx with the configuration of docs/proxies.md, and a stand-in for the login service that it names."""
+"""A real nginx with the configuration of docs/access.md, and a stand-in for the login service that it names."""
 
 from __future__ import annotations
 

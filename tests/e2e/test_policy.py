@@ -1,4 +1,4 @@
-"""`prime access` against a real agent, as docs/policy.md shows it."""
+"""`prime access` against a real agent, as docs/teams.md shows it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.e2e
 
 def test_the_page_does_what_it_shows_and_the_policy_survives_a_crash(agent: AgentProcess, tmp_path: Path) -> None:
     paths = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    first, heading, rest = chapter(document("docs/policy.md"), "Policies").partition("### Reading it back")
+    first, heading, rest = chapter(document("docs/teams.md"), "Policies").partition("### Reading it back")
     agent.token = agent.client().post(path("tokens"), {"name": "boss", "role": "admin"})["token"]
     admin = {"PRIME_TOKEN": agent.token}
     with closing(Shell(tmp_path, os.environ | admin | {"PATH": paths, "PRIME_HOST": agent.url})) as shell:

@@ -1,4 +1,4 @@
-"""Schedules run by themselves: the rules of docs/design/schedules.md, with the real scheduler in a time of its own."""
+"""Schedules run by themselves: the rules of docs/design/ticks.md, with the real scheduler in a time of its own."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The clock of an agent that is alone: jumps, sleep, restarts and reboots (docs/design/time.md)."""
+"""The clock of an agent that is alone: jumps, sleep, restarts and reboots (docs/design/cluster.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Routes for the outputs of a run, and the values of its functions (docs/design/values.md)."""
+"""Routes for the outputs of a run, and the values of its functions (docs/design/data.md#values)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`prime job install`: the environments of a project's tasks in one folder, for an image (docs/reference/images.md).
+"""`prime job install`: the environments of a project's tasks in one folder, for an image (docs/reference/python.md).
 
 The programs of each plugin install them, as for `prime job exec JOB -- COMMAND`. So each environment gets the name
 under which an attempt looks for it.

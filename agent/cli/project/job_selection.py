@@ -1,4 +1,4 @@
-"""The jobs that `job apply` and `job plan` work on, and which of them are unchanged (docs/design/apply.md)."""
+"""The jobs that `job apply` and `job plan` work on, and which of them are unchanged (docs/design/ticks.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The reader of a list of folders that last (docs/design/kept-folders.md)."""
+"""The reader of a list of folders that last (docs/design/dags.md#kept-folders)."""
 
 from __future__ import annotations
 

@@ -41,7 +41,7 @@ _NAME_IT: Final = "the jobs that read it must name this job under `dependencies`
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Resources:
-    """What the task of a job reads and writes (docs/design/dependencies.md, "Comparing names").
+    """What the task of a job reads and writes (docs/design/reads.md, "Comparing names").
 
     Attributes:
         destination: the resource that it writes, "" if unknown. With `for_each`, that of the first value.

@@ -1,6 +1,6 @@
 """The leader's decisions about the ticks of a schedule, from its row, its mark and the time.
 
-docs/design/schedules.md has the rules. `decide` returns the next step only: the leader proposes it, and asks again once
+docs/design/ticks.md has the rules. `decide` returns the next step only: the leader proposes it, and asks again once
 the table has changed.
 """
 

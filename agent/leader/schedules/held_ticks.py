@@ -1,4 +1,4 @@
-"""The schedules whose due tick waits because its namespace has enough unfinished runs (docs/policy.md).
+"""The schedules whose due tick waits because its namespace has enough unfinished runs (docs/teams.md#policies).
 
 They wait here and not among the due ones, so they cost no entry in the log and delay no other namespace. The next
 leader finds them again.

@@ -1,4 +1,4 @@
-"""The scheduler: the leader's loop that gives runs to the ticks of all schedules (docs/design/schedules.md).
+"""The scheduler: the leader's loop that gives runs to the ticks of all schedules (docs/design/ticks.md#schedules).
 
     Agenda (what is due) -> decide (the next step) -> RunMaker (what the run is made of) -> ScheduleTicks
 

@@ -1,4 +1,4 @@
-"""The plugin's side of a fork server (docs/design/warm-starts.md). It knows no particular task."""
+"""The plugin's side of a fork server (docs/design/tasks.md#warm-starts). It knows no particular task."""
 
 from __future__ import annotations
 

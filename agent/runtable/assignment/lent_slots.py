@@ -1,4 +1,4 @@
-"""Attempts that only wait, and lend their slots to other work meanwhile (P10, docs/design/waiting.md).
+"""Attempts that only wait, and lend their slots to other work meanwhile (P10, docs/design/reads.md#waiting).
 
 An attempt asks for `LENT`, and later for `WANTED`. The planner makes that `TAKEN` before it assigns new work.
 """

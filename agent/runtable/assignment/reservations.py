@@ -1,4 +1,4 @@
-"""The free slots of pools that are kept for the instance whose turn it is (docs/design/waiting.md).
+"""The free slots of pools that are kept for the instance whose turn it is (docs/design/reads.md#waiting).
 
 Without this, small instances take each slot as it becomes free, and one that needs several never finds enough.
 

@@ -1,4 +1,4 @@
-"""The command that stores the access file (docs/policy.md)."""
+"""The command that stores the access file (docs/teams.md#policies)."""
 
 from __future__ import annotations
 

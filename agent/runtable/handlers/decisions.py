@@ -1,4 +1,4 @@
-"""The command with which a person answers a question (docs/design/approval.md). It is a handler of `apply.py`."""
+"""The command with which a person answers a question (docs/design/tasks.md#approval). It is a handler of `apply.py`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command that records the mark of a kept folder (docs/design/kept-folders.md). It is a handler of `apply.py`."""
+"""The command that records the mark of a kept folder (docs/design/dags.md). It is a handler of `apply.py`."""
 
 from __future__ import annotations
 

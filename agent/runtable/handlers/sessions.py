@@ -1,4 +1,4 @@
-"""The commands about sign-ins (docs/design/sign-on.md)."""
+"""The commands about sign-ins (docs/design/access.md#sign-on)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command that changes the state of a job or an asset (docs/design/state.md). It is a handler of `apply.py`."""
+"""The command that changes the state of a job or an asset (docs/design/tasks.md). It is a handler of `apply.py`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which namespace may claim to write a resource, by the `writes` of the access file (docs/policy.md)."""
+"""Which namespace may claim to write a resource, by the `writes` of the access file (docs/teams.md#policies)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Indexes of what jobs write and read. They find the writers of a table by the rules of its reader's dialect.
 
-No search compares a name with all others (docs/design/dependencies.md, "Comparing names").
+No search compares a name with all others (docs/design/reads.md, "Comparing names").
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The rows of gates: what a run waits for before its first instance starts (docs/design/waiting.md)."""
+"""The rows of gates: what a run waits for before its first instance starts (docs/design/reads.md#waiting)."""
 
 from __future__ import annotations
 

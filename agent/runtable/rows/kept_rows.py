@@ -1,4 +1,4 @@
-"""The row of a namespace's kept folder (docs/design/kept-folders.md)."""
+"""The row of a namespace's kept folder (docs/design/dags.md#kept-folders)."""
 
 from __future__ import annotations
 

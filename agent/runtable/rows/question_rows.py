@@ -1,4 +1,4 @@
-"""What an instance asks a person, and the decision (docs/design/approval.md)."""
+"""What an instance asks a person, and the decision (docs/design/tasks.md#approval)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The rows of replays, which run jobs for ticks of the past (docs/design/waiting.md).
+"""The rows of replays, which run jobs for ticks of the past (docs/design/reads.md#waiting).
 
 A row says what to do and how far that is. Its runs are created a few at a time, so the row is as small with ten
 thousand ticks as with ten.

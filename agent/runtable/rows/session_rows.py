@@ -1,4 +1,4 @@
-"""The row of a sign-in at an OIDC provider (docs/design/sign-on.md)."""
+"""The row of a sign-in at an OIDC provider (docs/design/access.md#sign-on)."""
 
 from __future__ import annotations
 

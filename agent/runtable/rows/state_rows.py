@@ -1,4 +1,4 @@
-"""The row with the state of a job, or of an asset of Airflow (docs/design/state.md)."""
+"""The row with the state of a job, or of an asset of Airflow (docs/design/tasks.md#state)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The row of a run's workspace (docs/design/workspaces.md)."""
+"""The row of a run's workspace (docs/design/tasks.md#workspaces)."""
 
 from __future__ import annotations
 

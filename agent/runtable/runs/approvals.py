@@ -1,4 +1,4 @@
-"""The generated instance that asks for the approval of a step, and what it guards (docs/design/approval.md)."""
+"""The generated instance that asks for the approval of a step, and what it guards (docs/design/tasks.md#approval)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The rules of gates: what a run waits for before its first instance starts (docs/design/waiting.md).
+"""The rules of gates: what a run waits for before its first instance starts (docs/design/reads.md#waiting).
 
 `settle` is the one place that opens or closes gates by what they wait for. It is called whenever that has changed, and
 is pure like everything that `apply.py` calls.

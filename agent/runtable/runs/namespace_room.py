@@ -1,4 +1,4 @@
-"""The limit of a namespace's unfinished runs (`unfinished_runs` in docs/policy.md)."""
+"""The limit of a namespace's unfinished runs (`unfinished_runs` in docs/teams.md#policies)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sensors: dependencies that run a command until it succeeds (docs/design/waiting.md).
+"""Sensors: dependencies that run a command until it succeeds (docs/design/reads.md#waiting).
 
 A sensor is an instance that comes before all others of its run. Each try is a short attempt, and between two tries the
 instance is a row with a deadline. So it holds a slot only while its command runs (P10), and assignment, output and

@@ -1,4 +1,4 @@
-"""Workspaces: which agent has the folder of a run, and when it is lost or given up (docs/design/workspaces.md)."""
+"""Workspaces: which agent has the folder of a run, and when it is lost or given up (docs/design/tasks.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The ticks that a schedule has passed while the table's time was ahead (docs/design/time.md).
+"""The ticks that a schedule has passed while the table's time was ahead (docs/design/cluster.md#time).
 
 When the time is set back, the marks go back with it, and the schedule comes to these ticks again. A tick that has had a
 run keeps it and gets no second one (P2). Every other one is decided anew.

@@ -1,4 +1,4 @@
-"""Paused DAGs (docs/design/schedules.md, "Paused DAGs").
+"""Paused DAGs (docs/design/ticks.md, "Paused DAGs").
 
 A DAG is paused while its schedule is disabled. One that has never had a schedule has that switch in its row of
 `TableImage.dags`. A run that a task or Airflow's API requests meanwhile waits at its first gate, without a place among

@@ -1,4 +1,4 @@
-"""The revisions of a job: a new one declares the data of the earlier ones wrong (docs/design/problems.md).
+"""The revisions of a job: a new one declares the data of the earlier ones wrong (docs/design/repairs.md#problems).
 
 Dates stay texts here, because only the services know time zones. They sort by time, and "" is before all.
 """

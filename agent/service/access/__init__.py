@@ -1,1 +1,1 @@
-"""The access file: applying it, what that changes, and what a caller may do by it (docs/policy.md)."""
+"""The access file: applying it, what that changes, and what a caller may do by it (docs/teams.md#policies)."""

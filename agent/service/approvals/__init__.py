@@ -1,1 +1,1 @@
-"""Questions that wait for a person, and their decisions (docs/design/approval.md)."""
+"""Questions that wait for a person, and their decisions (docs/design/tasks.md#approval)."""

@@ -1,4 +1,4 @@
-"""The filter of everything that spans namespaces (docs/design/filters.md)."""
+"""The filter of everything that spans namespaces (docs/design/access.md#filters)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sessions: the tokens that people and CI jobs get by signing in (docs/design/sign-on.md)."""
+"""Sessions: the tokens that people and CI jobs get by signing in (docs/design/access.md#sign-on)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Single sign-on: exchanges the proof of an OIDC provider for a session (docs/design/sign-on.md)."""
+"""Single sign-on: exchanges the proof of an OIDC provider for a session (docs/design/access.md#sign-on)."""
 
 from __future__ import annotations
 

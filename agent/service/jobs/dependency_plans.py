@@ -1,4 +1,4 @@
-"""What an apply would change about the inferred dependencies (docs/design/dependencies.md, "The plan")."""
+"""What an apply would change about the inferred dependencies (docs/design/reads.md, "The plan")."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the policy of a namespace has against a job: when it is applied, and when a run is accepted (docs/policy.md)."""
+"""What the policy of a namespace has against a job: when it is applied, and when a run is accepted (docs/teams.md)."""
 
 from __future__ import annotations
 

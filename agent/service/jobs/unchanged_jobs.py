@@ -1,4 +1,4 @@
-"""Jobs that need no new check, because neither they nor their surroundings have changed (docs/design/apply.md)."""
+"""Jobs that need no new check, because neither they nor their surroundings have changed (docs/design/ticks.md)."""
 
 from __future__ import annotations
 

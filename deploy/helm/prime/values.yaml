@@ -42,7 +42,7 @@ agents:
   nodeSelector: {}
   tolerations: []
 
-# Further agents that follow the demand. The autoscaler needs a metrics adapter: docs/scaling.md.
+# Further agents that follow the demand. The autoscaler needs a metrics adapter: docs/cluster.md#scaling-on-demand.
 ephemeral:
   enabled: false
   minReplicas: 1

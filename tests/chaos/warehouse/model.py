@@ -206,7 +206,7 @@ class Model:
         return [job, *(self.followed(after, tick) if after else ())]
 
     def inputs(self, spec: Spec, tick: int, table: str) -> list[int]:
-        """Return the ticks of a table that a run reads (docs/reference/dependencies.md)."""
+        """Return the ticks of a table that a run reads (docs/reference/schedules.md)."""
         latest = self.before(table, tick + 1)
         if latest is None:
             return []

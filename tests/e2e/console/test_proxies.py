@@ -1,4 +1,4 @@
-"""The console and the command line behind nginx as docs/proxies.md configures it: TLS, a path prefix, a login."""
+"""The console and the command line behind nginx as docs/access.md configures it: TLS, a path prefix, a login."""
 
 from __future__ import annotations
 

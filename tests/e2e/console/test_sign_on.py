@@ -1,4 +1,4 @@
-"""Single sign-on against a real provider: in Chromium, on the command line, and as docs/sign-on.md shows it."""
+"""Single sign-on against a real provider: in Chromium, on the command line, and as docs/access.md shows it."""
 
 from __future__ import annotations
 

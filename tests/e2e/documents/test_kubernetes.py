@@ -98,7 +98,7 @@ def test_the_autoscaler_adds_agents_for_work_that_they_can_take_and_removes_them
     machine.run("sed", "-i", r"s/\(WindowSeconds:\) [0-9]*/\1 0/", "deploy/kubernetes/ephemeral/autoscaler.yaml")
     terminal = open_terminal(machine)
     follow(section(PAGE, "Install without Helm"), terminal)
-    follow(section(document("docs/scaling.md"), "On Kubernetes"), terminal)  # still without an adapter
+    follow(section(document("docs/cluster.md"), "On Kubernetes"), terminal)  # still without an adapter
     token = machine.run("cat", "deploy/kubernetes/bootstrap.token").strip()
 
     def autoscaler(field: str) -> str:

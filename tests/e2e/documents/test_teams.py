@@ -1,4 +1,4 @@
-"""With each variant of docs/deploying-teams.md, a real task can neither read its agent's keys nor act as an admin."""
+"""With each variant of docs/teams.md, a real task can neither read its agent's keys nor act as an admin."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(1200)]
 
-PAGE: Final = document("docs/deploying-teams.md")
+PAGE: Final = document("docs/teams.md")
 Start = Callable[[], Machine]
 Open = Callable[..., Shell]
 

@@ -25,7 +25,7 @@ IN_AN_EMPTY_FOLDER = [
     "docs/notifications.md",
     "docs/testing.md",
     "docs/failed.md",
-    "docs/from-cron.md",
+    "docs/from-other-tools.md",
 ]
 
 

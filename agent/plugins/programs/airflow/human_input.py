@@ -1,4 +1,4 @@
-"""Airflow's requests for human input as prime's questions, and decisions as its events (docs/design/approval.md)."""
+"""Airflow's requests for human input as prime's questions, and decisions as its events (docs/design/tasks.md)."""
 
 from __future__ import annotations
 

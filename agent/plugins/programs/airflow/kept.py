@@ -1,6 +1,6 @@
 """The folders of `airflow.keep` in an attempt: links to them, and the copies of applied files in them.
 
-This runs as the task's user, so it can reach nothing that the task could not (docs/design/kept-folders.md).
+This runs as the task's user, so it can reach nothing that the task could not (docs/design/dags.md#kept-folders).
 """
 
 from __future__ import annotations
