@@ -99,14 +99,25 @@ def build_app(context: ApiContext) -> web.Application:
     app[LATE_BODY] = _check_again
     app[LARGE] = Shares(LARGE_BODIES_MAX)
     app[ROLES] = {}
-    for route in (*ROUTES, *airflow.ROUTES):
-        handler = _handler(route)
+    resources, routes = _routing()
+    for resource in resources:
+        app.router.register_resource(resource)
+    for handler, route in routes.items():
         app[ROLES][handler] = None if route.path == METRICS and context.access.metrics_open else route.role
-        app.router.add_route(route.method, route.path, handler)
-        if route.method == "GET":
-            app.router.add_route("HEAD", route.path, handler)
     console.add_to(app)
     return app
+
+
+@cache
+def _routing() -> tuple[list[web.AbstractResource], dict[problems.Handler, Route]]:
+    """Return aiohttp's resources, and the route of each handler. They have no state, so applications share them."""
+    router = web.UrlDispatcher()
+    routes = {_handler(route): route for route in (*ROUTES, *airflow.ROUTES)}
+    for handler, route in routes.items():
+        router.add_route(route.method, route.path, handler)
+        if route.method == "GET":
+            router.add_route("HEAD", route.path, handler)
+    return list(router.resources()), routes
 
 
 def _handler(route: Route) -> problems.Handler:

@@ -105,13 +105,11 @@ def _prepare() -> None:
     """Do once what is the same at each start of an agent."""
     import encodings.idna  # noqa: F401
 
-    from aiohttp import web
-
     import agent.cli.commands.agent
     import agent.cli.main
     import agent.daemon.installation
     import agent.daemon.main  # noqa: F401
-    from agent.api.app import ROUTES
+    from agent.api.app import _routing
     from agent.api.server.console import console_files
     from agent.api.task_callback import build_callback_app
     from agent.executor_registry import known_executors
@@ -123,9 +121,7 @@ def _prepare() -> None:
     programs.archive()
     shipped()
     build_callback_app(cast("Any", None))
-    router = web.UrlDispatcher()
-    for path in {route.path for route in ROUTES}:
-        router.add_resource(path)  # `re` keeps the compiled patterns
+    _routing()
 
 
 def _serve(orders: socket.socket) -> None:
