@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.effort import effort
 from tests.mutants import operators
 from tests.mutants.bench import CORE_MODULES
 from tests.mutants.equivalent import EQUIVALENT, REASONS
@@ -31,6 +32,8 @@ class Thing:
 
 @pytest.fixture(scope="module")
 def benches() -> Iterator[Field]:
+    if effort(short=True, long=False):
+        pytest.skip("`make long` runs it")
     with field(1) as made:
         yield made
 
@@ -89,7 +92,7 @@ def test_a_mutant_changes_only_its_place() -> None:
     assert one.applied(SOURCE) == SOURCE.replace("self.size <= 1:", "((self.size) < (1)):")
 
 
-@pytest.mark.parametrize("module", CORE_MODULES)
+@pytest.mark.parametrize("module", effort(short=["log"], long=CORE_MODULES))
 def test_every_mutant_of_the_core_is_another_program(module: str) -> None:
     source = source_of(module)
     found = operators.mutants(module, source)

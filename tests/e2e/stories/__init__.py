@@ -1,1 +1,1 @@
-"""Stories of users on three agents, most of them with a leader that is killed. They share one cluster."""
+"""Stories of users on three agents, some of them with a leader that is killed. They share one cluster."""

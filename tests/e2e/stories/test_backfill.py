@@ -52,6 +52,7 @@ def test_a_month_is_loaded_once_although_the_leader_is_killed(three: Cluster, tm
         ["4", "2024-04-01", "2024-04-28"],
         ["1", "2024-04-29", "2024-05-05"],  # left out: it needs days of May
     ]
+    assert prime(*words).code == 2  # there is no terminal to ask on
     assert prime(*words, "--yes").code == 0
 
     until(lambda: len(written.read_text().splitlines()) > 20, "some days are loaded")

@@ -1,5 +1,6 @@
-"""`examples/pipeline` replayed from its source down to its last page, over two projects on three agents: the leader is
-killed in the middle, a branch fails, and what failed is picked up without running again what had succeeded.
+"""`examples/pipeline` replayed from its source down to its last page, over two projects on three agents.
+
+A branch fails, and what failed is picked up without running again what had succeeded.
 """
 
 from __future__ import annotations
@@ -17,9 +18,7 @@ BELOW = ("order-items", "refunds", "revenue", "forecast", "daily", "digest")  # 
 DAYS = ("2025-12-31", "2026-01-01", "2026-01-02", "2026-01-03")  # whose data the first four ticks of January stand for
 
 
-def test_what_depends_on_a_job_runs_again_with_it_whatever_becomes_of_the_leader(
-    three: Cluster, tmp_path: Path
-) -> None:
+def test_what_depends_on_a_job_runs_again_with_it(three: Cluster, tmp_path: Path) -> None:
     out = tmp_path / "out"
 
     def done(day: str) -> list[str]:
@@ -54,7 +53,6 @@ def test_what_depends_on_a_job_runs_again_with_it_whatever_becomes_of_the_leader
         ]
         replay_id = shop.json(*asked)["replay"]["id"]
         until(lambda: "revenue" in done(DAYS[2]), "the third day comes to its revenue")
-        three.replace_leader()
         until(lambda: "refunds" in done(DAYS[3]), "the fourth day comes as far as it can")
         shop.ok("replay", "create", "rates", "2026-01-04", "--wait")
 

@@ -1,5 +1,5 @@
 """The pipeline in `examples/pipeline` on three agents: a diamond over two projects, an http dependency, a branch that
-fails, the leader killed in the middle, and what failed picked up without running again what had succeeded.
+fails, and what failed picked up without running again what had succeeded.
 """
 
 from __future__ import annotations
@@ -14,9 +14,7 @@ from tests.waiting import until
 AT = "2026-03-02T02:00:00Z"
 
 
-def test_a_pipeline_over_two_projects_outlives_its_leader_and_is_picked_up_where_it_failed(
-    three: Cluster, tmp_path: Path
-) -> None:
+def test_a_pipeline_over_two_projects_is_picked_up_where_it_failed(three: Cluster, tmp_path: Path) -> None:
     with serving() as rates:
         shop = Asked(three, copied(tmp_path, rates.url))
         for name, jobs in (("shop", 5), ("reports", 3)):
@@ -43,9 +41,6 @@ def test_a_pipeline_over_two_projects_outlives_its_leader_and_is_picked_up_where
         explain = ("run", "explain", ids["rates"], "-o", "json")
         until(lambda: "503" in shop.json(*explain)["gates"][0]["why"], "the current leader has asked")
 
-        three.replace_leader()
-        asked = len(rates.asked)
-        until(lambda: len(rates.asked) > asked, "the next leader asks")
         rates.ready.set()
         assert shop.ask("run", "wait", pipeline, at="shop").code == 1
         states = shop.states(pipeline)

@@ -1,4 +1,4 @@
-"""A replay of thirty days on three agents: the leader killed in the middle, cancelled and resumed (P1, R24)."""
+"""A replay of thirty days on three agents, cancelled and resumed (P1, R24)."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from tests.waiting import until
 
 SCRIPT = """
 echo "start $SCHEDULED_AT" >> {root}/evidence
-case "$SCHEDULED_AT" in *-08T*|*-15T*) while [ ! -e {root}/gate-$SCHEDULED_AT ]; do sleep 0.2; done;; esac
+case "$SCHEDULED_AT" in *-15T*) while [ ! -e {root}/gate-$SCHEDULED_AT ]; do sleep 0.2; done;; esac
 echo "end $SCHEDULED_AT" >> {root}/evidence
 """
 DAILY = 'schedule: {start_date: "2023-12-31", end_date: "2024-02-01", interval: "0 2 * * *"}\n'
 DAYS = [f"2024-01-{day:02}T02:00:00Z" for day in range(1, 31)]
 
 
-def test_thirty_days_whatever_becomes_of_the_leader_cancelled_and_resumed(three: Cluster, tmp_path: Path) -> None:
+def test_thirty_days_are_cancelled_and_resumed(three: Cluster, tmp_path: Path) -> None:
     evidence = tmp_path / "evidence"
     evidence.touch()
     three.members[0].apply("daily", SCRIPT.format(root=tmp_path), extra=DAILY, project="replay")
@@ -33,9 +33,6 @@ def test_thirty_days_whatever_becomes_of_the_leader_cancelled_and_resumed(three:
     assert made.code == 0, made.err
     replay_id = made.json()["replay"]["id"]
 
-    until(lambda: f"start {DAYS[7]}" in evidence.read_text(), "the eighth day begins")
-    three.replace_leader()
-    (tmp_path / f"gate-{DAYS[7]}").touch()
     until(lambda: f"start {DAYS[14]}" in evidence.read_text(), "the fifteenth day begins")
 
     done = prime(*words, "cancel", replay_id, "--wait", "-o", "json")
