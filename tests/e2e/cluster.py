@@ -17,6 +17,7 @@ from agent.client import Client, Refused, path
 from agent.security.cluster_keys import Keys, create, new_key
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
+from tests.e2e.monotonic_client import MonotonicClient, Seen
 from tests.e2e.ports import free_ports
 from tests.freezing import freeze
 from tests.waiting import WAIT_S, until
@@ -39,6 +40,7 @@ class Member(AgentProcess):
         super().__init__(root / name)
         self.options = (*own, *options)
         self.frozen = False
+        self.seen: Seen | None = None  # of its cluster
 
     def start(self, *, wait: bool = True) -> None:
         """See `AgentProcess`. `options` may have been added to: the last of a name counts."""
@@ -67,6 +69,10 @@ class Member(AgentProcess):
     def text(self) -> str:
         """All that it has logged."""
         return self.log.read_text()
+
+    def client(self) -> Client:
+        """A client of this agent alone."""
+        return _client([self.url], self.token, self.seen)
 
     def probe(self) -> Client:
         """Return a client of this agent that sends each request once. `client` waits for the end of an election."""
@@ -132,8 +138,10 @@ class Cluster:
         key: the file of the cluster's key; None = a new one.
         short_leases: as in `AgentProcess.use_short_leases`. It implies `failover`.
         failover: keep the default election time, with which a stall elects a leader. The test needs that marker.
+            Its clients can read old states, as users' clients can. Other tests get a `MonotonicClient`.
         """
         self._failover = failover or short_leases
+        self._seen = None if self._failover else Seen()
         self.root = root
         self.key = key or root / "cluster.key"
         if key is None:
@@ -148,6 +156,7 @@ class Cluster:
     def _member(self, name: str, ports: tuple[int, int], *options: str) -> Member:
         common = ("--join", self.join, "--cluster-key", str(self.key))
         member = Member(self.root, name, ports, *common, *options)
+        member.seen = self._seen
         if not self._failover:
             member.use_slow_elections()
         return member
@@ -206,7 +215,7 @@ class Cluster:
     def client(self, members: Iterable[Member] | None = None) -> Client:
         """A client that asks one after another of these, or of all."""
         chosen = self.members if members is None else members
-        return Client([one.url for one in chosen], "tests")
+        return _client([one.url for one in chosen], "", self._seen)
 
     def leader(self, *, among: Sequence[Member] | None = None, but: str = "") -> Member:
         """Wait until these agents (all that run) agree on one of them that leads, other than `but`."""
@@ -252,6 +261,12 @@ class Cluster:
             return all(roles(one) == Counter(wanted) for one in self.up)
 
         until(seen, f"{wanted} on all")
+
+
+def _client(hosts: list[str], token: str, seen: Seen | None) -> Client:
+    if seen is None:
+        return Client(hosts, "tests", token=token)
+    return MonotonicClient(hosts, "tests", token=token, seen=seen)
 
 
 def roles(member: Member) -> Counter[str]:
