@@ -23,14 +23,6 @@ def free_ports(count: int) -> list[int]:
     return list(islice(filter(_is_free, _own_block()[1]), count))
 
 
-def free_range(count: int) -> range:
-    """Return ports as `free_ports` does, but without a gap."""
-    while True:
-        ports = free_ports(count)
-        if ports == list(found := range(ports[0], ports[0] + count)):
-            return found
-
-
 def moved_port(folder: Path) -> Path:
     """Compile the library that redirects a port which an agent's stored data names, and return its path."""
     library = folder / "moved_port.so"

@@ -103,6 +103,7 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
             fallback=(("docker", "process"),),
             lease_ttl_s=shortest_lease_s(MAX_S) if os.environ.get("PRIME_ELECTION_TIME") else SHORT_LEASE_S,
             tests=True,
+            task_nice=_task_nice(),
             plain=bool(plain),
             bootstrap_token="" if is_loopback(host) else str(data_dir / "bootstrap.token"),
             task_environment=(*for_development(os.environ), cloud_identity.IDENTITY),
@@ -134,6 +135,16 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
         raise
     finally:
         _forget_context()
+
+
+def _task_nice() -> int:
+    """Return PRIME_TASK_NICE or its default. Several agents read it themselves, but a single one does not."""
+    from agent.config.sources import gather
+
+    loaded = gather({"data_dir": "."}, {"PRIME_TASK_NICE": os.environ.get("PRIME_TASK_NICE", "")}, None)
+    for error in loaded.errors:
+        formatting.note(str(error))
+    return loaded.config.task_nice
 
 
 def _with_executor(config: AgentConfig, root: Path) -> AgentConfig:

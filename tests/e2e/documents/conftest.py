@@ -5,11 +5,10 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -20,14 +19,12 @@ from agent.client import Client
 from tests.e2e.agents import EQUAL_TASKS, PROGRAM, SLOW_ELECTIONS
 from tests.e2e.documents.machine import Machine, impossible, without_machines
 from tests.e2e.documents.reader import Shell
-from tests.e2e.ports import free_range
+from tests.e2e.ports import free_ports
 from tests.kubernetes_cluster import NoCluster, own_cluster, without_cluster
 from tests.plugins.real_packages import CACHE
 from tests.waiting import WAIT_S, until
 
 ROOT: Final = Path(__file__).parents[3]
-AGENTS: Final = 3
-APART: Final = 10  # between the ports of two agents of `prime dev`
 STARTED_S: Final = 300.0  # `prime dev` waits for as long as a busy machine takes
 LEASE_S: Final = 120  # a busy machine can outlast the short leases of `prime dev`, and no page loses an agent
 
@@ -36,20 +33,12 @@ LEASE_S: Final = 120  # a busy machine can outlast the short leases of `prime de
 class Agents:
     """`prime dev`, which runs in a copy of the examples.
 
-    ports: of its agents.  environment: of a terminal beside it.
+    address: HOST:PORT of its agent.  environment: of a terminal beside it.
     """
 
     examples: Path
-    ports: Sequence[int]
+    address: str
     environment: Mapping[str, str]
-
-    @property
-    def address(self) -> str:
-        """HOST:PORT of an agent that runs."""
-        for port in self.ports:
-            with suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
-                return f"127.0.0.1:{port}"
-        raise AssertionError("no agent runs")
 
 
 @pytest.hookimpl(trylast=True)
@@ -60,25 +49,23 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
 
 @pytest.fixture(scope="package")
 def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agents]:
-    """One cluster for all documents."""
+    """One agent for all documents. `tests/e2e/stories` has their commands on three."""
     folder = tmp_path_factory.mktemp("dev") / "examples"
     shutil.copytree(ROOT / "examples", folder)
-    ports = free_range(APART * AGENTS)[::APART]
-    port = ports[0]
-    urls = [f"http://127.0.0.1:{each}" for each in ports]
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    url = f"http://{address}"
     paths = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     cached = {**os.environ, **EQUAL_TASKS, "PRIME_PYTHON_CACHE": str(CACHE)}
-    environment = {**cached, "PATH": paths, "PRIME_HOST": ",".join(urls), "NO_COLOR": "1", "COLUMNS": "200"}
+    environment = {**cached, "PATH": paths, "PRIME_HOST": url, "NO_COLOR": "1", "COLUMNS": "200"}
     said = folder.parent / "dev.txt"
     with said.open("wb") as out:
-        command = [*PROGRAM, "dev", "--http", f"127.0.0.1:{port}"]
+        command = [*PROGRAM, "dev", "--agents", "1", "--http", address]
         dev = subprocess.Popen(command, cwd=folder, env=cached | SLOW_ELECTIONS, stdout=out, stderr=out)
     try:
         until(lambda: _is_applied(dev, said), "the project is applied", timeout_s=STARTED_S)
-        for url in urls:
-            Client([url]).get("/readyz")
-        Client(urls).put(["cluster", "leases"], {"ttl": LEASE_S})
-        yield Agents(folder, ports, environment)
+        Client([url]).get("/readyz")
+        Client([url]).put(["cluster", "leases"], {"ttl": LEASE_S})
+        yield Agents(folder, address, environment)
     finally:
         dev.send_signal(signal.SIGTERM)
         dev.wait(WAIT_S)
