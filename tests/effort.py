@@ -14,5 +14,8 @@ def effort(*, short: T, long: T) -> T:
 
 
 def examples(long: int) -> int:
-    """Return the number of Hypothesis's examples for a property: `long` where LONG=1, else a third."""
-    return effort(short=long // 3, long=long)
+    """Return the number of Hypothesis's examples: `long` where LONG=1, at most ten where QUICK=1, else a third."""
+    short = long // 3
+    if os.environ.get("QUICK") == "1":
+        short = min(short, 10)
+    return effort(short=short, long=long)

@@ -1,109 +1,121 @@
-"""A plugin of pytest that gives tests their markers and their batch in `scripts/check`, by their paths.
+"""A plugin of pytest that gives tests their markers, by their paths.
 
 A pattern is the beginning of a test's id below `tests/`, in which `*` stands for any text. A test can also carry the
 markers itself.
+
+PYTEST_DONT_REWRITE: `tests/lanes.py` imports this plugin before pytest starts.
 """
 
 from __future__ import annotations
 
 import functools
+import os
 import re
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 import pytest
 
+from tests.effort import effort
+
 ROOT: Final = Path(__file__).parent
 
 # Costly tests, which only `scripts/check all` runs. A pattern with `!` is an exception.
 SYSTEM: Final = (
-    # Clusters of real agents.
-    "e2e/chaos/",
-    "e2e/stories/test_countries.py",
-    "e2e/stories/test_downstream_replay.py",
-    "e2e/stories/test_limits.py",
-    "e2e/stories/test_notifications.py::test_a_new_leader",
-    "e2e/stories/test_warehouse.py",
-    "e2e/test_any_agent.py",
-    "e2e/test_cluster_members.py",
-    "e2e/test_fence.py",
-    "!e2e/test_fence.py::test_the_work_of_an_agent_that_is_gone*[killed]",
-    "e2e/test_key_rotation.py",
-    "e2e/test_kill.py::test_work_whose_agent_is_killed",
-    "e2e/test_links.py",
-    "e2e/test_log_archive.py",
-    "e2e/test_monitoring.py",
-    "e2e/test_outputs.py::test_outputs_outlive",
-    "e2e/test_recovery.py",
-    "e2e/test_rehearsal.py",
-    "e2e/test_rentals.py",
-    "e2e/test_scaling.py",
-    "e2e/test_schedules.py",
-    "e2e/test_two_teams.py::test_all_agents_obey",
-    "e2e/test_unfenceable.py",
-    "e2e/test_workspace.py::test_runs_of_a_killed_agent",
+    # Real agents, except one case of each: the console, a DAG, the README, a killed leader and a container.
+    "e2e/",
+    "!e2e/console/test_flows.py::test_a_failure_says_why",
+    "!e2e/dags/test_runs.py::test_values_a_mapped_task*[3.",
+    "!e2e/documents/test_first_steps.py::test_the_readme",
+    "!e2e/test_cluster.py::test_a_leader_is_killed",
+    "!e2e/test_docker_jobs.py::test_the_main_example",
     # Many processes.
+    "cli/test_edit_loop.py",
+    "cli/test_examples_online.py",
     "cli/test_hints.py",
+    "cli/test_init.py",
+    "cli/test_init_airflow.py",
+    "cli/test_job_exec.py",
+    "cli/test_job_install.py",
+    "cli/test_online.py",
+    "cli/test_optimus.py",
+    "cli/test_python_jobs.py",
+    "cli/test_python_law.py",
+    "cli/test_python_steps.py",
+    "cli/test_shipped_plugins.py",
+    "cli/test_streams.py",
     "cli/test_suggested_commands.py",
     "cli/test_systems.py",
-    "e2e/test_bad_input.py",
-    "e2e/test_full_disk.py",
-    "e2e/test_hostile_tasks.py",
+    "executors/local/test_fork_servers.py",
+    "executors/local/test_memory_limit.py",
+    "executors/local/test_task_output.py",
+    "executors/test_contract.py::TestProcess",
+    "!executors/test_contract.py::TestProcess::*p3",
+    "executors/test_process",
     "executors/test_watchdog.py",
-    "plain/test_commands.py",
+    "plain/",
+    "plugins/test_python.py",
+    "preflight/test_config_check.py",
     "testing/test_examples.py",
+    "testing/test_replaced.py",
+    "testing/test_run_tests.py",
+    "worker/test_local_tasks.py",
+    "worker/test_workspaces.py",
+    # Networks and waits in real time.
+    "cluster/test_bootstrap.py",
+    "daemon/test_task_port.py",
+    "leader/test_notifier.py",
     "transport/test_hostile.py",
-    # Containers and pods.
-    "cli/test_job_exec.py::test_a_container",
-    "e2e/test_docker_jobs.py::test_processes_and_containers",
-    "e2e/test_docker_jobs.py::test_python_runs",
-    "e2e/test_docker_jobs.py::test_tests_leave_no_containers",
-    "e2e/test_hung_engine.py",
-    "e2e/test_kubernetes.py",
-    "executors/docker_engine/test_docker.py",
-    "preflight/test_config_check.py::test_an_old_kernel",
-    "preflight/test_config_check.py::test_docker",
-    # The browser and the pages.
-    "documents/test_pages.py::test_the_site",
-    "e2e/console/",
-    "!e2e/console/test_flows.py::test_a_failure_says_why",
-    "!e2e/console/test_flows.py::test_a_job_is_run",
-    "!e2e/console/test_types.py",
-    "e2e/documents/",
-    "!e2e/documents/test_first_steps.py",
-    # Other programs: Airflow 2, dbt and databases.
+    "transport/test_key_rotation.py",
+    # Other programs: Docker, Kubernetes, Helm, Sphinx, dbt and databases.
     "api/server/test_conformance.py::test_every_route",
     "cli/test_sql_task.py",
-    "e2e/dags/*[*2.1",
-    "e2e/dags/test_moving.py",
-    "e2e/test_dbt_models.py",
-    "e2e/test_dbt_repairs.py",
+    "cluster/test_history_mirror.py",
+    "documents/test_pages.py::test_the_site",
+    "executors/docker_engine/test_docker.py",
+    "executors/pods/test_kubernetes.py",
     "plugins/test_dbt.py",
     "plugins/test_sql.py",
     "plugins/test_sql_mariadb.py",
     "store/test_archive_s3.py",
-    "store/test_mirror.py::test_p5_a_writer_killed",
-    "store/test_mirror.py::test_pgbouncer",
+    "store/test_database_leaders.py",
+    "store/test_mirror.py",
+    "test_helm.py",
     # Earlier releases.
     "releases/test_data.py",
     "releases/test_logs.py",
     "releases/test_rules.py::test_the_types",
     "releases/test_upgrade.py",
-    # Deliberate bugs, rare faults and large sizes.
-    "chaos/test_chaos.py::test_a_bug",
-    "chaos/test_chaos.py::test_ephemeral_agents",
-    "chaos/test_chaos.py::test_work_that",
+    # Simulations, except one seed of each, and deliberate bugs.
+    "chaos/test_chaos.py",
+    "!chaos/test_chaos.py::test_no_seed_breaks_a_promise[0]",
     "chaos/warehouse/test_warehouse.py::test_a_",
+    "!chaos/warehouse/test_warehouse.py::test_a_run_that_waits",
     "chaos/warehouse/test_warehouse.py::test_repairs_after_a_burst",
-    "cli/test_unchanged_jobs.py::test_each_change",
-    "consensus/disk/test_durable_log.py::test_p1_what_was_saved",
-    "jobspec/test_steps.py::test_many_steps_can_each",
+    "chaos/warehouse/test_warehouse.py::test_the_warehouse_agrees",
+    "consensus/test_core_machine.py",
+    "consensus/test_simulator.py::test_a_node_that_votes",
+    "consensus/test_simulator.py::test_no_seed",
+    "gossip/test_cluster.py::test_lifeguard",
     "mutants/",
+    # Exhaustive searches and large sizes.
+    "api/routes/test_lists.py::test_a_run_that_does_not_change",
+    "api/routes/test_tick_repairs.py::test_250_jobs",
+    "api/routes/test_webhook_senders.py::test_a_burst",
+    "api/server/test_refusals.py::test_p11_no_text",
+    "api/server/test_refusals.py::test_p12_an_asset_of_50",
+    "cli/test_mistakes.py::test_a_thousand",
+    "cli/test_unchanged_jobs.py::test_each_change",
+    "consensus/disk/test_durable_damage.py::test_p9_no_flipped_bit",
+    "consensus/disk/test_durable_log.py",
+    "executors/test_masking.py::test_any_chunking",
+    "jobspec/test_steps.py::test_many_steps_can_each",
+    "maintenance/test_retention.py",
     "runtable/notify/test_notification_delivery.py::test_an_endpoint_that_is_dead",
     "runtable/test_growth.py",
+    "store/test_finished_blobs.py::test_p4_whatever",
 )
 
 # Tests of failover and leases in real time, in which `make stalls` pauses nothing.
@@ -133,52 +145,17 @@ FAILOVER: Final = (
     "releases/test_upgrade.py",
 )
 
-# The files that cover what the tests of the pure core leave out. Measuring doubles their time, so no others count.
-CALLERS: Final = """
-api/routes/test_backfills.py api/routes/test_catalog.py api/routes/test_own_window.py api/routes/test_period_clears.py
-api/routes/test_pod_templates.py api/routes/test_repair_other_work.py api/routes/test_sessions.py
-api/routes/test_steps.py cli/test_after.py cli/test_offline.py cli/test_saved_forms.py cli/test_team_grants.py
-cli/test_warehouse_example.py leader/test_held_ticks.py leader/test_record_fills.py leader/test_schedule
-leader/test_tick_record.py leader/test_time_set_back.py project/test_optimus.py service/jobs/test_optimus_defaults.py
-service/problems/test_open_ticks.py
-"""
-
-
-@dataclass(frozen=True, slots=True)
-class Batch:
-    """The tests of one process. paths: how they begin below `tests/`, with spaces between. marker: they have it."""
-
-    paths: str
-    marker: str = ""
-
-    def covers(self, path: str) -> bool:
-        """Return whether the batch has this file, or all of this folder, apart from the marker."""
-        return path.startswith(tuple(self.paths.split()) or "")
-
-
-# A test belongs to the first batch that fits. The last one fits all.
-BATCHES: Final = {
-    "pages": Batch(" ".join(f"e2e/documents/test_{name}.py" for name in ("first_steps", "recipes", "tools", "usage"))),
-    "machines": Batch("e2e/documents/"),
-    "console": Batch("e2e/console/"),
-    "stories": Batch("e2e/stories/"),
-    "containers": Batch("e2e/", "docker"),
-    "dags": Batch("e2e/dags/"),
-    "clusters": Batch("e2e/chaos/ e2e/test_any_agent.py e2e/test_cluster e2e/test_recovery.py"),
-    "leases": Batch("e2e/test_fence.py e2e/test_kill.py e2e/test_scaling.py e2e/test_schedules.py"),
-    "agents": Batch("e2e/"),
-    "docker": Batch("executors/docker_engine/ executors/test_watchdog.py", "docker"),
-    "executors": Batch("executors/ plain/"),
-    "core": Batch("jobspec/ runtable/"),
-    "callers": Batch(CALLERS),
-    "commands": Batch("cli/ project/ testing/"),
-    "routes": Batch("api/routes/ leader/ rendering/ service/"),
-    "servers": Batch("api/ releases/ store/ transport/ worker/"),
-    "warehouse": Batch("chaos/warehouse/"),
-    "simulation": Batch("chaos/"),
-    "consensus": Batch("consensus/ gossip/ mutants/"),
-    "others": Batch(""),
-}
+# The tests that also run on Airflow 2 in CI. `make long` runs all on every version.
+AIRFLOW_2: Final = (
+    "e2e/dags/test_moving.py::test_validate_lists",
+    "e2e/dags/test_runs.py::test_a_catch_up",
+    "e2e/dags/test_runs.py::test_a_task_waits_for_itself",
+    "e2e/dags/test_runs.py::test_a_warm_task",
+    "e2e/dags/test_runs.py::test_habits_of_airflow_2",
+    "e2e/dags/test_runs.py::test_later_tasks_and_runs",
+    "e2e/dags/test_runs.py::test_values_a_mapped_task",
+    "e2e/dags/test_runs.py::test_without_mounts",
+)
 BEFORE_HOUR_S: Final = 60
 
 
@@ -195,16 +172,9 @@ def compiled(*patterns: str) -> re.Pattern[str]:
     return re.compile(f"tests/(?!{either[True]})(?:{either[False]})")
 
 
-def batch_of(item: pytest.Item) -> str:
-    """Return the name of a test's batch."""
-    path = item.nodeid.removeprefix("tests/")
-    fitting = (name for name, batch in BATCHES.items() if batch.covers(path))
-    return next(name for name in fitting if not BATCHES[name].marker or item.get_closest_marker(BATCHES[name].marker))
-
-
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--batch", choices=list(BATCHES), help="run only the tests of this batch of scripts/check")
-    parser.addoption("--listing", type=Path, metavar="FILE", help="write the ids of the selected tests to this file")
+    parser.addoption("--quick", action="store_true", help="import no file whose tests are all in SYSTEM")
+    parser.addoption("--avoid-hour", action="store_true", help="start no test of real agents just before a full hour")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -213,41 +183,41 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Import no file that cannot have a test of the batch."""
-    if (wanted := config.getoption("batch")) is None or ROOT not in collection_path.parents:
+    """With `--quick`, save the import of a file that `-m "not system"` would leave without tests."""
+    if not config.getoption("quick") or collection_path.suffix != ".py" or ROOT not in collection_path.parents:
         return None
-    path = collection_path.relative_to(ROOT).as_posix() + "/" * collection_path.is_dir()
-    for name, batch in BATCHES.items():
-        if name == wanted:
-            return None if batch.covers(path) or any(one.startswith(path) for one in batch.paths.split()) else True
-        if batch.covers(path) and not batch.marker:
-            break
-    return True
+    return is_all_system(collection_path.relative_to(ROOT).as_posix()) or None
+
+
+def is_all_system(file: str) -> bool:
+    """Return whether SYSTEM has all tests of this file below `tests/`."""
+    has_exception = any(pattern.startswith(f"!{file}") for pattern in SYSTEM)
+    return not has_exception and compiled(*SYSTEM).match(f"tests/{file}") is not None
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     for marker, patterns in (("system", SYSTEM), ("failover", FAILOVER)):
         if compiled(*patterns).match(item.nodeid):
             item.add_marker(marker)
+    if _is_command_with_real_agent(item):
+        item.add_marker("system")
+    if _only_repeats_on_airflow_2(item) and effort(short="AIRFLOW_VERSIONS" not in os.environ, long=False):
+        item.add_marker(pytest.mark.skip(reason="`make long` runs it"))
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if (wanted := config.getoption("batch")) is not None:
-        items[:] = [item for item in items if batch_of(item) == wanted]
-        for item in items:
-            if item.get_closest_marker("e2e"):  # the gate of coverage counts no real agent
-                item.add_marker("no_cover")
+def _is_command_with_real_agent(item: pytest.Item) -> bool:
+    return item.nodeid.startswith("tests/cli/") and "agent" in getattr(item, "fixturenames", ())
 
 
-def pytest_collection_finish(session: pytest.Session) -> None:
-    if (file := session.config.getoption("listing")) is not None:
-        file.write_text("".join(f"{item.nodeid}\n" for item in session.items))
+def _only_repeats_on_airflow_2(item: pytest.Item) -> bool:
+    is_on_airflow_2 = compiled("e2e/dags/*[*2.11.").match(item.nodeid) is not None
+    return is_on_airflow_2 and not compiled(*AIRFLOW_2).match(item.nodeid)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
     """Start no test of real agents shortly before a full hour, at which schedules of examples and pages add runs."""
     left_s = -time.time() % 3600
-    if item.config.getoption("batch") and item.get_closest_marker("e2e") and left_s < BEFORE_HOUR_S:
+    if item.config.getoption("avoid_hour") and item.get_closest_marker("e2e") and left_s < BEFORE_HOUR_S:
         time.sleep(left_s + 1)
     return (yield)

@@ -1,4 +1,4 @@
-"""The tables that select tests fit the tests and `scripts/check`."""
+"""The tables that select tests fit the tests."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import re
 
 import pytest
 
-from tests.selection import BATCHES, FAILOVER, ROOT, SYSTEM, compiled
+from tests.batches import GROUPS
+from tests.selection import AIRFLOW_2, FAILOVER, ROOT, SYSTEM, compiled, is_all_system
 
 
 def test_each_pattern_names_a_file_or_a_test_that_exists() -> None:
@@ -14,15 +15,16 @@ def test_each_pattern_names_a_file_or_a_test_that_exists() -> None:
 
     def exists(pattern: str) -> bool:
         without_parameters = pattern.removeprefix("!").partition("[")[0]
+        without_parameters = "::".join(without_parameters.split("::")[:2])  # a class can inherit its tests
         return any(
             compiled(without_parameters).match(f"{name}::{test}")
             for name, path in files.items()
             if name.startswith("tests/" + re.split(r"::|\*", without_parameters)[0])
-            for test in re.findall(r"def (test_\w+)", path.read_text())
+            for test in re.findall(r"\b[Tt]est\w+", path.read_text())
         )
 
-    paths = [path for batch in BATCHES.values() for path in batch.paths.split()]
-    assert [pattern for pattern in (*SYSTEM, *FAILOVER, *paths) if not exists(pattern)] == []
+    paths = [path for group in GROUPS for path in group.patterns.split()]
+    assert [pattern for pattern in (*SYSTEM, *FAILOVER, *AIRFLOW_2, *paths) if not exists(pattern)] == []
 
 
 @pytest.mark.parametrize(
@@ -39,7 +41,8 @@ def test_a_pattern_is_the_beginning_of_an_id_and_an_exception_wins(test: str, *,
     assert bool(compiled("a/", "!a/test_kept.py", "b/*[2.").match(f"tests/{test}")) == matches
 
 
-def test_the_script_takes_each_batch_once() -> None:
-    script = (ROOT.parent / "scripts" / "check").read_text()
-    taken = " ".join(re.findall(r"^  (?:take|for name in) ([a-z ]+)", script, re.MULTILINE)).split()
-    assert sorted(taken) == sorted(BATCHES)
+def test_the_quick_checks_import_each_file_that_has_a_quick_test() -> None:
+    assert is_all_system("e2e/test_fence.py")
+    assert not is_all_system("e2e/test_cluster.py"), "one of its tests is an exception"
+    assert not is_all_system("releases/test_rules.py"), "only one of its tests is costly"
+    assert [pattern for pattern in SYSTEM if pattern[0] == "!" and "*" in pattern.partition("::")[0]] == []
