@@ -25,7 +25,7 @@ from agent.runtable.rows.model import INSTANCE_FINAL
 from agent.runtable.rows.schedule_rows import MissedReason
 from agent.runtable.table import Table
 from agent.runtable.views import statistics
-from agent.service.problems.open_ticks import OpenKind
+from agent.service.problems.open_kinds import OpenKind
 from agent.service.problems.problems import Problems
 from agent.service.problems.survey import total
 from agent.service.schedules.statistics import ScheduleStatistics

@@ -29,16 +29,17 @@ from agent.service.alerts.alert_causes import reach_of_alerts
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.notifications import endpoint_name
+from agent.service.problems.groups import Group
 from agent.service.problems.job_needs import BATCH
-from agent.service.problems.open_ticks import OpenKind
+from agent.service.problems.open_kinds import OpenKind
 from agent.service.problems.problem_views import JobTicksView, ProblemGroupView
 from agent.service.problems.problems import Problems
 from agent.service.problems.queued_ticks import is_of_backfill
-from agent.service.problems.reports import open_below
+from agent.service.problems.root_causes import UNREAD, general_cause
 from agent.service.problems.scopes import ALL_JOBS, JOBS_MAX
-from agent.service.problems.survey import Group, Survey
+from agent.service.problems.survey import Survey
 from agent.service.problems.tick_ranges import Ticks, job_of
-from agent.service.problems.wait_graph import UNREAD
+from agent.service.problems.wait_graph import open_below
 from agent.service.schedules.ending_lists import EndingScheduleView, ending_lists
 from agent.service.submit.tick_alerts import TickAlerts
 from agent.store.errors import StoreError
@@ -269,7 +270,7 @@ def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:
     found = dict[tuple[str, str], _Wanted]()
     if subscribers:
         for group in survey.groups.values():
-            if group.kind == OpenKind.REPAIRING or graph.cause(group.roots[0]).why == UNREAD:
+            if group.kind == OpenKind.REPAIRING or general_cause(graph, group.roots[0]).why == UNREAD:
                 continue
             nodes = (graph.nodes[number] for number in (*group.roots, *(yield from open_below(graph, group.roots))))
             for key in dict.fromkeys(node.ticks.key for node in nodes if node.kind is not None):

@@ -16,11 +16,11 @@ from agent.service.auth.reach import Reach
 from agent.service.board.job_board import STATES, JobRow, JobState
 from agent.service.data_days import JobWindows
 from agent.service.problems.endings import EndedRun, Endings
-from agent.service.problems.open_ticks import OpenKind
-from agent.service.problems.reports import cause_of
+from agent.service.problems.open_kinds import OpenKind
+from agent.service.problems.root_causes import UNREAD, cause_of
 from agent.service.problems.survey import Survey
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
-from agent.service.problems.wait_graph import UNREAD, WaitGraph
+from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.waits import holders_of, is_stuck
 from agent.service.schedules.status import with_wait
 from agent.util.pacing import Steps

@@ -1,1 +1,1 @@
-"""Which ticks are open or stale, why, and what repairs them (docs/design/problems.md)."""
+"""Which ticks are open or stale, why, and what repairs them (docs/design/repairs.md)."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Final
 
@@ -26,14 +26,20 @@ Pattern = tuple[str, ...]
 
 @lru_cache(maxsize=KEPT_MAX)
 def pattern_of(line: str) -> Pattern:
-    """Return the words of a line, with one ANY for each stretch of quoted texts, numbers, times, paths and ids."""
-    words: list[str] = []
-    for part in _SEPARATORS.split(_QUOTED.sub(f" {ANY} ", _MODULES.sub("", line).lower())):
+    """Return the words of a line, with one ANY for each stretch of quoted texts, numbers, times, paths and ids.
+
+    `Cannot write shop.orders at 02:00` becomes `cannot write * at *`.
+    """
+    text = _MODULES.sub("", line).lower()
+    text = _QUOTED.sub(f" {ANY} ", text)
+    words = []
+    for part in _SEPARATORS.split(text):
         word = part.strip(".:!?-")
-        word = ANY if _VARIABLE.search(word) or word in _DAYS else word
-        if word and (word != ANY or words[-1:] != [ANY]):
+        if _VARIABLE.search(word) or word in _DAYS:
+            words.append(ANY)
+        elif word:
             words.append(word)
-    return tuple(words[:WORDS_MAX])
+    return _merge_wildcards(words)[:WORDS_MAX]
 
 
 def common_patterns(lines: Sequence[tuple[str, str]]) -> Steps[list[Pattern]]:
@@ -42,52 +48,88 @@ def common_patterns(lines: Sequence[tuple[str, str]]) -> Steps[list[Pattern]]:
     A plain word can be a name too. It counts as one if it is a part of the job's name, or if several lines differ only
     in this word. Each line gets that of its possible patterns which most jobs share.
     """
-    patterns: dict[str, Pattern] = {}
+    exact: dict[str, Pattern] = {}
     for _job, line in lines:
-        if line not in patterns:
-            patterns[line] = pattern_of(line)
+        if line not in exact:
+            exact[line] = pattern_of(line)
             yield
-    variants = Counter[Pattern]()
-    for pattern in set(patterns.values()):
-        variants.update(_without_one_word(pattern))
-        yield
-    general: dict[Pattern, list[Pattern]] = {}
-    choices: dict[tuple[str, Pattern], list[Pattern]] = {}
-    jobs = Counter[Pattern]()
+    wider = yield from _wider_patterns(set(exact.values()))
+
+    candidates: dict[tuple[str, Pattern], list[Pattern]] = {}
+    job_counts = Counter[Pattern]()
     for job, line in lines:
-        pattern = patterns[line]
-        if pattern not in general:
-            general[pattern] = [other for other in _without_one_word(pattern) if variants[other] >= VARIANTS_MIN]
-        if (job, pattern) not in choices:
-            choices[job, pattern] = list(dict.fromkeys((pattern, _without_name(pattern, job), *general[pattern])))
-            jobs.update(choices[job, pattern])
+        pattern = exact[line]
+        if (job, pattern) not in candidates:
+            possible = (pattern, _without_name(pattern, job), *wider[pattern])
+            candidates[job, pattern] = list(dict.fromkeys(possible))
+            job_counts.update(candidates[job, pattern])
         yield
-    found = []
+
+    chosen = []
     for job, line in lines:
-        found.append(max(choices[job, patterns[line]], key=jobs.__getitem__))
+        most_shared = max(candidates[job, exact[line]], key=job_counts.__getitem__)
+        chosen.append(most_shared)
         yield
-    return found
+    return chosen
+
+
+def _wider_patterns(patterns: Collection[Pattern]) -> Steps[dict[Pattern, list[Pattern]]]:
+    """Return for each pattern its forms with one more ANY that at least VARIANTS_MIN of the patterns have."""
+    counts = Counter[Pattern]()
+    for pattern in patterns:
+        counts.update(_without_one_word(pattern))
+        yield
+    wider = {}
+    for pattern in patterns:
+        wider[pattern] = [form for form in _without_one_word(pattern) if counts[form] >= VARIANTS_MIN]
+        yield
+    return wider
 
 
 def differ_in_words(lines: Iterable[tuple[str, str]]) -> bool:
     """Return whether some (job, line) of one cause differ in a plain word that is no part of their jobs' names."""
-    found = [(job, pattern_of(line)) for job, line in lines if line]
-    return len({pattern for _job, pattern in found}) > 1 and len({_without_name(one, job) for job, one in found}) > 1
+    patterns = set()
+    without_names = set()
+    for job, line in lines:
+        if line:
+            pattern = pattern_of(line)
+            patterns.add(pattern)
+            without_names.add(_without_name(pattern, job))
+    return len(patterns) > 1 and len(without_names) > 1
 
 
 def _without_one_word(pattern: Pattern) -> Iterator[Pattern]:
-    if len(pattern) - pattern.count(ANY) > VARIANTS_MIN:  # enough words must stay to tell causes apart
-        for at, word in enumerate(pattern):
-            if word != ANY:
-                before = pattern[:at]
-                after = pattern[at + 1 :]
-                yield (*before[: at - (before[-1:] == (ANY,))], ANY, *after[after[:1] == (ANY,) :])
+    """Yield a pattern once for each of its words, with ANY in place of that word and of a neighbouring ANY."""
+    word_count = len(pattern) - pattern.count(ANY)
+    if word_count <= VARIANTS_MIN:  # enough words must stay to tell causes apart
+        return
+    for index, word in enumerate(pattern):
+        if word == ANY:
+            continue
+        before = pattern[:index]
+        after = pattern[index + 1 :]
+        if before and before[-1] == ANY:
+            before = before[:-1]
+        if after and after[0] == ANY:
+            after = after[1:]
+        yield (*before, ANY, *after)
 
 
 def _without_name(pattern: Pattern, job: str) -> Pattern:
-    names = {job.lower(), *_NAME_PARTS.findall(job.lower())}
-    return pattern if names.isdisjoint(pattern) else _joined(tuple(ANY if word in names else word for word in pattern))
+    """Return a pattern with ANY for the name of a job and its parts, such as `load` and `orders` of `load-orders`."""
+    name = job.lower()
+    parts = {name, *_NAME_PARTS.findall(name)}
+    if parts.isdisjoint(pattern):
+        return pattern
+    return _merge_wildcards(ANY if word in parts else word for word in pattern)
 
 
-def _joined(pattern: Pattern) -> Pattern:
-    return tuple(word for at, word in enumerate(pattern) if word != ANY or pattern[at - 1 : at] != (ANY,))
+def _merge_wildcards(words: Iterable[str]) -> Pattern:
+    """Return some words with a single ANY wherever several follow each other."""
+    merged = []
+    previous = ""
+    for word in words:
+        if word != ANY or previous != ANY:
+            merged.append(word)
+        previous = word
+    return tuple(merged)

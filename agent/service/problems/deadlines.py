@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from agent.lineage import job_links
+from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import UNFINISHED, job_of
@@ -34,61 +35,94 @@ class Deadline(msgspec.Struct, frozen=True, gc=False):
 
 
 def deadlines_of(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list[Deadline]]:
-    """Return a deadline for each job that has one: those to come first. newest: by job, the last node in a problem."""
+    """Return the deadlines that a problem endangers, one for each job.
+
+    `newest` has the last node of each job in the problem. The next deadline comes first, and passed ones come last.
+    """
     finder = graph.finder
-    found = list[Deadline]()
-    todo = []
+    deadlines = []
     for key, number in newest.items():
         ticks = graph.nodes[number].ticks
-        own_ms = finder.tick(ticks).due_ms if ticks.state in UNFINISHED else None
-        due_ms = own_ms or finder.timelines.deadline_ms(key, ticks.last_ms)
+        of_run_ms = finder.tick(ticks).due_ms if ticks.state in UNFINISHED else None
+        due_ms = of_run_ms or finder.timelines.deadline_ms(key, ticks.last_ms)
         if due_ms is not None and not graph.is_foreign(key):
-            found.append(Deadline(key, ticks.last_ms, due_ms, number))
-        todo.append(Deadline(key, ticks.last_ms, 0, number))
+            deadlines.append(Deadline(key, ticks.last_ms, due_ms, number))
         yield
+    if _jobs_with_deadlines(finder.table).difference(newest):
+        deadlines += yield from _coming_deadlines(graph, newest)
+
+    def nearest_first(deadline: Deadline) -> tuple[bool, int, str]:
+        has_passed = deadline.due_ms <= finder.now_ms
+        return has_passed, abs(deadline.due_ms - finder.now_ms), deadline.key
+
+    return sorted(deadlines, key=nearest_first)
+
+
+def _coming_deadlines(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list[Deadline]]:
+    """Return the deadlines of the ticks below a problem that are not due yet.
+
+    A load has failed on 5 March at 02:00. At 03:00 its report of 06:00 has no run, but its deadline of 07:00 is
+    already in danger. The search also passes through jobs without a deadline, whose `due_ms` is 0.
+    """
+    finder = graph.finder
+    deadlines = []
     seen = set(newest)
-    others = any(row.terms.deadlines and key not in seen for key, row in finder.table.rows.schedules.items())
-    if others:
-        for above in todo:  # grows in the loop
-            if len(seen) < len(newest) + JOBS_MAX:
-                for key in _below(finder, above.key):
-                    tick_ms = (
-                        None if key in seen or graph.is_foreign(key) else _next_awaiting(finder, key, above.tick_ms)
-                    )
-                    if tick_ms is not None:
-                        seen.add(key)
-                        due_ms = finder.timelines.deadline_ms(key, tick_ms)
-                        todo.append(Deadline(key, tick_ms, due_ms or 0, above.node, (*above.coming, (key, tick_ms))))
-                        found += todo[-1:] if due_ms is not None else ()
-                    yield
+    queue = [Deadline(key, graph.last_ms(number), 0, number) for key, number in newest.items()]
+    for above in queue:  # grows in the loop
+        if len(seen) >= len(newest) + JOBS_MAX:
+            break
+        for key in _jobs_below(finder.table, above.key):
             yield
-    return sorted(found, key=lambda one: (one.due_ms <= finder.now_ms, abs(one.due_ms - finder.now_ms), one.key))
+            if key in seen or graph.is_foreign(key):
+                continue
+            tick_ms = _coming_tick_ms(finder, key, above.tick_ms)
+            if tick_ms is None:
+                continue
+            seen.add(key)
+            due_ms = finder.timelines.deadline_ms(key, tick_ms)
+            path = (*above.coming, (key, tick_ms))
+            deadline = Deadline(key, tick_ms, due_ms or 0, above.node, path)
+            queue.append(deadline)
+            if due_ms is not None:
+                deadlines.append(deadline)
+        yield
+    return deadlines
 
 
 def above_deadlines(graph: WaitGraph) -> Steps[set[str]]:
     """Return the jobs that have a deadline, for each tick or for an unfinished run, and all jobs above them."""
     table = graph.finder.table
-    found = {key for key, row in table.rows.schedules.items() if row.terms.deadlines}
+    jobs = _jobs_with_deadlines(table)
     for node in graph.nodes:
         if node.ticks.state in UNFINISHED and graph.finder.tick(node.ticks).due_ms is not None:
-            found.add(node.ticks.key)
+            jobs.add(node.ticks.key)
         yield
-    line = list(found)
-    for key in line:  # grows in the loop
-        new = {*map("/".join, job_links.upstreams(table, job_of(key)))} - found
-        found |= new
-        line += new
+    queue = list(jobs)
+    for key in queue:  # grows in the loop
+        for upstream in map("/".join, job_links.upstreams(table, job_of(key))):
+            if upstream not in jobs:
+                jobs.add(upstream)
+                queue.append(upstream)
         yield
-    return found
+    return jobs
 
 
-def _below(finder: OpenTickFinder, key: str) -> list[str]:
-    table = finder.table
-    return [*map("/".join, job_links.downstreams(table, job_of(key))), *job_names.followers_of(table, key)]
+def _jobs_with_deadlines(table: Table) -> set[str]:
+    """Return the jobs that have a deadline for each tick."""
+    return {key for key, schedule in table.rows.schedules.items() if schedule.terms.deadlines}
 
 
-def _next_awaiting(finder: OpenTickFinder, key: str, upstream_ms: int) -> int | None:
-    """Return the first tick of a job at or after a tick above it, if that is soon but not due yet."""
-    row = finder.table.rows.schedules.get(key)
-    tick_ms = finder.timelines.next_ms(key, upstream_ms - 1) if row is not None and row.runs else None
-    return tick_ms if tick_ms is not None and finder.now_ms < tick_ms <= finder.now_ms + AHEAD_MS else None
+def _jobs_below(table: Table, key: str) -> list[str]:
+    """Return the jobs that depend directly on a job, or run after it."""
+    dependents = map("/".join, job_links.downstreams(table, job_of(key)))
+    return [*dependents, *job_names.followers_of(table, key)]
+
+
+def _coming_tick_ms(finder: OpenTickFinder, key: str, upstream_ms: int) -> int | None:
+    """Return the first tick of a job at or after an upstream tick, if it will be due within the next AHEAD_MS."""
+    schedule = finder.table.rows.schedules.get(key)
+    if schedule is None or not schedule.runs:
+        return None
+    tick_ms = finder.timelines.next_ms(key, upstream_ms - 1)
+    is_soon = finder.now_ms < tick_ms <= finder.now_ms + AHEAD_MS
+    return tick_ms if is_soon else None

@@ -13,10 +13,11 @@ from http import HTTPStatus
 from typing import Final, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.runtable.rows.gate_rows import GateKind, GatePlan, GateState
-from agent.runtable.rows.model import InstanceKind, Reason, Run, RunState
+from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan, GateState
+from agent.runtable.rows.model import Instance, InstanceKind, Reason, Run, RunState
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.approvals import step_of
 from agent.runtable.views.explain_gates import gate_sentence
@@ -103,33 +104,39 @@ class Endings:
         self._wanted: dict[EndedRun, None] = {}  # the most urgent last
         self._reading: set[EndedRun] = set()
         self._readers: set[asyncio.Task[None]] = set()
-        self._waiting: list[tuple[set[EndedRun], asyncio.Event]] = []
+        self._waiting: dict[asyncio.Event, set[EndedRun]] = {}  # for each request, the runs that it still waits for
 
     def get(self, run: EndedRun, reach: Reach = UNLIMITED) -> Ending | None:
-        """Return how a run has ended, or None if that is not read yet. A run beyond the reach reveals no message."""
-        found = self._known.get(run)
-        if found is not None and found.again_s is not None and found.again_s < loop_time():
-            self._known[run] = msgspec.structs.replace(found, again_s=None)
-            self._want([run])
-        if found is not None and found.scope is not None and not reach.has(*found.scope):
-            return Ending(MOVED, MOVED, awaited=found.awaited, previous_ms=found.previous_ms)
-        return found
+        """Return how a run has ended, or None if that is not read yet.
+
+        If its log was unavailable a while ago, queue the run again. A caller who may not read it gets no message.
+        """
+        ending = self._known.get(run)
+        if ending is None:
+            return None
+        if ending.again_s is not None and ending.again_s < loop_time():
+            self._known[run] = replace(ending, again_s=None)
+            self._enqueue([run])
+        if ending.scope is not None and not reach.has(*ending.scope):
+            return Ending(MOVED, MOVED, awaited=ending.awaited, previous_ms=ending.previous_ms)
+        return ending
 
     async def read(self, runs: Sequence[EndedRun], most: int, patience_s: float) -> None:
-        """Have runs read, the first ones first. Wait for `most` of them, but no longer than the patience."""
-        missing = [run for run in runs[:KEPT_MAX] if run not in self._known]
-        self._want(missing)
-        waiting = set(missing[:most]), asyncio.Event()
-        if not waiting[0] or patience_s <= 0:
+        """Queue the unread ones of some runs, and wait for the first `most` of them, for at most `patience_s`."""
+        unread = [run for run in runs[:KEPT_MAX] if run not in self._known]
+        self._enqueue(unread)
+        awaited = set(unread[:most])
+        if not awaited or patience_s <= 0:
             return
-        self._waiting.append(waiting)
+        done = asyncio.Event()
+        self._waiting[done] = awaited
         try:
             async with asyncio.timeout(patience_s):
-                await waiting[1].wait()
+                await done.wait()
         except TimeoutError:
-            log.debug("causes of failures are still being read", extra={"runs": len(waiting[0])})
+            log.debug("causes of failures are still being read", extra={"runs": len(awaited)})
         finally:
-            self._waiting = [other for other in self._waiting if other is not waiting]
+            del self._waiting[done]
 
     async def close(self) -> None:
         """Stop reading."""
@@ -138,7 +145,8 @@ class Endings:
             reader.cancel()
         await asyncio.gather(*self._readers, return_exceptions=True)
 
-    def _want(self, runs: Sequence[EndedRun]) -> None:
+    def _enqueue(self, runs: Sequence[EndedRun]) -> None:
+        """Put runs at the head of the queue in their order, and start readers until AT_ONCE are working."""
         if len(self._wanted) + len(runs) > 2 * KEPT_MAX:
             self._wanted.clear()
         for run in reversed(runs):
@@ -146,10 +154,12 @@ class Endings:
             if run not in self._reading:
                 self._wanted[run] = None
         self._readers = {reader for reader in self._readers if not reader.done()}
-        for _ in range(min(AT_ONCE - len(self._readers), len(self._wanted))):
-            self._readers.add(asyncio.create_task(self._read_all(), name="causes of failures"))
+        new_readers = min(AT_ONCE - len(self._readers), len(self._wanted))
+        for _ in range(new_readers):
+            self._readers.add(asyncio.create_task(self._read_queue(), name="causes of failures"))
 
-    async def _read_all(self) -> None:
+    async def _read_queue(self) -> None:
+        """Read runs until the queue is empty. Pause after each, unless a request is waiting."""
         while self._wanted:
             run, _ = self._wanted.popitem()
             self._reading.add(run)
@@ -157,49 +167,58 @@ class Endings:
                 ending = await self._ending(run)
             finally:
                 self._reading.discard(run)
-            if len(self._known) >= KEPT_MAX:
-                del self._known[next(iter(self._known))]
-            self._known[run] = ending
-            self.count += 1
-            for runs, done in self._waiting:
-                runs.discard(run)
-                if not runs:
-                    done.set()
+            self._remember(run, ending)
             if self._wanted and not self._waiting:
                 await asyncio.sleep(PAUSE_S)
 
+    def _remember(self, run: EndedRun, ending: Ending) -> None:
+        """Keep the ending of a run, and wake the requests that waited for no other."""
+        if len(self._known) >= KEPT_MAX:
+            oldest = next(iter(self._known))
+            del self._known[oldest]
+        self._known[run] = ending
+        self.count += 1
+        for done, awaited in self._waiting.items():
+            awaited.discard(run)
+            if not awaited:
+                done.set()
+
     async def _ending(self, wanted: EndedRun) -> Ending:
-        replica = self._context.replica
+        """Read the record of a run and its last line. If either may become available later, set `again_s`."""
         later_s = loop_time() + AGAIN_S
-        run = None
-        run_id = wanted[0]
-        try:
-            if len(wanted) != 2:
-                found = await asyncio.to_thread(replica.history.run_of_tick, *wanted)
-                run_id = found or ""
-            run = replica.run(run_id)
-            row = await asyncio.to_thread(replica.history.get, run_id) if run is None else None
-            run = run_of(row) if row is not None else run
-        except HistoryError as error:
-            log.warning("the record of a run cannot be read", extra={"run": run_id, "error": str(error)})
+        run = await self._find_run(wanted)
         if run is None:  # retention has deleted it, or this agent does not have it yet
-            return Ending(again_s=later_s if replica.history.missing else None)
-        made_ms = 0 if run.replay else run.created_at_ms  # a replay has the job as it was when the replay began
-        inputs = _spans(strict_gates(run)) if run.shut_by is None else ()
-        scope = (run.project, run.namespace)
-        ending = msgspec.structs.replace(
-            _from_record(run), run_id=run.id, bundle=run.bundle, made_ms=made_ms, scope=scope, inputs=inputs
-        )
-        ending = msgspec.structs.replace(ending, workspace=run.workspace, ended_ms=run.finished_at_ms)
+            may_arrive = self._context.replica.history.missing
+            return Ending(again_s=later_s if may_arrive else None)
+
+        ending = _from_record(run)
         try:
             async with asyncio.timeout(READ_S):
-                return msgspec.structs.replace(ending, output=await self._last_line(run))
+                return replace(ending, output=await self._error_line(run))
         except (Refusal, LogsError, OSError, TimeoutError) as error:
-            log.debug("a last line is not available", extra={"run": run_id, "error": str(error)})
-            gone = isinstance(error, Refusal) and error.status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}
-            return msgspec.structs.replace(ending, again_s=None if gone else later_s)
+            log.debug("a last line is not available", extra={"run": run.id, "error": str(error)})
+            is_gone = isinstance(error, Refusal) and error.status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}
+            return replace(ending, again_s=None if is_gone else later_s)
 
-    async def _last_line(self, run: Run) -> str:
+    async def _find_run(self, wanted: EndedRun) -> Run | None:
+        """Return a run from memory or from the history, or None if neither has it."""
+        replica = self._context.replica
+        run_id = wanted[0]
+        try:
+            if len(wanted) != 2:  # it is named by its tick
+                found_id = await asyncio.to_thread(replica.history.run_of_tick, *wanted)
+                run_id = found_id or ""
+            run = replica.run(run_id)
+            if run is not None:
+                return run
+            row = await asyncio.to_thread(replica.history.get, run_id)
+            return None if row is None else run_of(row)
+        except HistoryError as error:
+            log.warning("the record of a run cannot be read", extra={"run": run_id, "error": str(error)})
+            return None
+
+    async def _error_line(self, run: Run) -> str:
+        """Return the last line of the attempt that made a run fail, or "" if no attempt did."""
         failed = first_failed(run)
         if failed is None or failed.last is None or failed.reason is Reason.MARKED:
             return ""
@@ -207,58 +226,105 @@ class Endings:
 
     async def last_line(self, run: Run, instance: str, number: int) -> str:
         """Return the masked last line of an attempt's stderr, or else of its stdout. Raises as `ReadOutput`."""
-        found_instance = run.instance(instance)
-        if self.read_output is None or (found_instance and found_instance.plan.kind is InstanceKind.APPROVAL):
+        named = run.instance(instance)
+        is_approval = named is not None and named.plan.kind is InstanceKind.APPROVAL
+        if self.read_output is None or is_approval:
             return ""
         for stream in _STREAMS:
             text = await self.read_output(run, instance, number, stream)
-            lines = (_ESCAPE.sub("", line).strip() for line in reversed(text.splitlines()))
-            if found := next((line for line in lines if line and not line.startswith(_REMARKS)), ""):
-                return _shortened(found)
+            for raw_line in reversed(text.splitlines()):
+                line = _ESCAPE.sub("", raw_line).strip()
+                if line and not line.startswith(_REMARKS):
+                    return _shortened(line)
         return ""
 
 
 def _shortened(line: str) -> str:
     """Return a line of at most LENGTH_MAX characters. Its end stays, because wrapped errors have their cause there."""
+    if len(line) <= LENGTH_MAX:
+        return line
     end = f" ... {line[-LENGTH_MAX // 3 :]}"
-    return line if len(line) <= LENGTH_MAX else line[: LENGTH_MAX - len(end)] + end
+    return line[: LENGTH_MAX - len(end)] + end
 
 
 def _from_record(run: Run) -> Ending:
-    failed = first_failed(run)
-    shut_by = run.shut_by
+    """Return all of an ending that the record of the run has. Only the last line of output is lacking."""
+    passed_its_gates = run.shut_by is None
+    return replace(
+        _recorded_cause(run),
+        run_id=run.id,
+        bundle=run.bundle,
+        made_ms=0 if run.replay else run.created_at_ms,  # a replay has the job as it was when the replay began
+        scope=(run.project, run.namespace),
+        inputs=_awaited_ranges(strict_gates(run)) if passed_its_gates else (),
+        workspace=run.workspace,
+        ended_ms=run.finished_at_ms,
+    )
+
+
+def _recorded_cause(run: Run) -> Ending:
+    """Return what has ended a run: a cancel, a failed instance, a dependency, or else whatever its record says."""
     if run.state is RunState.CANCELLED:
-        why = f"cancelled by {run.cancelled_by or 'an operator'}{_reason(run, 'cancel')}"
+        why = f"cancelled by {run.cancelled_by or 'an operator'}{_given_reason(run, 'cancel')}"
         why = why.removesuffix(f" ({run.cancelled_by})")  # a repair names itself in its reason too
         return Ending(why, why)
-    if failed is not None and failed.reason is Reason.MARKED:
-        why = f"marked as failed{_reason(run, 'mark')}"
-        return Ending(why, why, failed.plan.name)
-    if failed is not None and failed.plan.kind is InstanceKind.APPROVAL:
-        why = how_it_failed(failed)
+    failed = first_failed(run)
+    if failed is not None:
+        return _cause_in_instance(run, failed)
+    if run.shut_by is not None:
+        return _cause_at_gate(run, run.shut_by)
+    for instance in run.instances:
+        if instance.message:
+            why = f"{instance.plan.name}: {instance.message}"
+            return Ending(why, why)
+    why = (run.reason or run.state).replace("_", " ")
+    return Ending(why, why)
+
+
+def _cause_in_instance(run: Run, failed: Instance) -> Ending:
+    """Return the cause of a run whose instance was marked as failed, was not approved, or has failed at its work."""
+    name = failed.plan.name
+    if failed.reason is Reason.MARKED:
+        why = f"marked as failed{_given_reason(run, 'mark')}"
+        return Ending(why, why, name)
+    how = how_it_failed(failed)
+    if failed.plan.kind is InstanceKind.APPROVAL:
         guarded = run.instance(step_of(failed.plan))
         step = guarded.plan.name if guarded is not None and is_step(run, guarded) else ""
-        return Ending(why, why, failed.plan.name, step=step, unapproved=is_unapproved(failed))
-    if failed is not None:
-        explains = failed.reason is Reason.EXIT_CODE
-        hook = "" if failed.plan.kind in {InstanceKind.TASK, InstanceKind.SENSOR} else failed.plan.name
-        step = failed.plan.in_job if is_step(run, failed) else ""
-        return Ending(cause(run)[1], how_it_failed(failed), failed.plan.name, explains=explains, hook=hook, step=step)
-    if shut_by is None:
-        said = next((one for one in run.instances if one.message), None)
-        why = f"{said.plan.name}: {said.message}" if said else (run.reason or run.state).replace("_", " ")
-        return Ending(why, why)
-    awaited = _spans(gate.plan for gate in run.gates if gate.state is not GateState.OPEN and gate.plan.ticks_ms)
-    previous_ms = (run.previous_ms or run.scheduled_at_ms - 1) if shut_by.plan.kind is GateKind.PAST else None
+        return Ending(how, how, name, step=step, unapproved=is_unapproved(failed))
+
+    _instance, why = cause(run)
+    is_hook = failed.plan.kind not in {InstanceKind.TASK, InstanceKind.SENSOR}
+    return Ending(
+        why,
+        how,
+        name,
+        explains=failed.reason is Reason.EXIT_CODE,
+        hook=name if is_hook else "",
+        step=failed.plan.in_job if is_step(run, failed) else "",
+    )
+
+
+def _cause_at_gate(run: Run, shut_by: Gate) -> Ending:
+    """Return the cause of a run that a dependency or its own past has ended, with the ticks that it still awaited."""
+    unmet = [gate.plan for gate in run.gates if gate.state is not GateState.OPEN and gate.plan.ticks_ms]
+    previous_ms = None
+    if shut_by.plan.kind is GateKind.PAST:
+        previous_ms = run.previous_ms or run.scheduled_at_ms - 1
     why = gate_sentence(shut_by)
-    return Ending(why, why, awaited=awaited, previous_ms=previous_ms)
+    return Ending(why, why, awaited=_awaited_ranges(unmet), previous_ms=previous_ms)
 
 
-def _spans(plans: Iterable[GatePlan]) -> tuple[tuple[str, int, int], ...]:
+def _awaited_ranges(plans: Iterable[GatePlan]) -> tuple[tuple[str, int, int], ...]:
+    """Return the upstream job of each gate, with the first and the last tick that the gate waits for."""
     return tuple((f"{plan.project}/{plan.job}", min(plan.ticks_ms), max(plan.ticks_ms)) for plan in plans)
 
 
-def _reason(run: Run, action: str) -> str:
-    """Return the reason that an operator or prime gave for the last such action, with a colon in front; "" = none."""
-    entry = next((entry.what for entry in reversed(run.audit) if entry.what.startswith(action)), "")
-    return "".join(re.sub(r"^cancel, as ", "cancel: ", entry).partition(": ")[1:])[:LENGTH_MAX]
+def _given_reason(run: Run, action: str) -> str:
+    """Return `: REASON` from the last entry for an action in the stored audit trail of a run, or "" without one."""
+    for entry in reversed(run.audit):
+        if entry.what.startswith(action):
+            text = re.sub(r"^cancel, as ", "cancel: ", entry.what)
+            _action, colon, reason = text.partition(": ")
+            return (colon + reason)[:LENGTH_MAX]
+    return ""

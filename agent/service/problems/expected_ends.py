@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import statistics
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
@@ -11,7 +12,7 @@ from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import InstanceKind, Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.service.context import Context
-from agent.service.problems.tick_ranges import UNFINISHED, job_of
+from agent.service.problems.tick_ranges import job_of
 from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.waits import is_stuck
 from agent.util.clock import loop_time
@@ -40,22 +41,28 @@ class UsualDurations:
         self._known: dict[str, tuple[float, int]] = {}  # until when, milliseconds
 
     async def of(self, keys: Iterable[str]) -> dict[str, int]:
-        """Return the durations by `project/job`, without jobs that have too little history."""
-        replica = self._context.replica
+        """Return the usual durations of some jobs in milliseconds, without jobs that have too little history."""
         now_s = loop_time()
-        known = {key: self._known.get(key, (0.0, 0)) for key in keys}
-        found = {key: usual_ms for key, (until_s, usual_ms) in known.items() if until_s > now_s}
-        missing = [key for key in known if key not in found]
-        if len(self._known) + len(missing) > JOBS_MAX:
+        usual = {}
+        unknown = []
+        for key in dict.fromkeys(keys):
+            valid_until_s, usual_ms = self._known.get(key, (0.0, 0))
+            if valid_until_s > now_s:
+                usual[key] = usual_ms
+            else:
+                unknown.append(key)
+        if len(self._known) + len(unknown) > JOBS_MAX:
             self._known.clear()
-        for at in range(0, len(missing), BATCH):
-            batch = missing[at : at + BATCH]
-            durations = await asyncio.to_thread(replica.history.durations, list(map(job_of, batch)), RUNS_MAX)
-            for key, took in zip(batch, durations, strict=True):
-                if len(took) >= RUNS_MIN:
-                    found[key] = round(statistics.median(took))
-                    self._known[key] = now_s + KEPT_S, found[key]
-        return found
+
+        history = self._context.replica.history
+        for start in range(0, len(unknown), BATCH):
+            batch = unknown[start : start + BATCH]
+            of_batch = await asyncio.to_thread(history.durations, list(map(job_of, batch)), RUNS_MAX)
+            for key, durations in zip(batch, of_batch, strict=True):
+                if len(durations) >= RUNS_MIN:
+                    usual[key] = round(statistics.median(durations))
+                    self._known[key] = (now_s + KEPT_S, usual[key])
+        return usual
 
 
 class ExpectedEnds:
@@ -69,55 +76,90 @@ class ExpectedEnds:
         self.of_node: dict[int, End | None] = {}
 
     def compute(self, numbers: Iterable[int]) -> Steps[None]:
-        """Add some nodes to `of_node`, with all that they wait for."""
-        path = list(numbers)
-        seen = set[int]()
-        while path:
-            number = path[-1]
-            if number not in seen:
-                seen.add(number)
-                path += (other for other in self._graph.awaited(number) if other not in seen)
-            elif path.pop() not in self.of_node:
-                self.of_node[number] = self._of_ticks(number)
+        """Add the ends of some nodes to `of_node`, each after those of the nodes that it waits for."""
+        stack = list(numbers)
+        entered = set[int]()
+        while stack:
+            number = stack[-1]
+            if number not in entered:
+                entered.add(number)
+                stack += [other for other in self._graph.awaited(number) if other not in entered]
+            else:
+                stack.pop()
+                if number not in self.of_node:
+                    self.of_node[number] = self._estimate(number)
             yield
 
     def of_run(self, run: Run, above: Iterable[End | None]) -> End | None:
-        """Return the end of an unfinished run. above: the ends of what it waits for."""
+        """Return the expected end of an unfinished run. `above` has the ends of what it waits for.
+
+        A run that began at 02:00 and usually takes ten minutes ends at 02:10. After 02:21 its end is unknown.
+        """
         key = f"{run.project}/{run.job}"
-        sensors = [one for one in run.instances if one.plan.sensor is not None]
-        outside = any(gate.waits and gate.plan.kind is GateKind.HTTP for gate in run.gates)
-        if outside or not all(sensor.final for sensor in sensors) or key not in self._usual:
+        usual_ms = self._usual.get(key)
+        if usual_ms is None or _depends_on_outside(run):
             return None
-        if any(one.plan.kind is InstanceKind.APPROVAL or one.question for one in run.instances):
-            return None  # earlier durations include the time that a person took
         if run.started_at_ms is None or not run.begun:
             return self.after(key, self._now_ms, above)
-        began_ms = run.started_at_ms
-        if self._now_ms - began_ms > 2 * self._usual[key] + OVERRUN_MS:
+        elapsed_ms = self._now_ms - run.started_at_ms
+        if elapsed_ms > 2 * usual_ms + OVERRUN_MS:
             return None
-        return End(max(self._now_ms, began_ms + self._usual[key]), if_repaired=False)
+        end_ms = max(self._now_ms, run.started_at_ms + usual_ms)
+        return End(end_ms, if_repaired=False)
 
     def after(self, key: str, tick_ms: int, above: Iterable[End | None], runs: int = 1) -> End | None:
-        """Return the end of runs of a job that start one after the other, after a tick and after other ends."""
-        ends = list(above)
-        known = [end for end in ends if end is not None]
-        if len(known) < len(ends) or key not in self._usual:
-            return None
-        start_ms = max(self._now_ms, tick_ms, *(end.at_ms for end in known))
-        return End(start_ms + runs * self._usual[key], any(end.if_repaired for end in known))
+        """Return the expected end of work of a job that has not started.
 
-    def _of_ticks(self, number: int) -> End | None:
+        Args:
+            tick_ms: it starts no earlier than this.
+            above: the ends of what it waits for. If one is unknown, so is the result.
+            runs: how many runs follow each other.
+        """
+        if key not in self._usual:
+            return None
+        start_ms = max(self._now_ms, tick_ms)
+        if_repaired = False
+        for end in above:
+            if end is None:
+                return None
+            start_ms = max(start_ms, end.at_ms)
+            if_repaired |= end.if_repaired
+        return End(start_ms + runs * self._usual[key], if_repaired)
+
+    def _estimate(self, number: int) -> End | None:
+        """Return the expected end of a node, from the ends above it. Ended ticks are assumed to be repaired now."""
         finder = self._graph.finder
         ticks = self._graph.nodes[number].ticks
         above = [self.of_node.get(other) for other in self._graph.awaited(number)]
-        run = finder.tick(ticks).run if ticks.state in UNFINISHED else None
+        run = finder.run_of(ticks)
         if run is not None:
             return self.of_run(run, above)
-        row = finder.table.rows.schedules.get(ticks.key)
-        if row is None or (ticks.state is TickState.NONE and not row.runs):  # this cluster does not start it
+
+        schedule = finder.table.rows.schedules.get(ticks.key)
+        if schedule is None:
             return None
-        if is_stuck(ticks) and finder.is_superseded(ticks.key, ticks.last_ms):  # nor does a repair
+        if ticks.state is TickState.NONE and not schedule.runs:  # this cluster does not start it
             return None
-        at_once = 1 if row.terms.depends_on_past else row.terms.at_once or ticks.count
-        end = self.after(ticks.key, ticks.last_ms, above, -(-ticks.count // at_once))
-        return End(end.at_ms, if_repaired=True) if end is not None and is_stuck(ticks) else end
+        needs_repair = is_stuck(ticks)
+        if needs_repair and finder.is_superseded(ticks.key, ticks.last_ms):  # no repair starts it
+            return None
+
+        at_once = schedule.terms.at_once or ticks.count
+        if schedule.terms.depends_on_past:
+            at_once = 1
+        end = self.after(ticks.key, ticks.last_ms, above, runs=math.ceil(ticks.count / at_once))
+        if end is not None and needs_repair:
+            return End(end.at_ms, if_repaired=True)
+        return end
+
+
+def _depends_on_outside(run: Run) -> bool:
+    """Return whether an address, a sensor or a person decides how long a run takes."""
+    if any(gate.waits and gate.plan.kind is GateKind.HTTP for gate in run.gates):
+        return True
+    for instance in run.instances:
+        if instance.plan.sensor is not None and not instance.final:
+            return True
+        if instance.plan.kind is InstanceKind.APPROVAL or instance.question:
+            return True  # also after the decision, because earlier durations include the time that a person took
+    return False

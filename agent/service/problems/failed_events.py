@@ -73,95 +73,114 @@ class FailedEvents:
         self._reading = asyncio.Lock()
 
     async def of(self, scopes: Sequence[Scope], caller: Caller, min_index: int) -> tuple[list[FailedEvent], int]:
-        """Return those of some jobs that a caller may read, newest first, and the log index that they include.
+        """Return the failed events in some scopes that a caller may read, newest first.
 
-        min_index: as for `Problems.census`.
+        The second result is the log index that the list includes, which is at least `min_index`.
         """
+        kept = await self._all_events(min_index)
+        selected_places = set()
+        for place in {event.place for event in kept.result}:
+            project, namespace, _job = place
+            may_read = caller.rights.allows(Role.VIEWER, project, namespace)
+            if may_read and any(scope.has_run(*place) for scope in scopes):
+                selected_places.add(place)
+        events = [event for event in kept.result if event.place in selected_places]
+        index, _causes = kept.seen
+        return events, index
+
+    async def _all_events(self, min_index: int) -> Kept[list[FailedEvent]]:
+        """Return the failed events of the whole cluster. They are read again unless the kept list still serves."""
         async with self._reading:
-            seen = self._context.replica.applied_index, 0
+            seen = (self._context.replica.applied_index, 0)
             if self._kept is None or not self._kept.serves(seen, min_index, SHARE):
                 began_s = loop_time()
-                self._kept = Kept(await self._read(), seen, loop_time(), loop_time() - began_s)
-            found = self._kept.result
-            index = self._kept.seen[0]
-        places = {
-            (project, namespace, job)
-            for project, namespace, job in {one.place for one in found}
-            if caller.rights.allows(Role.VIEWER, project, namespace)
-            and any(_has(scope, project, namespace, job) for scope in scopes)
-        }
-        return [one for one in found if one.place in places], index
+                events = await self._read()
+                self._kept = Kept(events, seen, loop_time(), loop_time() - began_s)
+            return self._kept
 
     async def _read(self) -> list[FailedEvent]:
-        found = [FailedEvent.of(run) async for run in self._runs(_FAILED) if self._is_open(run)]
-        return sorted((*found, *await self._of_tasks()), key=attrgetter("received_ms"), reverse=True)
+        """Read the open failed runs of webhooks and of tasks from the history, newest first."""
+        events = [FailedEvent.of(run) async for run in self._runs(_FAILED) if self._is_open(run)]
+        events += await self._of_tasks()
+        return sorted(events, key=attrgetter("received_ms"), reverse=True)
 
     async def _of_tasks(self) -> list[FailedEvent]:
-        """Return those that tasks have started, and the runs that `retry --latest` has put in their place."""
-        rows = self._context.replica.table.rows
-        manual = replace(_FAILED, origin=Origin.MANUAL.value, ended_since_ms=rows.task_runs_since_ms)
-        found = []
-        async for first in self._runs(replace(manual, requested_by=BY_TASK)):
-            run: Run | None = first if first.requested_by.startswith(BY_TASK) else None
+        """Return the open failed runs that tasks have started, or that `retry --latest` has put in their place."""
+        since_ms = self._context.replica.table.rows.task_runs_since_ms
+        of_tasks = replace(_FAILED, origin=Origin.MANUAL.value, ended_since_ms=since_ms, requested_by=BY_TASK)
+        events = []
+        async for first in self._runs(of_tasks):
+            if not first.requested_by.startswith(BY_TASK):
+                continue
+            run: Run | None = first
             while run is not None and not self._is_open(run):
                 run = await self._successor(run)
-            found += [] if run is None else [FailedEvent.of(run)]
-        return found
+            if run is not None:
+                events.append(FailedEvent.of(run))
+        return events
 
     async def _successor(self, run: Run) -> Run | None:
-        """Return the run that has taken the place of a failed one, if the history still has it."""
+        """Return the run that has taken the place of a failed one, if the history still has it. A note has its id."""
         prefix = because("note", EVENT_REPEATED)
         for entry in run.audit:
-            if entry.what.startswith(prefix):
-                with suppress(Refusal):
-                    if (found := await self._queries.run(entry.what.removeprefix(prefix))).repeats == run.id:
-                        return as_named_now(self._context, found)
+            if not entry.what.startswith(prefix):
+                continue
+            with suppress(Refusal):
+                successor = await self._queries.run(entry.what.removeprefix(prefix))
+                if successor.repeats == run.id:
+                    return as_named_now(self._context, successor)
         return None
 
     async def _runs(self, like: RunFilter) -> AsyncIterator[Run]:
+        """Yield the newest READ_MAX runs that match a filter, under the present names of their jobs."""
         cursor = None
         for _ in range(READ_MAX // PAGE):
             page = await self._queries.page(like, PAGE, cursor)
             for run in page.runs:
                 yield as_named_now(self._context, run)
-            if (cursor := page.next_cursor) is None:
+            cursor = page.next_cursor
+            if cursor is None:
                 break
 
     async def awaited(self, run: Run, task: Caller) -> None:
         """Close a failed run, because a task of the job that has started it gets its result and deals with it."""
-        if self._is_open(run) and run.requested_by.partition("/")[0] == task.name.partition("/")[0]:
+        starting_job = run.requested_by.partition("/")[0]
+        waiting_job = task.name.partition("/")[0]
+        if self._is_open(run) and starting_job == waiting_job:
             with suppress(Refusal):  # then it stays a problem
                 await self._actions.note(run.id, EVENT_AWAITED, task)
 
     def _is_open(self, run: Run) -> bool:
         """Return whether a run has failed, and nothing has closed it since its last retry."""
-        row = self._context.replica.table.rows.finished.get(run.id)
-        if run.state is not RunState.FAILED or (row is not None and row.replaced):
+        if run.state is not RunState.FAILED:
             return False
-        notes = takewhile(lambda entry: entry.what.startswith(_NOTE), reversed(run.audit))
-        return not any(entry.what.startswith(_CLOSING) for entry in notes)
+        finished = self._context.replica.table.rows.finished.get(run.id)
+        if finished is not None and finished.replaced:
+            return False
+        notes_since_last_action = takewhile(lambda entry: entry.what.startswith(_NOTE), reversed(run.audit))
+        return not any(entry.what.startswith(_CLOSING) for entry in notes_since_last_action)
 
     async def views(self, events: Sequence[FailedEvent]) -> list[FailedEventView]:
         """Return failed events as clients see them. It waits a moment for causes that are not read yet."""
-        await self._endings.read([(one.run_id, one.ended_ms) for one in events], len(events), PATIENCE_S)
-        found = []
-        for one in events:
-            ending = self._endings.get((one.run_id, one.ended_ms)) or Ending()
-            found.append(
-                FailedEventView(
-                    project=one.project,
-                    namespace=one.namespace,
-                    job=one.job,
-                    run=one.run_id,
-                    received_at=moment(one.received_ms),
-                    event=one.name,
-                    instance=ending.instance,
-                    why=ending.why or "the cause is not read yet",
-                    output=ending.output,
-                    command=f"prime run retry {one.run_id}",
-                )
-            )
-        return found
+        runs = [(event.run_id, event.ended_ms) for event in events]
+        await self._endings.read(runs, len(runs), PATIENCE_S)
+        return [self._view(event) for event in events]
+
+    def _view(self, event: FailedEvent) -> FailedEventView:
+        """Return a failed event with its cause, as far as that has been read."""
+        ending = self._endings.get((event.run_id, event.ended_ms)) or Ending()
+        return FailedEventView(
+            project=event.project,
+            namespace=event.namespace,
+            job=event.job,
+            run=event.run_id,
+            received_at=moment(event.received_ms),
+            event=event.name,
+            instance=ending.instance,
+            why=ending.why or "the cause is not read yet",
+            output=ending.output,
+            command=f"prime run retry {event.run_id}",
+        )
 
     async def named(self, run_ids: Sequence[str], caller: Caller) -> list[FailedEvent]:
         """Return the failed events with these runs. Raises Refusal("unknown_run", "unknown_problem")."""
@@ -178,10 +197,12 @@ class FailedEvents:
         """Close failed events with the caller's reason, and return the log index. Raises Refusal."""
         for event in events:
             caller.rights.require(Role.OPERATOR, event.project, event.namespace)
+        if dry_run:
+            return self._context.replica.applied_index
         text = f"{EVENT_DISMISSED}{caller.why}"
-        dismissed_count = 0 if dry_run else len(events)
-        for start in range(0, dismissed_count, AT_ONCE):
-            notes = (self._actions.note(event.run_id, text, caller) for event in events[start : start + AT_ONCE])
+        for start in range(0, len(events), AT_ONCE):
+            batch = events[start : start + AT_ONCE]
+            notes = [self._actions.note(event.run_id, text, caller) for event in batch]
             for result in await asyncio.gather(*notes, return_exceptions=True):
                 if isinstance(result, BaseException):
                     raise result
@@ -192,11 +213,6 @@ def event_name(run: Run) -> str:
     """Return the words for the event of a run: with its key, its task, or the run that it repeats."""
     if run.requested_by.startswith(BY_TASK):
         return f"started by {run.requested_by.removeprefix(BY_TASK)}"
-    return f"the event of run {run.repeats}" if run.repeats else run.audit[0].what.removeprefix("run: ")
-
-
-def _has(scope: Scope, project: str, namespace: str, job: str) -> bool:
-    """Return whether a run is in a scope. It stays in its namespace when its job is moved or deleted."""
-    if scope.keys is not None and (project, job) not in scope.keys:
-        return False
-    return scope.project in (None, project) and scope.namespace in (None, namespace) and scope.job in (None, job)
+    if run.repeats:
+        return f"the event of run {run.repeats}"
+    return run.audit[0].what.removeprefix("run: ")

@@ -40,6 +40,11 @@ class Needs(NamedTuple):
     incremental: bool = False
     dated: bool = False
 
+    @property
+    def may_replace_all(self) -> bool:
+        """Whether each run may replace all data, so that the run of an old tick could overwrite newer data."""
+        return self.by_window or not self.all
+
 
 class JobNeeds:
     """The needs of all jobs with a schedule."""
@@ -53,53 +58,76 @@ class JobNeeds:
         self._reading = asyncio.Lock()
 
     async def read(self, *, every: bool) -> Mapping[str, Needs]:
-        """Return the needs by `project/job`. every: also of jobs whose open ticks do not depend on them."""
+        """Return the needs by `project/job`. Without `every`, skip jobs whose open ticks do not depend on them."""
         async with self._reading:
-            rows = self._context.replica.table.rows
-            presets = {name: dict(project.presets) for name, project in rows.projects.items()}
-            changed = {name for name, windows in self._presets.items() if presets.get(name) != windows}
-            self._presets = presets
-            missing = await paced(self._missing(changed, every=every))
-            for at in range(0, len(missing), BATCH):
-                await self._read(missing[at : at + BATCH])
-            if job_links.knows_builds(self._context.replica.table):
-                return dict(self._known)
-            return {key: needs._replace(all=False) if needs.dated else needs for key, needs in self._known.items()}
+            changed_projects = self._update_presets()
+            unread = await paced(self._jobs_to_read(changed_projects, every=every))
+            for start in range(0, len(unread), BATCH):
+                await self._read(unread[start : start + BATCH])
 
-    def _missing(self, changed: Container[str], *, every: bool) -> Steps[list[tuple[str, Job]]]:
-        """Forget what is outdated, and return the jobs to read. changed: the projects that have other presets now."""
+            by_job = dict(self._known)
+            if not job_links.knows_builds(self._context.replica.table):
+                for key, needs in self._known.items():
+                    if needs.dated:  # before feature level 20, a DAG needs only its latest tick
+                        by_job[key] = needs._replace(all=False)
+            return by_job
+
+    def _update_presets(self) -> set[str]:
+        """Copy the window presets of all projects, and return the projects in which they have changed."""
+        projects = self._context.replica.table.rows.projects
+        before = self._presets
+        self._presets = {name: dict(project.presets) for name, project in projects.items()}
+        return {name for name, presets in before.items() if self._presets.get(name) != presets}
+
+    def _jobs_to_read(self, changed_projects: Container[str], *, every: bool) -> Steps[list[tuple[str, Job]]]:
+        """Forget the needs of jobs whose spec or presets have changed, and return the jobs whose needs are lacking."""
         rows = self._context.replica.table.rows
-        missing = []
+        unread = []
         for key in list(rows.records.keys() | self._specs.keys()):
+            yield
             project, name = job_of(key)
             job = rows.jobs.get(project, {}).get(name)
+            if key in self._specs:
+                has_same_spec = job is not None and job.spec == self._specs[key]
+                if has_same_spec and project not in changed_projects:
+                    continue
+                del self._specs[key]
+                del self._known[key]
             record = rows.records.get(key)
-            if key in self._specs and (job is None or job.spec != self._specs[key] or project in changed):
-                del self._specs[key], self._known[key]
-            if job is not None and record is not None and key not in self._specs and (every or _matter(record)):
-                missing.append((key, job))
-            yield
-        return missing
+            if job is None or record is None:
+                continue
+            if every or _depends_on_needs(record):
+                unread.append((key, job))
+        return unread
 
     async def _read(self, jobs: list[tuple[str, Job]]) -> None:
+        """Read the specs of some jobs, and keep their needs. A spec that is unavailable now is tried next time."""
         blobs = await self._catalog.job_blobs([job for _key, job in jobs])
         for key, job in jobs:
             if job.spec in blobs:
-                presets = self._presets.get(key.partition("/")[0], {})
-                self._known[key] = _needs(blobs[job.spec].job, presets)
+                project, _name = job_of(key)
+                self._known[key] = _needs(blobs[job.spec].job, self._presets.get(project, {}))
                 self._specs[key] = job.spec
 
 
-def _matter(record: TickRecord) -> bool:
-    """Return whether needs decide about any tick: one before a later write or run, or one left out on purpose."""
+def _depends_on_needs(record: TickRecord) -> bool:
+    """Return whether the needs of a job can decide about one of its ticks.
+
+    They can if a tick is stale, was left out on purpose, or comes before one that has written data or is running.
+    """
     states = record.states.states
+    if record.stale.ends or not ON_PURPOSE.isdisjoint(states):
+        return True
     if not _OPEN_WITH_DATA.isdisjoint(states):  # one range can have several such ticks
         return True
-    after_first = states[2:] if states[:1] == (TickState.NONE,) else states[1:]
-    return not _WITH_DATA.isdisjoint(after_first) or not ON_PURPOSE.isdisjoint(states) or bool(record.stale.ends)
+    if states and states[0] is TickState.NONE:  # the time before the first tick
+        states = states[1:]
+    return not _WITH_DATA.isdisjoint(states[1:])
 
 
 def _needs(job: JobSpec, presets: Presets) -> Needs:
-    preset = find_preset(presets, job.task.window.preset) if job.task.window is not None else None
-    found = needed_ticks(job, None if preset is None else WindowSpec(**preset))
-    return Needs(not found.latest, found.by_window, found.incremental, found.dated)
+    """Return which ticks a job needs, by its spec and the preset that its window may name."""
+    window = job.task.window
+    preset = None if window is None else find_preset(presets, window.preset)
+    needed = needed_ticks(job, None if preset is None else WindowSpec(**preset))
+    return Needs(all=not needed.latest, by_window=needed.by_window, incremental=needed.incremental, dated=needed.dated)

@@ -15,11 +15,15 @@ NOTES_MAX: Final = 10  # (P12)
 
 
 def upstream_notes(table: Table, scope: Scope, reach: Reach) -> Steps[list[str]]:
-    """Return a note for each cause, with the selected jobs that it has stopped."""
-    jobs: dict[str, list[str]] = {}
-    for one in (yield from all_stranded(table, reach)):
-        source = table.rows.jobs.get(one.source[0], {}).get(one.source[1])
-        key = "/".join(one.job)
-        if (source is None or not source.interval) and scope.has(table, key):
-            jobs.setdefault(one.cause, []).append(key)
-    return [f"no more runs of {listed(keys)}: {cause}" for cause, keys in jobs.items()][:NOTES_MAX]
+    """Return a note for each deleted or unscheduled job, with the selected jobs that ran after it."""
+    jobs_by_cause: dict[str, list[str]] = {}
+    stranded_jobs = yield from all_stranded(table, reach)
+    for stranded in stranded_jobs:
+        project, name = stranded.source
+        source = table.rows.jobs.get(project, {}).get(name)
+        has_no_ticks = source is None or not source.interval
+        key = "/".join(stranded.job)
+        if has_no_ticks and scope.has(table, key):
+            jobs_by_cause.setdefault(stranded.cause, []).append(key)
+    notes = [f"no more runs of {listed(keys)}: {cause}" for cause, keys in jobs_by_cause.items()]
+    return notes[:NOTES_MAX]

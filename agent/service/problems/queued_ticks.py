@@ -18,7 +18,14 @@ LOOKED_AT_MAX: Final = 5000  # ticks of one range with runs, the newest; older o
 def is_of_backfill(table: Table, run: Run) -> bool:
     """Return whether an unfinished run is the work of a running backfill, and is not cancelled."""
     replay = table.rows.replays.get(run.replay)
-    return replay is not None and replay.kind == "backfill" and not replay.final and run.cancelled_by is None
+    if replay is None or run.cancelled_by is not None:
+        return False
+    return is_running_backfill(replay)
+
+
+def is_running_backfill(replay: Replay) -> bool:
+    """Return whether a row of the replays is a backfill that has not ended."""
+    return replay.kind == "backfill" and not replay.final
 
 
 class Backfills:
@@ -28,35 +35,55 @@ class Backfills:
         self._table = table
         self._timelines = timelines
         self._job = job_of(key)
-        replays = ((table.rows.replays[one], at) for one, at in table.replaying.of_jobs.get(self._job, {}).items())
-        self._parts = [(one, at) for one, at in replays if one.kind == "backfill" and not one.progress[at].exhausted]
+        self._backfills: list[tuple[Replay, int]] = []  # each with the position of the job in its plan
+        for replay_id, position in table.replaying.of_jobs.get(self._job, {}).items():
+            replay = table.rows.replays[replay_id]
+            if replay.kind == "backfill" and not replay.progress[position].exhausted:
+                self._backfills.append((replay, position))
 
     def latest_ms(self) -> int:
-        """Return the latest tick that they run or may run, or NEVER."""
+        """Return the latest tick of the job that a backfill is running or may still run, or NEVER."""
         table = self._table
-        index = self._table.concurrency
-        runs = map(table.rows.runs.__getitem__, (*index.active(self._job), *index.held(self._job)))
-        lasts = ((replay, at, replay.plan.jobs[at].stretches[-1][1]) for replay, at in self._parts)
-        coming = (last_ms for replay, at, last_ms in lasts if is_wanted(table, replay, at, last_ms))
-        return max((*coming, *(run.scheduled_at_ms for run in runs if is_of_backfill(table, run))), default=NEVER)
+        times = []
+        for replay, position in self._backfills:
+            _first_ms, last_ms = replay.plan.jobs[position].stretches[-1]
+            if is_wanted(table, replay, position, last_ms):
+                times.append(last_ms)
+        for run_id in (*table.concurrency.active(self._job), *table.concurrency.held(self._job)):
+            run = table.rows.runs[run_id]
+            if is_of_backfill(table, run):
+                times.append(run.scheduled_at_ms)
+        return max(times, default=NEVER)
 
     def split(self, ticks: Ticks, before_ms: int = NEVER) -> Iterator[tuple[Ticks, bool]]:
-        """Yield some ticks in parts, each with whether it is queued. before_ms: all ticks before it are."""
-        queued = Ranges() if before_ms == NEVER else Ranges().put(Span(NEVER, before_ms - 1, TickState.RUNNING))
-        for replay, position in self._parts:
-            for first_ms, last_ms in self._wanted(replay, position, ticks):
-                queued = queued.put(Span(self._timelines.before_ms(ticks.key, first_ms), last_ms, TickState.RUNNING))
-        for after_ms, through_ms, state in queued.within(ticks.first_ms - 1, ticks.last_ms):
-            if (part := self._timelines.cut(ticks, after_ms + 1, through_ms)) is not None:
-                yield part, state is TickState.RUNNING
+        """Yield a range in parts, each with whether it is queued in a backfill.
 
-    def _wanted(self, replay: Replay, position: int, ticks: Ticks) -> Iterator[tuple[int, int]]:
-        """Yield the first and the last of successive ticks among some to which a backfill may still give a run."""
-        is_alike = ticks.state in WITHOUT_RUN and not terms_of(replay).withheld
+        With a backfill of 3 and 4 March, the range from 1 to 5 March has three parts, and the middle one is queued.
+        All ticks before `before_ms` count as queued too.
+        """
+        queued = Ranges()
+        if before_ms != NEVER:
+            queued = queued.put(Span(NEVER, before_ms - 1, TickState.RUNNING))
+        for replay, position in self._backfills:
+            for first_ms, last_ms in self._yet_to_run(replay, position, ticks):
+                after_ms = self._timelines.before_ms(ticks.key, first_ms)
+                queued = queued.put(Span(after_ms, last_ms, TickState.RUNNING))
+
+        for span in queued.within(ticks.first_ms - 1, ticks.last_ms):
+            part = self._timelines.cut(ticks, span.after_ms + 1, span.through_ms)
+            if part is not None:
+                yield part, span.state is TickState.RUNNING
+
+    def _yet_to_run(self, replay: Replay, position: int, ticks: Ticks) -> Iterator[tuple[int, int]]:
+        """Yield the parts (first tick, last tick) of a range to which one backfill may still give runs."""
+        wants_all_planned = ticks.state in WITHOUT_RUN and not terms_of(replay).withheld
         for first_ms, last_ms in replay.plan.jobs[position].stretches:
-            part = self._timelines.cut(ticks, first_ms, last_ms)
-            if part is not None and is_alike:
-                yield part.first_ms, part.last_ms
-            elif part is not None:
-                times = reversed(self._timelines.newest(part, LOOKED_AT_MAX))
-                yield from ((at_ms, at_ms) for at_ms in times if is_wanted(self._table, replay, position, at_ms))
+            planned = self._timelines.cut(ticks, first_ms, last_ms)
+            if planned is None:
+                continue
+            if wants_all_planned:
+                yield planned.first_ms, planned.last_ms
+                continue
+            for tick_ms in reversed(self._timelines.newest(planned, LOOKED_AT_MAX)):
+                if is_wanted(self._table, replay, position, tick_ms):
+                    yield tick_ms, tick_ms

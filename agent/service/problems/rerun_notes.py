@@ -13,10 +13,11 @@ from agent.service.actions.run_again import as_named_now
 from agent.service.auth.reach import Reach
 from agent.service.auth.rights import Rights
 from agent.service.context import Accepted, Context
-from agent.service.problems.open_ticks import KINDS
+from agent.service.problems.open_kinds import KINDS
 from agent.service.problems.outlooks import Outlooks
+from agent.service.problems.problem_views import RootCauseView
 from agent.service.problems.problems import Problems
-from agent.service.problems.remedies import below_mark, stale_remedy
+from agent.service.problems.repair_options import stale_remedy
 from agent.service.run_specs import RunSpecs
 from agent.store.errors import BlobError
 from agent.util.pacing import paced
@@ -33,15 +34,17 @@ class RerunNotes:
         self._problems = problems
 
     async def added_to(self, done: Accepted, rights: Rights, *, latest: bool = False) -> Accepted:
-        """Return the result of a retry or clear with its notes. latest: its run has the applied job."""
-        assert done.run is not None
-        tasks = (one.plan.name for one in done.run.instances if one.plan.kind is InstanceKind.TASK)
-        writes = latest or not set(done.names).isdisjoint(tasks)
-        notes = (
-            "" if latest else await self._old_spec(done.run, rights),
-            await self._old_data(done.run) if writes else "",
-            await self._in_vain(done.run, rights),
-        )
+        """Return the result of a retry or clear with its notes. With `latest`, a new run has the applied job."""
+        run = done.run
+        assert run is not None
+        tasks = {instance.plan.name for instance in run.instances if instance.plan.kind is InstanceKind.TASK}
+        repeats_a_task = latest or not tasks.isdisjoint(done.names)
+        notes = []
+        if not latest:
+            notes.append(await self._old_spec(run, rights))
+        if repeats_a_task:
+            notes.append(await self._old_data(run))
+        notes.append(await self._failed_input(run, rights))
         return replace(done, notes=(*done.notes, *filter(None, notes)))
 
     async def after_mark(self, before: Run, done: Accepted) -> Accepted:
@@ -51,12 +54,13 @@ class RerunNotes:
         project = before.project
         job = as_named_now(self._context, before).job
         census = await self._problems.census(await self._problems.newest_index())
-        ticks = below_mark(census, f"{project}/{job}")
+        ticks = census.marked_and_stale(f"{project}/{job}")
         remedy = await paced(stale_remedy(census.finder, f"{job} --project {project}", ticks))
         note = f"the ticks that have read its data are stale; `{remedy.command}` runs it and them again"
         return replace(done, notes=(note, *remedy.advice, *done.notes))
 
     async def _old_spec(self, run: Run, rights: Rights) -> str:
+        """Return a note if the job was changed after a run was accepted, because the run keeps its spec. Else ""."""
         try:
             if not await self._specs.differs(run, rights):
                 return ""
@@ -69,23 +73,36 @@ class RerunNotes:
         return f"{text}; once it has ended, {command}, as `prime run clear --latest` does for some instances"
 
     async def _old_data(self, run: Run) -> str:
+        """Return a note if a run may overwrite newer data, as that of 3 March does after 4 March has run. Else ""."""
         if run.origin not in TICK_ORIGINS or not self._problems.available:
             return ""
         if not has_newer_data(self._context.replica.table, run.project, run.job, run.scheduled_at_ms):
             return ""
-        needs = (await self._problems.finder()).needs(run.project, run.job)
-        if needs.all and not needs.by_window:
+        finder = await self._problems.finder()
+        if not finder.needs(run.project, run.job).may_replace_all:
             return ""
         return "a later tick has run; if each run replaces all data, repeat the latest tick after this one"
 
-    async def _in_vain(self, run: Run, rights: Rights) -> str:
-        if run.state is not RunState.UPSTREAM_FAILED and not any(gate.waits for gate in run.gates):
+    async def _failed_input(self, run: Run, rights: Rights) -> str:
+        """Return a note if a run cannot start, because a tick above it has ended without a success. Else ""."""
+        lacks_input = run.state is RunState.UPSTREAM_FAILED or any(gate.waits for gate in run.gates)
+        if not lacks_input:
             return ""
         outlook = await self._outlooks.of(run, Reach.of(rights))
-        roots = outlook.roots if outlook is not None else ()
-        root = next((one for one in roots if one.ticks.kind in KINDS.values() and one.ticks.run != run.id), None)
-        if root is None:
+        if outlook is None:
             return ""
-        tick = f"{root.ticks.project}/{root.ticks.job} {labelled(root.ticks.data, milliseconds(root.ticks.last))}"
-        remedy = [f"use `{root.command}`"] if root.command else []
-        return "; ".join((f"it cannot start while {tick} has no success", *remedy, *root.advice))
+        for root in outlook.roots:
+            has_ended = root.ticks.kind in KINDS.values()
+            if has_ended and root.ticks.run != run.id:
+                return _cannot_start(root)
+        return ""
+
+
+def _cannot_start(root: RootCauseView) -> str:
+    """Return the note that a run waits for a failed root, with the command and the advice for that root."""
+    ticks = root.ticks
+    tick = f"{ticks.project}/{ticks.job} {labelled(ticks.data, milliseconds(ticks.last))}"
+    parts = [f"it cannot start while {tick} has no success"]
+    if root.command:
+        parts.append(f"use `{root.command}`")
+    return "; ".join(parts + root.advice)

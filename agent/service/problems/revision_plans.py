@@ -1,4 +1,4 @@
-"""Which ticks the new revisions of an apply would outdate (docs/revisions.md)."""
+"""Which ticks the new revisions of an apply would outdate (docs/failed.md)."""
 
 from __future__ import annotations
 
@@ -30,43 +30,70 @@ async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes]
     read = catalog.readers().of_job
     plan = DependencyPlanView([], [])
     links = TickLinks(table, read)
-    together = dict[str, Ranges]()
+    all_outdated = dict[str, Ranges]()
     examination = Examination(table, read, table.rows.results_count)
     for name, terms in planned.items():
         key = key_of(project, name)
         row = table.rows.schedules.get(key)
-        if terms is None or terms.revision == (1 if row is None else row.terms.revision):
+        applied_revision = 1 if row is None else row.terms.revision
+        if terms is None or terms.revision == applied_revision:
             continue
         if not terms.scheduled:
             plan.warnings.append(f"{name}: its revision has no effect, because it has no schedule")
-        if row is None or not terms.scheduled or not reach.has_job(table, key):
+            continue
+        if row is None or not reach.has_job(table, key):
             continue
         if not revisions.has_effect(row, terms):
             plan.warnings.append(f"{name}: {NO_EFFECT}")
             continue
-        found = await examination.outdate(key, terms.revision_since, table.rows.time_ms)
-        found = {job: ticks for job, ticks in found.items() if reach.has_job(table, job)}
-        plan.revisions.append(await _view(table, links, key, found))
-        for job, ticks in found.items():
-            for part in parts(ticks):
-                together[job] = together.get(job, Ranges()).put(Span(*part, TickState.STALE))
-    plan.restates.extend([RestatedView(job, await _count(links, job, ticks)) for job, ticks in together.items()])
+        outdated = await examination.outdate(key, terms.revision_since, table.rows.time_ms)
+        outdated = {job: ticks for job, ticks in outdated.items() if reach.has_job(table, job)}
+        plan.revisions.append(await _view(table, links, key, outdated))
+        _merge_into(all_outdated, outdated)
+    for job, ticks in all_outdated.items():
+        count = await _count(links, job, ticks)
+        plan.restates.append(RestatedView(job, count))
     return plan
 
 
-async def _view(table: Table, links: TickLinks, key: str, found: Mapping[str, Ranges]) -> PlannedRevisionView:
-    below = [await _count(links, name, ticks) for name, ticks in found.items() if name != key]
-    older = any([await _has_later_data(table, links, *each) for each in found.items()])
+def _merge_into(all_outdated: dict[str, Ranges], outdated: Mapping[str, Ranges]) -> None:
+    """Add the ticks that one revision outdates to those of the others, so that each tick counts once."""
+    for job, ticks in outdated.items():
+        for after_ms, through_ms in parts(ticks):
+            known = all_outdated.get(job, Ranges())
+            all_outdated[job] = known.put(Span(after_ms, through_ms, TickState.STALE))
+
+
+async def _view(table: Table, links: TickLinks, key: str, outdated: Mapping[str, Ranges]) -> PlannedRevisionView:
+    """Return how many ticks the new revision of a job outdates, of its own and below it, and how to repair them."""
+    own_count = await _count(links, key, outdated.get(key, Ranges()))
+    counts_below = [await _count(links, job, ticks) for job, ticks in outdated.items() if job != key]
+    command = await _repair_command(table, links, key, outdated) if outdated else ""
+    return PlannedRevisionView(key, own_count, sum(counts_below), len(counts_below), command)
+
+
+async def _repair_command(table: Table, links: TickLinks, key: str, outdated: Mapping[str, Ranges]) -> str:
+    """Return the command that repairs the ticks which the new revision of a job outdates."""
     job = await links.job(key)
-    latest = job is not None and job.own.latest
-    chosen = f"--problem {stale_id(key)}" if latest and below else job_of(key)[1]  # the readers of older ticks too
-    command = f"prime repair {chosen} --stale{' --older' if older else ''}" if found else ""
-    return PlannedRevisionView(key, await _count(links, key, found.get(key, Ranges())), sum(below), len(below), command)
+    needs_only_latest = job is not None and job.own.latest
+    has_readers = any(other != key for other in outdated)
+    _project, selection = job_of(key)
+    if needs_only_latest and has_readers:  # its name would not select the readers of its older ticks
+        selection = f"--problem {stale_id(key)}"
+    command = f"prime repair {selection} --stale"
+    for other, ticks in outdated.items():
+        if await _has_later_data(table, links, other, ticks):
+            return f"{command} --older"
+    return command
 
 
 async def _count(links: TickLinks, key: str, ticks: Ranges) -> int:
+    """Return how many ticks a job has in some ranges."""
     job = await links.job(key)
-    return 0 if job is None else sum(job.own.bundle.timeline.count(*part) for part in parts(ticks))
+    if job is None:
+        return 0
+    timeline = job.own.bundle.timeline
+    return sum(timeline.count(after_ms, through_ms) for after_ms, through_ms in parts(ticks))
 
 
 async def _has_later_data(table: Table, links: TickLinks, key: str, ticks: Ranges) -> bool:
@@ -74,5 +101,6 @@ async def _has_later_data(table: Table, links: TickLinks, key: str, ticks: Range
     job = await links.job(key)
     if job is None or not needed_ticks(job.own.bundle.job, job.own.bundle.preset).by_window:
         return False
-    first_ms = job.own.bundle.timeline.next_ms(next(parts(ticks))[0])
+    after_ms, _through_ms = next(parts(ticks))
+    first_ms = job.own.bundle.timeline.next_ms(after_ms)
     return first_ms is not None and has_newer_data(table, *job_of(key), first_ms)

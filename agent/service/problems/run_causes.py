@@ -20,8 +20,10 @@ def first_failed(run: Run) -> Instance | None:
     failed = [one for one in run.instances if one.state is InstanceState.FAILED and not one.dropped]
     if not failed:
         return None
-    first = min(failed, key=lambda one: not one.plan.decides)
-    return next((one for one in failed if one.plan.item_of == first.plan.name), first)
+    deciding = [one for one in failed if one.plan.decides]
+    first = deciding[0] if deciding else failed[0]
+    its_items = (one for one in failed if one.plan.item_of == first.plan.name)
+    return next(its_items, first)
 
 
 def cause(run: Run) -> tuple[str, str]:
@@ -36,18 +38,25 @@ def cause(run: Run) -> tuple[str, str]:
 
 
 def _which_item(run: Run, failed: Instance) -> str:
-    """Return the value of a failed item and how many others have failed; "" for another instance."""
+    """Return words such as `for berlin and 2 more: ` for a failed item of a task, or "" for another instance."""
     task = failed.plan.item_of
     if not task:
         return ""
-    value = msgspec.json.decode(failed.plan.item)
-    if isinstance(value, dict) and value.keys() == IDLE.keys():  # it stands for an element of a step's value
-        value = value["label"]
-    text = value if isinstance(value, str) and value else failed.plan.item
-    shown = text if len(text) <= VALUE_MAX else f"{text[: VALUE_MAX - 1]}…"
+    shown = _item_text(failed.plan.item)
     items = (one for one in run.instances if one.plan.item_of == task and not one.dropped)
     others = sum(one.state is InstanceState.FAILED for one in items) - 1
     return f"for {shown} and {others} more: " if others else f"for {shown}: "
+
+
+def _item_text(item_json: str) -> str:
+    """Return the value of an item for a message: a text without its quotes, other values as JSON, and both cut."""
+    value = msgspec.json.decode(item_json)
+    if isinstance(value, dict) and value.keys() == IDLE.keys():  # it stands for an element of a step's value
+        value = value["label"]
+    text = value if isinstance(value, str) and value else item_json
+    if len(text) > VALUE_MAX:
+        return f"{text[: VALUE_MAX - 1]}…"
+    return text
 
 
 def is_unapproved(failed: Instance) -> bool:
@@ -59,8 +68,10 @@ def how_it_failed(instance: Instance) -> str:
     """Return what has happened to a failed instance, such as `exit code 2`."""
     if is_unapproved(instance):
         return f"not approved: {instance.message or instance.reason}"
-    last = instance.last
+    exit_code = None if instance.last is None else instance.last.exit_code
     what = (instance.reason or "failed").replace("_", " ")
-    if last is not None and last.exit_code is not None and instance.reason == "exit_code":
-        what = f"exit code {last.exit_code}"
-    return f"{what}: {instance.message}" if instance.message and instance.message != what else what
+    if instance.reason == Reason.EXIT_CODE and exit_code is not None:
+        what = f"exit code {exit_code}"
+    if instance.message and instance.message != what:
+        return f"{what}: {instance.message}"
+    return what

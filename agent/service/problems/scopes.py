@@ -27,12 +27,21 @@ class Scope:
     days: DaySpan | None = None
 
     def has(self, table: Table, key: str) -> bool:
-        """Return whether a job is one of them."""
-        project, name = job_of(key)
-        named = self.project in (None, project) and self.job in (None, name)
-        if self.keys is not None and (project, name) not in self.keys:
+        """Return whether a job is in the scope, by the namespace that it has now."""
+        project, job = job_of(key)
+        if not self._has_name(project, job):
             return False
-        return named and (self.namespace is None or self.namespace == namespace_of(table, (project, name)))
+        return self.namespace is None or self.namespace == namespace_of(table, (project, job))
+
+    def has_run(self, project: str, namespace: str, job: str) -> bool:
+        """Return whether a run is in the scope. It stays in its namespace when its job is moved or deleted."""
+        return self._has_name(project, job) and self.namespace in (None, namespace)
+
+    def _has_name(self, project: str, job: str) -> bool:
+        """Return whether a job is in the scope, whatever its namespace."""
+        if self.keys is not None and (project, job) not in self.keys:
+            return False
+        return self.project in (None, project) and self.job in (None, job)
 
 
 ALL_JOBS: Final = Scope()
@@ -43,43 +52,74 @@ def selection(
 ) -> str:
     """Return the arguments with which a repair begins at some ticks of a group, and at few others.
 
+    They name the group where that is exact or where the jobs are too many. Otherwise they name jobs and a period.
+
     Args:
-        scope: the jobs for which the repair is wanted. The ticks can be above them.
+        scope: the jobs for which the repair is wanted.
+        starts: the ticks to begin at. They can belong to jobs above the scope.
         windows: of their jobs, as far as they were read.
         whole: the group has no other ticks to begin at.
     """
     keys = {ticks.key for ticks in starts}
-    in_days = scope.days and all(windows.has(each.key, each.first_ms, each.last_ms, scope.days) for each in starts)
-    asked = _options(scope.days) if scope.days and in_days else ()
-    if scope.job is None and scope.keys is None and all(scope.has(table, key) for key in keys):
-        return " ".join((_of_group(group_id, scope), *asked))
-    if whole:
-        return " ".join((_of_group(group_id, ALL_JOBS), *asked))
-    if len(keys) > JOBS_MAX:
-        return " ".join((_of_group(group_id, _around(table, keys)), *asked))
-    return shlex.join((*sorted(keys), *(asked or _period(starts, windows))))
+    asked_days = _asked_days(scope, starts, windows)
+    names_jobs = scope.job is not None or scope.keys is not None
+    if not names_jobs and all(scope.has(table, key) for key in keys):
+        place = scope
+    elif whole:
+        place = ALL_JOBS
+    elif len(keys) > JOBS_MAX:
+        place = _common_place(table, keys)
+    else:
+        period = asked_days or _period_options(starts, windows)
+        return shlex.join([*sorted(keys), *period])
+    return shlex.join([*_group_options(group_id, place), *asked_days])
 
 
-def _period(starts: Sequence[Ticks], windows: JobWindows) -> Sequence[str]:
-    """Return the options for the time of some ticks: their days, unless these have other ticks too."""
+def _asked_days(scope: Scope, starts: Sequence[Ticks], windows: JobWindows) -> list[str]:
+    """Return the options for the days of a scope, unless they would leave out a range that the repair needs."""
+    if not scope.days:
+        return []
+    for ticks in starts:
+        if not windows.has(ticks.key, ticks.first_ms, ticks.last_ms, scope.days):
+            return []
+    return _day_options(scope.days)
+
+
+def _period_options(starts: Sequence[Ticks], windows: JobWindows) -> list[str]:
+    """Return the options for the time of some ticks: their days, or exact times if these days have other ticks too."""
     first_ms = min(ticks.first_ms for ticks in starts)
     last_ms = max(ticks.last_ms for ticks in starts)
     days = windows.span({ticks.key for ticks in starts}, first_ms, last_ms)
-    return _options(days) if days else ("--since", timestamp(first_ms), "--until", timestamp(last_ms))
+    if days:
+        return _day_options(days)
+    return ["--since", timestamp(first_ms), "--until", timestamp(last_ms)]
 
 
-def _options(days: DaySpan) -> Sequence[str]:
-    first = ("--from", str(days.first)) if days.first > FIRST_DAY else ()
-    return *first, *(("--to", str(days.last)) if days.last < LAST_DAY else ())
+def _day_options(days: DaySpan) -> list[str]:
+    """Return `--from` and `--to` for some days. An open end needs no option."""
+    options = []
+    if days.first > FIRST_DAY:
+        options += ["--from", str(days.first)]
+    if days.last < LAST_DAY:
+        options += ["--to", str(days.last)]
+    return options
 
 
-def _of_group(group_id: str, scope: Scope) -> str:
-    options = {"--problem": group_id, "--project": scope.project, "--namespace": scope.namespace}
-    return " ".join(f"{name} {shlex.quote(value)}" for name, value in options.items() if value)
+def _group_options(group_id: str, place: Scope) -> list[str]:
+    """Return the options that select the part of a group in a project and a namespace."""
+    options = ["--problem", group_id]
+    if place.project:
+        options += ["--project", place.project]
+    if place.namespace:
+        options += ["--namespace", place.namespace]
+    return options
 
 
-def _around(table: Table, keys: Collection[str]) -> Scope:
+def _common_place(table: Table, keys: Collection[str]) -> Scope:
     """Return the project and the namespace of some jobs, as far as they share them."""
-    places = {job_of(key)[0] for key in keys}, {namespace_of(table, job_of(key)) for key in keys}
-    project, namespace = (names.pop() if len(names) == 1 else None for names in places)
-    return Scope(project, namespace)
+    projects = {job_of(key)[0] for key in keys}
+    namespaces = {namespace_of(table, job_of(key)) for key in keys}
+    return Scope(
+        project=projects.pop() if len(projects) == 1 else None,
+        namespace=namespaces.pop() if len(namespaces) == 1 else None,
+    )

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import islice
+from operator import attrgetter
 from typing import Final
 
 import msgspec
@@ -22,13 +24,31 @@ UNFINISHED: Final = UNDER_WAY
 
 
 class Ticks(msgspec.Struct, frozen=True, gc=False):
-    """Successive ticks of a job with one state. key: `project/job`. first_ms, last_ms: two of these ticks."""
+    """A range of successive ticks of a job that have one state.
+
+    Attributes:
+        key: the job, as `project/job`.
+        first_ms, last_ms: the times of the first and the last tick.
+    """
 
     key: str
     first_ms: int
     last_ms: int
     count: int
     state: TickState
+
+    def has(self, tick_ms: int) -> bool:
+        """Return whether a time is in the range."""
+        return self.first_ms <= tick_ms <= self.last_ms
+
+    def overlaps(self, other: Ticks) -> bool:
+        """Return whether two ranges share a time."""
+        return other.first_ms <= self.last_ms and self.first_ms <= other.last_ms
+
+
+ByJob = Mapping[str, Sequence[Ticks]]
+FIRST_MS: Final = attrgetter("first_ms")  # keys for sorting ranges
+LAST_MS: Final = attrgetter("last_ms")
 
 
 def one_tick(key: str, tick_ms: int, state: TickState) -> Ticks:
@@ -63,15 +83,28 @@ class Timelines:
 
     def _source(self, key: str) -> Timeline | Timetable:
         """Return a job's timetable if it has never had another, else its timeline. The first is much cheaper."""
-        row = self._table.rows.schedules.get(key)
+        schedule = self._table.rows.schedules.get(key)
         record = self._table.rows.records.get(key)
-        plain = row is not None and record is not None and not record.periods and row.terms.timetable.interval
-        return row.terms.timetable if row is not None and plain else self.of(key)
+        if schedule is None or record is None:
+            return self.of(key)
+        timetable = schedule.terms.timetable
+        if timetable.interval and not record.periods:
+            return timetable
+        return self.of(key)
 
     def within(self, key: str, after_ms: int, through_ms: int, state: TickState) -> Ticks | None:
-        """Return the ticks after one time and up to another, or None if there is none."""
-        found = _bounds(self._source(key), after_ms, through_ms) if after_ms < through_ms else None
-        return None if found is None else Ticks(key, *found, state)
+        """Return the ticks of a job after one time and up to another, or None if there is none."""
+        if after_ms >= through_ms:
+            return None
+        bounds = _bounds(self._source(key), after_ms, through_ms)
+        if bounds is None:
+            return None
+        first_ms, last_ms, count = bounds
+        return Ticks(key, first_ms, last_ms, count, state)
+
+    def times(self, ticks: Ticks) -> Iterator[int]:
+        """Yield the time of each tick of a range, oldest first."""
+        return self.of(ticks.key).within(ticks.first_ms - 1, ticks.last_ms)
 
     def cut(self, ticks: Ticks, first_ms: int, last_ms: int) -> Ticks | None:
         """Return those of some ticks that are from one time to another, or None."""
@@ -83,12 +116,16 @@ class Timelines:
 
     def newest(self, ticks: Ticks, count: int) -> tuple[int, ...]:
         """Return the last ticks of a range, the newest first, at most `count`."""
-        if ticks.count <= 2:
-            return (ticks.last_ms, ticks.first_ms)[: min(count, ticks.count)]
+        if ticks.count <= 2:  # the range itself has their times
+            both_ends = (ticks.last_ms, ticks.first_ms)
+            return both_ends[: min(count, ticks.count)]
         return _newest(self.of(ticks.key), ticks.first_ms, ticks.last_ms, count)
 
     def before_ms(self, key: str, tick_ms: int) -> int:
-        """Return where the span of a tick begins."""
+        """Return the time after which the span of a tick begins.
+
+        For a daily tick on 5 March at 02:00, that is 4 March at 02:00. A job's first tick spans one millisecond.
+        """
         try:
             found = self.of(key).previous_ms(tick_ms)
         except ValueError:  # this host does not know the time zone
@@ -104,9 +141,10 @@ class Timelines:
 
     def deadline_ms(self, key: str, tick_ms: int) -> int | None:
         """Return the earliest deadline that the job has for a tick, or None."""
-        row = self._table.rows.schedules.get(key)
-        rules = row.terms.deadlines if row is not None else ()
-        return _deadline_ms(tick_ms, rules, self._source(key).location) if rules else None
+        schedule = self._table.rows.schedules.get(key)
+        if schedule is None or not schedule.terms.deadlines:
+            return None
+        return _deadline_ms(tick_ms, schedule.terms.deadlines, self._source(key).location)
 
 
 @lru_cache(maxsize=KEPT_MAX)
@@ -121,12 +159,16 @@ def _bounds(source: Timeline | Timetable, after_ms: int, through_ms: int) -> tup
 
 @lru_cache(maxsize=KEPT_MAX // 5)
 def _newest(timeline: Timeline, first_ms: int, last_ms: int, count: int) -> tuple[int, ...]:
-    return tuple(islice(timeline.within(first_ms - 1, last_ms, reverse=True), count))
+    """Return the last `count` ticks from one time to another, the newest first."""
+    newest_first = timeline.within(first_ms - 1, last_ms, reverse=True)
+    return tuple(islice(newest_first, count))
 
 
 @lru_cache(maxsize=KEPT_MAX // 5)
 def _deadline_ms(tick_ms: int, rules: tuple[str, ...], location: str) -> int | None:
+    """Return the earliest time that some rules, such as `07:00`, give for a tick in a time zone."""
     try:
-        return min(milliseconds(deadline_of(moment(tick_ms), rule, location)) for rule in rules)
+        deadlines = [deadline_of(moment(tick_ms), rule, location) for rule in rules]
+        return min(map(milliseconds, deadlines))
     except ValueError:  # this host does not know the time zone
         return None

@@ -48,65 +48,101 @@ def is_stuck(ticks: Ticks) -> bool:
 
 
 def holders_of(table: Table, run: Run) -> list[Ticks]:
-    """Return the ticks that an unfinished run waits for. Each unfinished one is alone."""
+    """Return the ticks that an unfinished run waits for: ended ones as ranges, and unfinished ones one by one."""
     key = f"{run.project}/{run.job}"
-    found: list[Ticks] = []
+    holders: list[Ticks] = []
     for gate in run.gates:
-        if gate.waits and gate.plan.kind is GateKind.TICKS and gate.plan.ticks_ms:
-            found += _at_gate(table, gate.plan)
-        elif gate.waits and gate.plan.kind is GateKind.PAST:
-            before = past_of(table, run)
-            found += [one_tick(key, before.tick_ms, before.state)] if before is not None and not before.done else []
-    if run.held and run.max_active == 1 and not run.lends and run.previous_ms is not None:
-        earlier = table.awaiting.runs_of(run.project, run.job, run.previous_ms)
-        if any(run_id in table.rows.runs for run_id in earlier):
-            found.append(one_tick(key, run.previous_ms, TickState.RUNNING))
-    return found
+        if not gate.waits:
+            continue
+        if gate.plan.kind is GateKind.TICKS and gate.plan.ticks_ms:
+            holders += _unmet_ticks(table, gate.plan)
+        elif gate.plan.kind is GateKind.PAST:
+            previous = past_of(table, run)
+            if previous is not None and not previous.done:
+                holders.append(one_tick(key, previous.tick_ms, previous.state))
+
+    waits_for_only_place = run.held and run.max_active == 1 and not run.lends
+    if waits_for_only_place and run.previous_ms is not None:
+        previous_runs = table.awaiting.runs_of(run.project, run.job, run.previous_ms)
+        if any(run_id in table.rows.runs for run_id in previous_runs):
+            holders.append(one_tick(key, run.previous_ms, TickState.RUNNING))
+    return holders
 
 
 def strict_gates(run: Run) -> Iterator[GatePlan]:
-    """Yield the dependencies of a run that one failed tick keeps shut."""
-    plans = (gate.plan for gate in run.gates if gate.plan.kind is GateKind.TICKS and gate.plan.ticks_ms)
-    return (plan for plan in plans if decide(plan.rule, [RunState.FAILED]) is Decision.UPSTREAM_FAILED)
+    """Yield the dependencies of a run whose trigger rule tolerates no failed tick."""
+    for gate in run.gates:
+        plan = gate.plan
+        awaits_ticks = plan.kind is GateKind.TICKS and plan.ticks_ms
+        if awaits_ticks and decide(plan.rule, [RunState.FAILED]) is Decision.UPSTREAM_FAILED:
+            yield plan
 
 
-def _at_gate(table: Table, plan: GatePlan) -> Iterator[Ticks]:
-    key = f"{plan.project}/{plan.job}"
-    ticks = counted_ticks(table, plan)
-    if not ticks:
+def _unmet_ticks(table: Table, plan: GatePlan) -> Iterator[Ticks]:
+    """Yield the upstream ticks that keep the gate of one dependency shut."""
+    awaited = counted_ticks(table, plan)
+    if not awaited:
         return
+    key = f"{plan.project}/{plan.job}"
     record = table.rows.records.get(key)
-    row = table.rows.schedules.get(key)
-    lenient = plan.rule not in (TriggerRule.ALL_SUCCESS, TriggerRule.NONE_FAILED)
-    may_open = lenient and decide(plan.rule, awaited_tick_states(table, plan)) is Decision.WAIT
-    as_recorded = not lenient and row is not None and not supersedes(table, plan)
-    for after_ms, through_ms, recorded in (record or TickRecord()).states.within(ticks[0] - 1, ticks[-1]):
-        within = ticks[bisect_right(ticks, after_ms) : bisect_right(ticks, through_ms)]
-        if not within or recorded is TickState.SUCCESS:
+    is_strict = plan.rule in (TriggerRule.ALL_SUCCESS, TriggerRule.NONE_FAILED)
+    tolerates_ended = not is_strict and decide(plan.rule, awaited_tick_states(table, plan)) is Decision.WAIT
+    record_decides = is_strict and key in table.rows.schedules and not supersedes(table, plan)
+
+    states = (record or TickRecord()).states
+    for after_ms, through_ms, recorded in states.within(awaited[0] - 1, awaited[-1]):
+        times = awaited[bisect_right(awaited, after_ms) : bisect_right(awaited, through_ms)]
+        if not times or recorded is TickState.SUCCESS:
             continue
-        if as_recorded and recorded is TickState.RUNNING:  # the usual cases need no look-ups
-            yield from (one_tick(key, tick_ms, recorded) for tick_ms in within)
-        elif as_recorded and ENDED_AS.get(recorded) in RUN_UNSUCCESSFUL:
-            yield Ticks(key, within[0], within[-1], len(within), recorded)
+        if record_decides and recorded is TickState.RUNNING:  # the two usual cases need no look-ups
+            for tick_ms in times:
+                yield one_tick(key, tick_ms, recorded)
+        elif record_decides and ENDED_AS.get(recorded) in RUN_UNSUCCESSFUL:
+            yield Ticks(key, times[0], times[-1], len(times), recorded)
         else:
-            for alike, counts_as in _alike(table, plan, within, alone=recorded in UNFINISHED or record is None):
-                if not (counts_as in _GOOD or is_met(plan, counts_as) or (may_open and counts_as in _ENDED)):
-                    state = _UNRECORDED.get(counts_as, TickState.RUNNING) if recorded is TickState.NONE else recorded
-                    yield Ticks(key, alike[0], alike[-1], len(alike), state)
+            one_by_one = recorded in UNFINISHED or record is None
+            for part, at_gate in _parts_by_state(table, plan, times, one_by_one=one_by_one):
+                if at_gate in _GOOD or is_met(plan, at_gate):
+                    continue
+                if tolerates_ended and at_gate in _ENDED:
+                    continue
+                yield Ticks(key, part[0], part[-1], len(part), _tick_state(recorded, at_gate))
 
 
-def _counts_as(table: Table, plan: GatePlan, tick_ms: int) -> str:
-    """Return the state of a tick for a gate. The gate of a replay needs a run, so it gets the reason for none."""
-    found = awaited_tick(table, plan, tick_ms)[1]
-    reason = stranded(table, plan, tick_ms) if found is NoRun.MISSING and plan.disabled is None else None
-    return _STRANDED.get(reason or "", found)
+def _tick_state(recorded: TickState, at_gate: str) -> TickState:
+    """Return the recorded state of an awaited tick. Without one, derive it from what the gate sees."""
+    if recorded is not TickState.NONE:
+        return recorded
+    return _UNRECORDED.get(at_gate, TickState.RUNNING)
 
 
-def _alike(table: Table, plan: GatePlan, ticks: Sequence[int], *, alone: bool) -> Iterator[tuple[Sequence[int], str]]:
-    """Yield the ticks of one range in parts that count alike for a gate, with few look-ups. alone: one by one."""
-    counts_as = _counts_as(table, plan, ticks[0])
-    if len(ticks) == 1 or (not alone and _counts_as(table, plan, ticks[-1]) == counts_as):
-        yield ticks, counts_as
-    else:
-        yield from _alike(table, plan, ticks[: len(ticks) // 2], alone=alone)
-        yield from _alike(table, plan, ticks[len(ticks) // 2 :], alone=alone)
+def _state_at_gate(table: Table, plan: GatePlan, tick_ms: int) -> str:
+    """Return the state of an awaited tick as a gate sees it.
+
+    The gate of a replay insists on a run. If the tick will never get one, the result is the reason for that.
+    """
+    _run_id, state = awaited_tick(table, plan, tick_ms)
+    is_gate_of_replay = plan.disabled is None
+    if state is NoRun.MISSING and is_gate_of_replay:
+        reason = stranded(table, plan, tick_ms)
+        return _STRANDED.get(reason or "", state)
+    return state
+
+
+def _parts_by_state(
+    table: Table, plan: GatePlan, times: Sequence[int], *, one_by_one: bool
+) -> Iterator[tuple[Sequence[int], str]]:
+    """Yield the ticks of one recorded range in parts, each with the state that a gate sees.
+
+    To save look-ups, the range is halved only until the first and the last tick of a part agree.
+    """
+    state = _state_at_gate(table, plan, times[0])
+    if len(times) == 1:
+        yield times, state
+        return
+    if not one_by_one and _state_at_gate(table, plan, times[-1]) == state:
+        yield times, state
+        return
+    middle = len(times) // 2
+    yield from _parts_by_state(table, plan, times[:middle], one_by_one=one_by_one)
+    yield from _parts_by_state(table, plan, times[middle:], one_by_one=one_by_one)

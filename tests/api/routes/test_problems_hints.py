@@ -15,7 +15,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.tick_rows import Span, TickState
 from agent.runtable.ticks import tick_record
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.problems import remedies, wait_graph
+from agent.service.problems import closed_remedies, root_causes
 from agent.service.problems.absent_agents import absence_notes
 from agent.service.problems.scopes import ALL_JOBS
 from agent.util.pacing import paced
@@ -97,7 +97,7 @@ def follower(name: str, of: str) -> dict[str, Any]:
 async def test_the_command_for_dismissed_roots_names_each_with_the_options_that_it_needs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, most: int
 ) -> None:
-    monkeypatch.setattr(remedies, "DISMISSED_MAX", most)
+    monkeypatch.setattr(closed_remedies, "DISMISSED_MAX", most)
     async with warehouse(tmp_path) as house:
         house.down = {"load 1", "load 2"}
         await house.begin(job("load", days=3), job("report", "load", days=3), ticks=6)
@@ -137,8 +137,8 @@ async def test_a_cause_does_not_blame_a_tick_that_has_succeeded_since_or_the_clu
         house.down.clear()
         await house.repair(**{"except": ["copy", "strict"]})
         missed, ended = (await problems(house.agent))["problems"]
-        assert (missed["root_jobs"], missed["why"]) == (2, wait_graph.NOT_FOLLOWED)
-        assert ended["why"].startswith(wait_graph.FREED)
+        assert (missed["root_jobs"], missed["why"]) == (2, root_causes.NOT_FOLLOWED)
+        assert ended["why"].startswith(root_causes.FREED)
 
 
 @in_loop
@@ -210,10 +210,10 @@ async def test_a_run_that_gave_up_on_a_slow_input_is_not_called_free(tmp_path: P
         await house.apply(job("load"), job("report", {"job": "load", "timeout": "1s"}))
         await house.agent.until(lambda: house.agent.replica.table.rows.finished)
         (problem,) = (await problems(house.agent))["problems"]
-        assert problem["why"].startswith(wait_graph.GAVE_UP)
+        assert problem["why"].startswith(root_causes.GAVE_UP)
         await house.act("load", "mark", state="success", assume_stopped=True, reason="loaded by hand")
         (problem,) = (await problems(house.agent))["problems"]
-        assert problem["why"].startswith(wait_graph.FREED)
+        assert problem["why"].startswith(root_causes.FREED)
 
 
 @in_loop

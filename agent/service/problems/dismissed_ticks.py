@@ -1,0 +1,84 @@
+"""The ticks of a dismissal: those that groups and periods mean, the spans to store, and the effect on other ticks."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from itertools import product
+
+from agent.runtable.rows.tick_rows import TickState
+from agent.service.problems.survey import Census, Survey, total
+from agent.service.problems.tick_ranges import FIRST_MS, Ticks, Timelines
+from agent.service.problems.wait_graph import open_below, reachable
+from agent.util.pacing import Steps
+
+Chosen = dict[str, list[tuple[Ticks, str]]]
+"""By job: ranges of ticks, each with its kind."""
+Spans = dict[str, list[tuple[int, int]]]
+"""By job: periods, each after one time and up to another."""
+
+
+def ticks_of_groups(survey: Survey, ids: Sequence[str]) -> Steps[Chosen]:
+    """Return the open roots of some groups, and the open ticks below them that no other root holds up."""
+    graph = survey.graph
+    roots = []
+    other_roots = []
+    for number, group in survey.group_of.items():
+        if group.is_selected(number, ids):
+            roots.append(number)
+        else:
+            other_roots.append(number)
+    held_by_others = set((yield from reachable(other_roots, graph.under)))
+    below = yield from open_below(graph, roots)
+
+    chosen = Chosen()
+    for number in (*roots, *below):
+        node = graph.nodes[number]
+        if node.kind is not None and number not in held_by_others:
+            chosen.setdefault(node.ticks.key, []).append((node.ticks, node.kind))
+        yield
+    return chosen
+
+
+def stale_within(census: Census, root: str, spans: Mapping[str, list[tuple[int, int]]]) -> Steps[Chosen]:
+    """Return the ticks that are stale because of the job `root`, and are in one of their own job's spans."""
+    chosen = Chosen()
+    for key, ranges in census.stale_by[root].items():
+        for ticks, (after_ms, through_ms) in product(ranges, spans.get(key, ())):
+            after_ms = max(after_ms, ticks.first_ms - 1)
+            through_ms = min(through_ms, ticks.last_ms)
+            part = census.finder.timelines.within(key, after_ms, through_ms, ticks.state)
+            if part is not None:
+                chosen.setdefault(key, []).append((part, TickState.STALE))
+            yield
+    return chosen
+
+
+def spans_of(timelines: Timelines, chosen: Chosen) -> Steps[Spans]:
+    """Return the spans of some ticks. Those of successive ticks are joined, so they take one range of the record."""
+    by_job = Spans()
+    for key, with_kinds in chosen.items():
+        ranges = sorted((ticks for ticks, _kind in with_kinds), key=FIRST_MS)
+        spans: list[tuple[int, int]] = []
+        for ticks in ranges:
+            after_ms = timelines.before_ms(key, ticks.first_ms)
+            continues_previous = spans and spans[-1][1] == after_ms
+            if continues_previous:
+                after_ms, _through_ms = spans.pop()
+            spans.append((after_ms, ticks.last_ms))
+            yield
+        by_job[key] = spans
+    return by_job
+
+
+def count_blocked(survey: Survey, dismissed: Mapping[str, Collection[Ticks]]) -> Steps[int]:
+    """Return how many other open ticks wait for the dismissed ticks of some jobs."""
+    graph = survey.graph
+    dismissed_nodes = []
+    for key, ranges in dismissed.items():
+        for number in survey.nodes.get(key, ()):
+            tick_ms = graph.last_ms(number)
+            if any(ticks.has(tick_ms) for ticks in ranges):
+                dismissed_nodes.append(number)
+            yield
+    below = yield from open_below(graph, dismissed_nodes)
+    return total(graph.ticks_of(below))

@@ -1,0 +1,216 @@
+"""What the tick record of a job says: which ticks have no success, which are closed, and which are stale.
+
+A tick without a success is *closed* if it needs no repair. Either an operator has dismissed it, or a later success has
+superseded it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from agent.runtable.rows.model import NEVER
+from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, TickRecord, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+from agent.service.problems.job_needs import ON_PURPOSE, Needs
+from agent.service.problems.open_kinds import KINDS, OpenTicks, as_open
+from agent.service.problems.tick_ranges import UNFINISHED, Ticks, Timelines, job_of, one_tick
+from agent.service.schedules.undecided_ticks import UNINTENDED, stopped
+
+UNFINISHED_MAX: Final = 5000  # ticks of one range that are looked at, the newest (P12)
+_WITHOUT_SUCCESS: Final = UNFINISHED | KINDS.keys()
+_DEFAULT_NEEDS: Final = Needs()
+_EMPTY_RECORD: Final = TickRecord()
+
+
+class RecordedTicks:
+    """The tick records of all jobs, for one request. A `key` is `project/job`."""
+
+    def __init__(self, table: Table, timelines: Timelines, needs: Mapping[str, Needs]) -> None:
+        self._table = table
+        self._timelines = timelines
+        self._needs = needs
+        self._last_success_ms: dict[str, int] = {}
+
+    def needs(self, key: str) -> Needs:
+        """Return which ticks a job needs. If its spec was not read, it needs all."""
+        return self._needs.get(key, _DEFAULT_NEEDS)
+
+    def of_applied_job(self, key: str) -> TickRecord | None:
+        """Return the record of a job, or None if the job is deleted or has never had a schedule."""
+        project, job = job_of(key)
+        rows = self._table.rows
+        if job not in rows.jobs.get(project, ()):
+            return None
+        return rows.records.get(key)
+
+    def succeeded_ms(self, key: str) -> int:
+        """Return the time of the latest successful tick of a job, or NEVER."""
+        if key not in self._last_success_ms:
+            self._last_success_ms[key] = self._find_last_success(key)
+        return self._last_success_ms[key]
+
+    def _find_last_success(self, key: str) -> int:
+        """Search the record backwards for a successful tick. A range of the record can be without any tick."""
+        ranges = self._table.rows.records.get(key, _EMPTY_RECORD).states
+        if TickState.SUCCESS not in ranges.states:
+            return NEVER
+        for span in ranges.back_from(FOR_EVER):
+            if span.state is not TickState.SUCCESS:
+                continue
+            ticks = self._timelines.within(key, *span)
+            if ticks is not None:
+                return ticks.last_ms
+        return NEVER
+
+    def is_dismissed(self, key: str, tick_ms: int) -> bool:
+        """Return whether an operator has dismissed a tick."""
+        dismissed = self._table.rows.records.get(key, _EMPTY_RECORD).dismissed
+        if not dismissed.ends:
+            return False
+        return dismissed.at(tick_ms) is not TickState.NONE
+
+    def is_superseded(self, key: str, tick_ms: int) -> bool:
+        """Return whether a later success has closed a tick.
+
+        If a job needs only its latest tick, the success of 5 March closes the failure of 4 March. A DAG that uses its
+        dates needs all ticks since feature level 20, but what was closed before that upgrade stays closed.
+        """
+        needs = self._needs.get(key, _DEFAULT_NEEDS)
+        if needs.dated:
+            closed_at_upgrade = self._table.rows.records.get(key, _EMPTY_RECORD).closed
+            if closed_at_upgrade.at(tick_ms) is not TickState.NONE:
+                return True
+        return not needs.all and tick_ms < self.succeeded_ms(key)
+
+    def is_closed(self, key: str, tick_ms: int) -> bool:
+        """Return whether a tick needs no repair, because it is dismissed or superseded, or its job is deleted."""
+        if self.of_applied_job(key) is None:
+            return True
+        return self.is_dismissed(key, tick_ms) or self.is_superseded(key, tick_ms)
+
+    def is_only_dismissed(self, key: str, tick_ms: int) -> bool:
+        """Return whether nothing but a dismissal has closed a tick. A repair runs such a tick if it is named."""
+        return self.is_dismissed(key, tick_ms) and not self.is_superseded(key, tick_ms)
+
+    def effective_state(self, key: str, recorded: TickState) -> TickState:
+        """Return the state that a tick counts as, which is usually the recorded one.
+
+        A due tick gets no run while its schedule has stopped itself. Its state is then the reason for that stop.
+        """
+        if recorded is not TickState.DUE:
+            return recorded
+        reason = stopped(self._table.rows.schedules[key])
+        if reason is not None and reason in UNINTENDED:
+            return reason
+        return recorded
+
+    def still_needed(self, key: str, record: TickRecord) -> tuple[list[OpenTicks], list[Ticks]]:
+        """Return the recorded ticks of a job that have no success and are not closed, oldest first.
+
+        The first list has the ranges that have ended. The second has the unfinished ticks, one by one.
+        """
+        ended: list[OpenTicks] = []
+        unfinished: list[Ticks] = []
+        states = record.states.states
+        if _WITHOUT_SUCCESS.isdisjoint(states):
+            return ended, unfinished
+
+        ends = record.states.ends
+        needs = self.needs(key)
+        last_success = _index_of_last_success(states)
+        for index, recorded in enumerate(states):
+            if recorded not in _WITHOUT_SUCCESS:
+                continue
+            if recorded in ON_PURPOSE and not needs.incremental:
+                continue
+            after_ms = ends[index - 1] if index else NEVER
+            through_ms = ends[index]
+            has_later_success = index < last_success and through_ms < self.succeeded_ms(key)
+            if has_later_success and not needs.all:
+                continue
+
+            state = self.effective_state(key, recorded)
+            for part in _unclosed_parts(record, needs, after_ms, through_ms):
+                ticks = self._timelines.within(key, *part, state)
+                if ticks is None:
+                    continue
+                if state in UNFINISHED:
+                    unfinished += reversed(self._one_by_one(ticks))
+                else:
+                    ended.append(as_open(ticks, KINDS[state], older=has_later_success))
+        return ended, unfinished
+
+    def unsuccessful(self, key: str, first_ms: int, last_ms: int) -> list[Ticks]:
+        """Return the ticks of a job from one time to another that have no success, closed ones included.
+
+        Ended ticks come as ranges, and unfinished ones one by one.
+        """
+        record = self._table.rows.records.get(key, _EMPTY_RECORD)
+        found = []
+        for span in record.states.within(first_ms - 1, last_ms):
+            if span.state not in _WITHOUT_SUCCESS:
+                continue
+            ticks = self._timelines.within(key, *span)
+            if ticks is None:
+                continue
+            if span.state in UNFINISHED:
+                found += self._one_by_one(ticks)
+            else:
+                found.append(ticks)
+        return found
+
+    def followed(self, ticks: Ticks) -> list[Ticks]:
+        """For ticks of a job with `schedule.after`, return the unsuccessful ticks of that other job at these times."""
+        schedule = self._table.rows.schedules.get(ticks.key)
+        if schedule is None or not schedule.terms.after:
+            return []
+        followed_job = job_names.meant(self._table, schedule.terms.after)
+        return self.unsuccessful(followed_job, ticks.first_ms, ticks.last_ms)
+
+    def successes_within(self, key: str, record: TickRecord, marks: Ranges) -> list[Ticks]:
+        """Return the successful ticks of a job that have a mark, such as `record.stale`, unless they are superseded."""
+        found = []
+        for marked in marks.within():
+            if marked.state is TickState.NONE:
+                continue
+            for span in record.states.within(marked.after_ms, marked.through_ms):
+                if span.state is not TickState.SUCCESS:
+                    continue
+                ticks = self._timelines.within(key, span.after_ms, span.through_ms, TickState.STALE)
+                if ticks is not None and not self.is_superseded(key, ticks.last_ms):
+                    found.append(ticks)
+        return found
+
+    def _one_by_one(self, ticks: Ticks) -> list[Ticks]:
+        """Return the newest ticks of a range as single ticks, the newest first."""
+        times = self._timelines.newest(ticks, UNFINISHED_MAX)
+        return [one_tick(ticks.key, tick_ms, ticks.state) for tick_ms in times]
+
+
+def unmarked_parts(marks: Ranges, after_ms: int, through_ms: int) -> list[tuple[int, int]]:
+    """Return the parts (after, through) of a period in which some ranges have no state."""
+    if not marks.ends:
+        return [(after_ms, through_ms)]
+    spans = marks.within(after_ms, through_ms)
+    return [(span.after_ms, span.through_ms) for span in spans if span.state is TickState.NONE]
+
+
+def _unclosed_parts(record: TickRecord, needs: Needs, after_ms: int, through_ms: int) -> list[tuple[int, int]]:
+    """Return the parts of a period that are not dismissed, and for a DAG were not closed at the upgrade to level 20."""
+    undismissed = unmarked_parts(record.dismissed, after_ms, through_ms)
+    if not needs.dated:
+        return undismissed
+    parts = []
+    for part in undismissed:
+        parts += unmarked_parts(record.closed, *part)
+    return parts
+
+
+def _index_of_last_success(states: tuple[TickState, ...]) -> int:
+    """Return the index of the last success among some states, or -1 if there is none."""
+    if TickState.SUCCESS not in states:
+        return -1
+    from_end = states[::-1].index(TickState.SUCCESS)
+    return len(states) - 1 - from_end

@@ -1,0 +1,92 @@
+"""A remedy, and the parts of the commands in it: the options of a repair with their risks, and named ticks."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.ticks.tick_data import has_newer_data
+from agent.service.data_days import JobWindows
+from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.service.problems.wait_nodes import Node
+from agent.util.pacing import Steps
+from agent.util.timestamps import timestamp
+
+RISKS: Final = {
+    "older": "--older runs ticks after a later one; leave it out if each run replaces all data; "
+    "a job with `needs_ticks: all` does not need it",
+    "stale": "--stale runs tasks again that have succeeded; a load that appends doubles its rows",
+}
+
+
+@dataclass(slots=True)
+class Remedy:
+    """What to do about a problem. See `ProblemGroupView`."""
+
+    command: str = ""
+    repairable: bool = False
+    options: list[str] = field(default_factory=list)
+    advice: list[str] = field(default_factory=list)
+    replay: str | None = None
+    inputs: list[Ticks] = field(default_factory=list)
+
+    def add_arguments(self, arguments: Iterable[str]) -> None:
+        """Append arguments to the command."""
+        self.command = " ".join((self.command, *arguments))
+
+    def add_options(self, options: Sequence[str]) -> None:
+        """Append options such as `older` to the command, and their risks to the advice."""
+        self.add_arguments(f"--{option}" for option in options)
+        self.advice += [RISKS[option] for option in options]
+
+
+def needed_options(finder: OpenTickFinder, node: Node) -> Iterator[str]:
+    """Yield the options without which a repair leaves out the ticks of a node.
+
+    The tick of 3 March needs `older` if 4 March has data, and only the job's window suggests that both are needed.
+    A tick that was marked as failed needs `stale`, because its task has succeeded.
+    """
+    project, job = job_of(node.ticks.key)
+    if finder.needs(project, job).by_window:
+        has_later_data = node.older or has_newer_data(finder.table, project, job, node.ticks.first_ms)
+        if has_later_data:
+            yield "older"
+    if node.ticks.state is TickState.MARKED_FAILED:
+        yield "stale"
+
+
+def stale_options(finder: OpenTickFinder, ranges: Iterable[Ticks]) -> Steps[list[str]]:
+    """Return the options without which a repair leaves out some stale or marked ticks."""
+    for ticks in ranges:
+        if "older" in needed_options(finder, Node(ticks, None)):
+            return ["older", "stale"]
+        yield
+    return ["stale"]
+
+
+def stale_remedy(finder: OpenTickFinder, selection: str, ranges: Iterable[Ticks]) -> Steps[Remedy]:
+    """Return the command that repairs some stale or marked ticks. `selection` has the arguments that select them."""
+    options = yield from stale_options(finder, ranges)
+    remedy = Remedy(f"prime repair {selection}", repairable=True, options=options)
+    remedy.add_arguments(f"--{option}" for option in options)
+    if "older" in options:
+        remedy.advice.append(RISKS["older"])
+    return remedy
+
+
+def tick_option(key: str, tick_ms: int) -> str:
+    """Return the option that names one tick in a repair."""
+    tick = f"{key}@{timestamp(tick_ms)}"
+    return f"--tick {shlex.quote(tick)}"
+
+
+def import_command(key: str, tick_ms: int, windows: JobWindows) -> str:
+    """Return the command that gives a success to a tick without a run."""
+    project, job = job_of(key)
+    days = windows.span([key], tick_ms, tick_ms)
+    when = f"--day {days.first}" if days else f"--at {timestamp(tick_ms)}"
+    return f"prime run import {job} --project {project} {when} --state success"
