@@ -1,4 +1,7 @@
-"""Which ticks a tick reads, and the inverse. The rules have their numbers from docs/design/reads.md.
+"""Which upstream ticks a tick reads, and the inverse. The rules have their numbers from docs/design/reads.md.
+
+A *build* is a job that replaces all its data in each run, such as `dbt build`. In `load -> build -> report`, the report
+reads the load *through* the build, and the load is its *source*.
 
 Times are milliseconds since the epoch. All functions raise ValueError if a window cannot be computed.
 """
@@ -6,7 +9,6 @@ Times are milliseconds since the epoch. All functions raise ValueError if a wind
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from graphlib import TopologicalSorter
@@ -22,10 +24,17 @@ from agent.util.timestamps import timestamp
 
 JobKey = tuple[str, str]
 STRICT: Final = frozenset({TriggerRule.ALL_SUCCESS, TriggerRule.NONE_FAILED, TriggerRule.NONE_FAILED_MIN_ONE_SUCCESS})
+_BEFORE_ALL_MS: Final = -1  # earlier than any tick
 
 
 class Link(NamedTuple):
-    """A dependency on a job. windows: None = they are unknown. strict: it accepts no failure."""
+    """A dependency on an upstream job.
+
+    Attributes:
+        timeline: the ticks of the upstream job. It is empty if the job has no schedule.
+        windows: the periods of data of these ticks, or None if they are unknown.
+        strict: whether a failed upstream tick prevents the run of the dependent job.
+    """
 
     timeline: Timeline
     windows: DataWindows | None = None
@@ -34,12 +43,13 @@ class Link(NamedTuple):
 
 @dataclass(frozen=True)
 class Reader:
-    """A job with the jobs above it.
+    """A job together with the upstream jobs that it reads.
 
     Attributes:
-        links: its own dependencies.
-        builds: those among them that are builds, and the builds above these, each with its own dependencies.
-        all_rules: False = only rule 1 holds, because some agent has an earlier release.
+        own: the ticks and windows of the job itself.
+        links: its direct dependencies.
+        builds: the builds among its dependencies, and the builds that these depend on.
+        all_rules: False while some agent has a release that knows only rule 1.
     """
 
     own: DataWindows
@@ -49,47 +59,70 @@ class Reader:
 
     @property
     def reads_all_earlier(self) -> bool:
-        """Whether a tick reads every upstream tick up to `Read.until_ms` (rule 3)."""
+        """Whether each run reads the whole history of its upstream jobs, as with `needs_ticks: latest` (rule 3)."""
         return self.own.latest and self.all_rules
+
+    @property
+    def waits_for_window(self) -> bool:
+        """Whether a run waits for all upstream ticks that have data of its window."""
+        return bool(self.own.bundle.job.behavior.wait_for_window)
 
     @cached_property
     def upwards(self) -> list[tuple[JobKey, Reader]]:
-        """The builds, each before those that it depends on."""
-        above = {key: [one for one in build.links if one in self.builds] for key, build in self.builds.items()}
-        return [(key, self.builds[key]) for key in reversed([*TopologicalSorter(above).static_order()])]
+        """The builds, nearest first. For the report in `staging -> marts -> report`, that is marts and then staging."""
+        builds_above = {}
+        for key, build in self.builds.items():
+            builds_above[key] = [upstream for upstream in build.links if upstream in self.builds]
+        downwards = list(TopologicalSorter(builds_above).static_order())
+        return [(key, self.builds[key]) for key in reversed(downwards)]
 
     @cached_property
     def behind(self) -> dict[JobKey, Link]:
-        """The scheduled jobs that it reads through a build: its sources, and further builds."""
-        return {key: link for _key, build in self.upwards for key, link in build.links.items() if link.timeline.parts}
+        """The scheduled jobs that this job reads through a build, such as the load in `load -> build -> report`."""
+        found = {}
+        for _build_key, build in self.upwards:
+            for key, link in build.links.items():
+                has_schedule = bool(link.timeline.parts)
+                if has_schedule:
+                    found[key] = link
+        return found
 
     @cached_property
     def needed(self) -> dict[JobKey, JobKey]:
-        """The jobs to which a way of strict dependencies leads, each with the first job of that way."""
+        """The upstream jobs whose failure blocks this job, each with the direct dependency that leads to it.
+
+        For the report in `load -> build -> report`, that is `{load: build, build: build}`. The load is absent if one
+        of the two dependencies accepts failures.
+        """
         found = {key: key for key, link in self.links.items() if link.strict}
-        for key, build in self.upwards:
-            if key in found:
-                found = {above: found[key] for above, link in build.links.items() if link.strict} | found
+        for build_key, build in self.upwards:
+            if build_key not in found:
+                continue
+            strict_upstreams = [key for key, link in build.links.items() if link.strict]
+            through_build = dict.fromkeys(strict_upstreams, found[build_key])
+            found = through_build | found  # a path that was found earlier stays
         return found
 
     @property
     def valued(self) -> list[JobKey]:
-        """The dependencies whose values it gets."""
-        return [key for key in self.links if key[1] in (self.own.bundle.job.inputs or ())]
+        """The dependencies whose returned values this job takes as its `inputs`."""
+        inputs = self.own.bundle.job.inputs or ()
+        return [(project, name) for project, name in self.links if name in inputs]
 
     def reads_job(self, key: JobKey) -> bool:
-        """Return whether it reads a job, directly or through builds."""
+        """Return whether this job reads another one, directly or through builds."""
         return key in self.links or key in self.behind
 
 
 class Read(NamedTuple):
-    """What a tick reads of one job. All ticks are in order.
+    """What one tick reads of one upstream job. All ticks are sorted, oldest first.
 
     Attributes:
+        ticks: the upstream ticks that it reads.
         awaited: those of `ticks` that a scheduled run waits for.
-        of_window: those with data of the reader's window, or all if there are none.
-        until_ms: it reads no later tick.
-        direct: False = it reads them through builds.
+        of_window: those of `ticks` with data of the reader's window, or all of them if none has such data.
+        until_ms: the tick reads no upstream tick that is later than this.
+        direct: False if it reads the job through builds.
     """
 
     job: JobKey
@@ -101,18 +134,32 @@ class Read(NamedTuple):
 
 
 def takes_whole(reader: DataWindows, below: DataWindows, function: str) -> bool:
-    """Return whether a function without a window is a build for a reader.
+    """Return whether a reader treats a Python function without a window as a build, whose newest run has all data.
 
-    below: the job that depends on the function, which is the reader or one of its builds.
+    A reader with a window does so, unless the function's values are requested tick by tick, as `prime.Ticks`.
+
+    Args:
+        reader: the job for which this is decided.
+        below: the job that depends directly on the function. That is the reader, or a build between the two.
+        function: the name of the function's job.
     """
     return reader.has_length and function not in jobs_read_by_tick(below.bundle.job)
 
 
 def doubt_of_build(build: Reader) -> str:
-    """Return why a function that is a build by default may have the data of one tick only, with the cure, or ""."""
+    """Return a warning if a function counts as a build but probably has only one day's data, or else "".
+
+    An example is `clean(orders)` without a window, where `orders` returns the rows of one day.
+    """
     job = build.own.bundle.job
-    names = [key[1] for key in build.valued if (above := build.links[key].windows) and not above.latest]
-    if job.behavior.needs_ticks or not names:
+    if job.behavior.needs_ticks:  # the user has decided what the job is
+        return ""
+    names = []
+    for project, name in build.valued:
+        windows = build.links[project, name].windows
+        if windows is not None and not windows.latest:
+            names.append(name)
+    if not names:
         return ""
     return (
         f"{job.name} has no window, but gets only the newest ticks of {listed(names)} as its input; "
@@ -121,169 +168,307 @@ def doubt_of_build(build: Reader) -> str:
 
 
 def reads(reader: Reader, tick_ms: int, at_most: int, jobs: Container[JobKey] | None = None) -> list[Read]:
-    """Return what a tick reads. A job comes twice if it is read directly and through builds.
+    """Return what a tick reads of each upstream job. A job appears twice if it is read directly and through builds.
 
     Args:
-        at_most: of a job with more ticks, only those by time count, or else the time of the tick.
-        jobs: None = all.
+        reader: the job of the tick.
+        tick_ms: the tick.
+        at_most: the limit of ticks for one upstream job. Beyond it, the result has only some of them.
+        jobs: the upstream jobs of interest, or None for all.
     """
-    wanted = (key for key in reader.links if jobs is None or key in jobs)
-    return [*(_limited(reader, key, tick_ms, at_most) for key in wanted), *sources(reader, tick_ms, at_most, jobs)]
+    wanted = [key for key in reader.links if jobs is None or key in jobs]
+    found = [_direct_read_within_limit(reader, key, tick_ms, at_most) for key in wanted]
+    found.extend(sources(reader, tick_ms, at_most, jobs))
+    return found
 
 
 def direct_read(reader: Reader, key: JobKey, tick_ms: int, at_most: int) -> Read:
-    """Return what a tick reads of a job that it depends on. Raises ValueError if it would await too many ticks."""
-    own = reader.own
+    """Return what a tick reads of the direct dependency `key` (rules 1 and 2).
+
+    Ticks are chosen in two ways. Take a report on 6 March at 04:00 with the data of 5 March, below an hourly load:
+
+    - By time, it reads the 24 loads up to 6 March at 04:00.
+    - By window, it reads the 24 loads with data of 5 March. It waits for these only with `wait_for_window`.
+
+    Raises ValueError if the run would have to wait for more than `at_most` ticks.
+    """
     link = reader.links[key]
     until_ms = _until_ms(reader, link, tick_ms)
-    by_time = awaited_ticks(own.bundle, link.timeline, tick_ms, at_most) if until_ms == tick_ms else ()
-    of_window = _overlapping(own, link.windows, tick_ms, until_ms, at_most)
-    ticks = tuple(sorted({*by_time, *of_window}))
-    waits = own.bundle.job.behavior.wait_for_window
+    awaits_later_tick = until_ms != tick_ms
+    by_time = () if awaits_later_tick else awaited_ticks(reader.own.bundle, link.timeline, tick_ms, at_most)
+    by_window = _ticks_by_window(reader.own, link.windows, tick_ms, until_ms, at_most)
+    ticks = tuple(sorted({*by_time, *by_window}))
+
     if len(ticks) <= at_most:
-        return Read(key, ticks, ticks if waits else by_time, of_window or ticks, until_ms)
-    if waits:
+        awaited = ticks if reader.waits_for_window else by_time
+        return Read(key, ticks, awaited, of_window=by_window or ticks, until_ms=until_ms)
+    if reader.waits_for_window:
         raise ValueError(f"the window of {timestamp(tick_ms)} has the data of more than {at_most} of its ticks")
-    return Read(key, by_time, by_time, by_time, until_ms)
+    return Read(key, by_time, awaited=by_time, of_window=by_time, until_ms=until_ms)
 
 
 def value_ticks(reader: Reader, read: Read) -> tuple[int, ...]:
-    """Return the ticks of a direct read whose values a run gets."""
-    return read.of_window if reader.own.bundle.job.behavior.wait_for_window else read.awaited
+    """Return the ticks of a direct dependency whose returned values a run gets as its input."""
+    return read.of_window if reader.waits_for_window else read.awaited
 
 
 def sources(reader: Reader, tick_ms: int, at_most: int, jobs: Container[JobKey] | None = None) -> Iterator[Read]:
-    """Yield what a tick reads through builds (rule 4). The arguments are those of `reads`."""
-    for key, until_ms in _through_builds(reader, tick_ms).items():
-        if key not in reader.behind or not (jobs is None or key in jobs):
+    """Yield what a tick reads through builds (rule 4). The arguments are those of `reads`.
+
+    In `load -> build -> report`, the report with the data of 5 March reads the load with the data of 5 March.
+    """
+    for key, until_ms in _horizons_behind_builds(reader, tick_ms).items():
+        is_wanted = jobs is None or key in jobs
+        if not is_wanted or key not in reader.behind:
             continue
         link = reader.behind[key]
         windows = _source_windows(reader, key)
-        if windows is not None:
-            ticks = _overlapping(reader.own, windows, tick_ms, until_ms, at_most)
+        if windows is None:
+            after_ms = _by_time_after_ms(reader, link, tick_ms, until_ms)
+            ticks = link.timeline.listed(after_ms, until_ms, at_most + 1)
         else:
-            ticks = link.timeline.listed(_by_time_after_ms(reader, link, tick_ms, until_ms), until_ms, at_most + 1)
-        both_need_all = link.windows is not None and not (link.windows.latest or reader.own.latest)
-        yield Read(key, ticks, ticks if both_need_all and key in reader.needed else (), ticks, until_ms, direct=False)
+            ticks = _ticks_by_window(reader.own, windows, tick_ms, until_ms, at_most)
+        awaited = ticks if _awaits_source(reader, key) else ()
+        yield Read(key, ticks, awaited, of_window=ticks, until_ms=until_ms, direct=False)
 
 
 def horizons(reader: Reader, tick_ms: int) -> dict[JobKey, int]:
-    """Return for each job the time after which a tick reads none of its ticks."""
-    found = _through_builds(reader, tick_ms)
+    """Return for each upstream job the time up to which a tick reads its ticks, directly or through builds."""
+    found = _horizons_behind_builds(reader, tick_ms)
     for key, link in reader.links.items():
-        found[key] = max(found.get(key, -1), _until_ms(reader, link, tick_ms))
+        direct_ms = _until_ms(reader, link, tick_ms)
+        indirect_ms = found.get(key, _BEFORE_ALL_MS)
+        found[key] = max(direct_ms, indirect_ms)
     return found
 
 
 def readers(reader: Reader, key: JobKey, after_ms: int, through_ms: int, until_ms: int) -> list[Bounds]:
-    """Return the ticks up to a time that have some of a job's ticks in `Read.ticks`. This is the inverse of `reads`.
+    """Return the ticks of a job that read some ticks of an upstream job. This is the inverse of `reads`.
 
-    after_ms, through_ms: the span of these ticks. Between the bounds of a result, a tick may read none of them.
+    Args:
+        reader: the downstream job.
+        key: the upstream job.
+        after_ms, through_ms: the upstream ticks are those after the first time, and up to the second.
+        until_ms: later downstream ticks are left out.
+
+    Returns:
+        Pairs of a first and a last downstream tick. A tick between the two may read none of the upstream ticks.
     """
     found: list[Bounds | None] = []
     if key in reader.links:
-        found += _direct_readers(reader, reader.links[key], after_ms, through_ms, until_ms)
-    if key in reader.behind and (ticks := reader.behind[key].timeline.bounds(after_ms, through_ms)):
-        found.append(_readers_of_source(reader, key, ticks, until_ms))
-    return list(dict.fromkeys(filter(None, found)))
+        link = reader.links[key]
+        found.append(_readers_by_time(reader, link, after_ms, through_ms, until_ms))
+        found.append(_readers_by_window(reader, link, after_ms, through_ms, until_ms))
+    if key in reader.behind:
+        source_ticks = reader.behind[key].timeline.bounds(after_ms, through_ms)
+        if source_ticks is not None:
+            found.append(_readers_of_source(reader, key, source_ticks, until_ms))
+    return [bounds for bounds in dict.fromkeys(found) if bounds is not None]
 
 
-# -- rules 1 and 2 -----------------------------------------------------------------------------------------------------
+# -- rules 1 and 2: direct dependencies --------------------------------------------------------------------------------
 
 
-def _limited(reader: Reader, key: JobKey, tick_ms: int, at_most: int) -> Read:
-    ticks: tuple[int, ...] = (tick_ms,)
-    with suppress(ValueError):
+def _direct_read_within_limit(reader: Reader, key: JobKey, tick_ms: int, at_most: int) -> Read:
+    """Return what a tick reads of a direct dependency, with fewer ticks instead of an error if there are too many.
+
+    It first leaves out the ticks of the window. If there are still too many, only the reader's own time counts.
+    """
+    try:
         return direct_read(reader, key, tick_ms, at_most)
-    with suppress(ValueError):
+    except ValueError:
+        pass
+    try:
         ticks = awaited_ticks(reader.own.bundle, reader.links[key].timeline, tick_ms, at_most)
-    return Read(key, ticks, ticks, ticks, tick_ms)
+    except ValueError:
+        ticks = (tick_ms,)
+    return Read(key, ticks, awaited=ticks, of_window=ticks, until_ms=tick_ms)
 
 
-def _comparable(own: DataWindows, above: DataWindows | None) -> DataWindows | None:
-    """Return the windows of an upstream job if both jobs have the data of periods."""
-    return above if above is not None and own.has_length and above.has_length else None
+def _comparable(own: DataWindows, upstream: DataWindows | None) -> DataWindows | None:
+    """Return the windows of an upstream job if they can overlap the reader's, because both cover time. Else None."""
+    if upstream is None:
+        return None
+    return upstream if own.has_length and upstream.has_length else None
 
 
-def _overlapping(
-    own: DataWindows, above: DataWindows | None, tick_ms: int, until_ms: int, at_most: int
+def _ticks_by_window(
+    own: DataWindows, upstream: DataWindows | None, tick_ms: int, until_ms: int, at_most: int
 ) -> tuple[int, ...]:
-    """Return the upstream ticks up to a time with data of a tick's window, at most one beyond the limit."""
-    windows = _comparable(own, above)
-    found = windows and windows.overlapping(*own.at(tick_ms), until_ms)
-    return windows.timeline.listed(found[0] - 1, found[1], at_most + 1) if windows and found else ()
+    """Return the upstream ticks up to `until_ms` whose windows overlap the window of the reader's tick.
+
+    The result has up to `at_most + 1` ticks, so that the caller can see that the limit is exceeded.
+    """
+    upstream = _comparable(own, upstream)
+    if upstream is None:
+        return ()
+    start_ms, end_ms = own.at(tick_ms)
+    bounds = upstream.overlapping(start_ms, end_ms, until_ms)
+    if bounds is None:
+        return ()
+    first_ms, last_ms = bounds
+    return upstream.timeline.listed(first_ms - 1, last_ms, at_most + 1)
 
 
 def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
-    """Return the time of a tick, or the later upstream tick that completes its window (rule 2)."""
+    """Return the time up to which a tick reads the ticks of a direct dependency.
+
+    That is usually its own time. But with `wait_for_window`, a report on 6 March at 02:00 waits for the load of its
+    day at 03:00, and the result is then 03:00. That load must be due before the report's next tick (rule 2).
+    """
     own = reader.own
-    above = _comparable(reader.own, link.windows)
-    if above is None or not (reader.all_rules and own.bundle.job.behavior.wait_for_window):
+    upstream = _comparable(own, link.windows)
+    may_await_later_tick = reader.all_rules and reader.waits_for_window
+    if upstream is None or not may_await_later_tick:
         return tick_ms
+
     start_ms, end_ms = own.at(tick_ms)
-    last_ms = link.timeline.latest_ms(tick_ms)
-    if last_ms is not None and above.at(last_ms)[1] >= end_ms:
+    last_due_ms = link.timeline.latest_ms(tick_ms)
+    if last_due_ms is not None:
+        _loaded_from_ms, loaded_until_ms = upstream.at(last_due_ms)
+        if loaded_until_ms >= end_ms:
+            return tick_ms
+
+    length_ms = end_ms - start_ms
+    next_tick_ms = own.timeline.next_ms(tick_ms) or tick_ms + length_ms  # the last tick of a schedule has no next
+    deadline_ms = min(next_tick_ms, END_MS) - 1
+    with_end_of_window = upstream.overlapping(end_ms - 1, end_ms, deadline_ms)
+    if with_end_of_window is None:
         return tick_ms
-    before_ms = min(own.timeline.next_ms(tick_ms) or tick_ms + end_ms - start_ms, END_MS)  # a last tick has no next
-    found = above.overlapping(end_ms - 1, end_ms, before_ms - 1)
-    return tick_ms if found is None else max(tick_ms, found[0])
+    return max(tick_ms, with_end_of_window[0])
 
 
-def _direct_readers(reader: Reader, link: Link, after_ms: int, through_ms: int, until_ms: int) -> list[Bounds | None]:
-    """Return the ticks that read a span by time, and those that read it by their windows."""
+def _readers_by_time(reader: Reader, link: Link, after_ms: int, through_ms: int, until_ms: int) -> Bounds | None:
+    """Return the first and last tick up to `until_ms` that await a span of upstream ticks because of their times."""
+    bounds = affected_ticks(reader.own.bundle, link.timeline, after_ms, through_ms, until_ms)
+    if bounds is None:
+        return None
+    first_ms, last_ms = bounds
+    last_awaits_later_tick = _until_ms(reader, link, last_ms) > last_ms
+    if last_awaits_later_tick:  # such a tick reads only by its window (rule 2), so leave it out
+        return reader.own.timeline.bounds(first_ms - 1, last_ms - 1)
+    return bounds
+
+
+def _readers_by_window(reader: Reader, link: Link, after_ms: int, through_ms: int, until_ms: int) -> Bounds | None:
+    """Return the first and last tick up to `until_ms` that read a span of upstream ticks because of their windows.
+
+    A tick that was due before the whole span cannot have read it, unless it has waited for it (rule 2).
+    """
     own = reader.own
-    above = _comparable(reader.own, link.windows)
-    by_time = affected_ticks(own.bundle, link.timeline, after_ms, through_ms, until_ms)
-    if by_time and _until_ms(reader, link, by_time[1]) > by_time[1]:
-        by_time = own.timeline.bounds(by_time[0] - 1, by_time[1] - 1)
-    ticks = None if above is None else link.timeline.bounds(after_ms, through_ms)
-    if above is None or ticks is None:
-        return [by_time]
-    before_ms = own.timeline.latest_ms(ticks[0] - 1)
-    first_ms = before_ms if before_ms and _until_ms(reader, link, before_ms) >= ticks[0] else ticks[0]
-    found = own.overlapping(above.at(ticks[0])[0], above.at(ticks[1])[1], until_ms)
-    return [by_time, found and own.timeline.bounds(max(found[0], first_ms) - 1, found[1])]
+    upstream = _comparable(own, link.windows)
+    if upstream is None:
+        return None
+    upstream_ticks = link.timeline.bounds(after_ms, through_ms)
+    if upstream_ticks is None:
+        return None
+
+    earliest_ms = upstream_ticks[0]
+    tick_before_ms = own.timeline.latest_ms(earliest_ms - 1)
+    if tick_before_ms and _until_ms(reader, link, tick_before_ms) >= earliest_ms:
+        earliest_ms = tick_before_ms
+
+    bounds = _ticks_with_same_data(own, upstream, upstream_ticks, until_ms)
+    if bounds is None:
+        return None
+    first_ms, last_ms = bounds
+    return own.timeline.bounds(max(first_ms, earliest_ms) - 1, last_ms)
 
 
-# -- rule 4 ------------------------------------------------------------------------------------------------------------
+def _ticks_with_same_data(own: DataWindows, upstream: DataWindows, ticks: Bounds, until_ms: int) -> Bounds | None:
+    """Return the reader's first and last tick up to `until_ms` whose windows overlap those of some upstream ticks."""
+    first_ms, last_ms = ticks
+    start_ms, _ = upstream.at(first_ms)
+    _, end_ms = upstream.at(last_ms)
+    return own.overlapping(start_ms, end_ms, until_ms)
 
 
-def _through_builds(reader: Reader, tick_ms: int) -> dict[JobKey, int]:
-    """Return for each job above a build the time up to which the awaited ticks of the builds read it."""
+# -- rule 4: sources behind builds -------------------------------------------------------------------------------------
+
+
+def _horizons_behind_builds(reader: Reader, tick_ms: int) -> dict[JobKey, int]:
+    """Return for each job behind a build the time up to which a tick reads its ticks.
+
+    A report on 6 March at 04:00 awaits the build at 03:00. That build has read the loads up to 03:00, so the result
+    for the load is 03:00. If several paths lead to a job, the latest time counts.
+    """
     found: dict[JobKey, int] = {}
-    for key, build in reader.upwards:
-        direct_ms = _until_ms(reader, reader.links[key], tick_ms) if key in reader.links else -1
-        at_ms = max(direct_ms, found.get(key, -1))
-        built_ms = build.own.timeline.latest_ms(at_ms)
-        for above, link in build.links.items():
-            found[above] = max(found.get(above, -1), at_ms if built_ms is None else _until_ms(build, link, built_ms))
+    for build_key, build in reader.upwards:
+        horizon_ms = found.get(build_key, _BEFORE_ALL_MS)
+        if build_key in reader.links:
+            direct_ms = _until_ms(reader, reader.links[build_key], tick_ms)
+            horizon_ms = max(horizon_ms, direct_ms)
+
+        build_tick_ms = build.own.timeline.latest_ms(horizon_ms)
+        for key, link in build.links.items():
+            # Before the first tick of the build, the time of its reader stands in.
+            until_ms = horizon_ms if build_tick_ms is None else _until_ms(build, link, build_tick_ms)
+            found[key] = max(found.get(key, _BEFORE_ALL_MS), until_ms)
     return found
 
 
+def _awaits_source(reader: Reader, key: JobKey) -> bool:
+    """Return whether a scheduled run also waits for a job behind its build, as a daily report does for its load.
+
+    Both jobs must need each of their ticks, and no dependency between them may accept failures.
+    """
+    source = reader.behind[key].windows
+    if source is None:
+        return False
+    if source.latest or reader.own.latest:
+        return False
+    return key in reader.needed
+
+
 def _source_windows(reader: Reader, key: JobKey) -> DataWindows | None:
-    """Return the windows by which the ticks of a job behind a build are chosen; None = they are chosen by time."""
-    return None if key in reader.builds or reader.own.latest else _comparable(reader.own, reader.behind[key].windows)
+    """Return the windows by which a reader chooses the ticks of a job behind a build, or None if it chooses by time.
+
+    Windows mean nothing if one of the two jobs replaces all its data in each run.
+    """
+    if key in reader.builds or reader.own.latest:
+        return None
+    return _comparable(reader.own, reader.behind[key].windows)
 
 
 def _by_time_after_ms(reader: Reader, link: Link, tick_ms: int, until_ms: int) -> int:
+    """Return the time after which a tick reads the ticks of a source, if it chooses them by time.
+
+    That is one length of the reader's window before the source's last tick up to `until_ms`. With a window of one day
+    and a last tick on 6 March at 02:00, the result is 5 March at 02:00.
+    """
     last_ms = link.timeline.latest_ms(until_ms)
-    return -1 if last_ms is None else awaited_after_ms(reader.own.bundle, tick_ms, last_ms)
+    if last_ms is None:
+        return _BEFORE_ALL_MS
+    return awaited_after_ms(reader.own.bundle, tick_ms, last_ms)
 
 
-def _readers_of_source(reader: Reader, key: JobKey, ticks: Bounds, until_ms: int) -> Bounds | None:
+def _readers_of_source(reader: Reader, key: JobKey, source_ticks: Bounds, until_ms: int) -> Bounds | None:
+    """Return the reader's first and last tick up to `until_ms` that read some ticks of the job `key` through builds."""
     timeline = reader.own.timeline
-    link = reader.behind[key]
+    first_source_ms, last_source_ms = source_ticks
 
     def is_too_early(tick_ms: int) -> bool:
-        return _through_builds(reader, tick_ms)[key] < ticks[0]
+        """Return whether the build that a tick awaits was due before all the source ticks."""
+        horizon_ms = _horizons_behind_builds(reader, tick_ms)[key]
+        return horizon_ms < first_source_ms
 
     def reaches_back(tick_ms: int) -> bool:
-        return _by_time_after_ms(reader, link, tick_ms, _through_builds(reader, tick_ms)[key]) < ticks[1]
+        """Return whether the period that a tick reads by time begins before the last source tick."""
+        horizon_ms = _horizons_behind_builds(reader, tick_ms)[key]
+        after_ms = _by_time_after_ms(reader, reader.behind[key], tick_ms, horizon_ms)
+        return after_ms < last_source_ms
 
-    if (above := _source_windows(reader, key)) is not None:
-        found = reader.own.overlapping(above.at(ticks[0])[0], above.at(ticks[1])[1], until_ms)
+    source = _source_windows(reader, key)
+    if source is None:
+        last_reaching_ms = last_where(timeline, reaches_back, until_ms)
+        candidates = timeline.bounds(_BEFORE_ALL_MS, last_reaching_ms)
     else:
-        found = timeline.bounds(-1, last_where(timeline, reaches_back, until_ms))
-    if found is None or not is_too_early(found[0]):
-        return found
-    return timeline.bounds(last_where(timeline, is_too_early, found[1]), found[1])
+        candidates = _ticks_with_same_data(reader.own, source, source_ticks, until_ms)
+    if candidates is None:
+        return None
+
+    first_ms, last_ms = candidates
+    if not is_too_early(first_ms):
+        return candidates
+    last_too_early_ms = last_where(timeline, is_too_early, last_ms)
+    return timeline.bounds(last_too_early_ms, last_ms)

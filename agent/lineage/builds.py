@@ -1,4 +1,8 @@
-"""When the inputs of a tick were read, if builds lie in between (rule 5 of docs/design/reads.md)."""
+"""Whether the inputs of a tick have changed since it read them, also through builds (rule 5 of docs/design/reads.md).
+
+Events are ordered by their index in the Raft log. In `load -> build -> report`, the report has the load's data as of
+the index at which the build began, however late the report itself has run.
+"""
 
 from __future__ import annotations
 
@@ -24,17 +28,27 @@ _NO_RECORD: Final = TickRecord()
 def newest_tick(
     table: Table, key: JobKey, timeline: Timeline, states: Container[TickState] = (TickState.SUCCESS,)
 ) -> int | None:
-    """Return the newest tick of a job that has one of some states, or None."""
-    spans = (span for span in _record(table, key).states.back_from(FOR_EVER) if span.state in states)
-    return next((ticks[1] for span in spans if (ticks := timeline.bounds(*span[:2]))), None)
+    """Return the newest tick of a job that is in one of these states, or None."""
+    for span in _record(table, key).states.back_from(FOR_EVER):
+        if span.state not in states:
+            continue
+        bounds = timeline.bounds(span.after_ms, span.through_ms)
+        if bounds is not None:
+            _first_ms, last_ms = bounds
+            return last_ms
+    return None
 
 
 def changed_inputs(table: Table, reader: Reader, tick_ms: int, index: int) -> list[JobKey]:
-    """Return the jobs whose data has changed after a tick has read it. index: at which its work began."""
-    jobs = {key for key in reader.links if table.changed.get(key, 0) > index}
-    direct = (read for read in (reads(reader, tick_ms, TICKS_MAX, jobs) if jobs else ()) if read.direct)
-    found = [read.job for read in direct if _has_changed(table, reader, read, index)]
-    return [*found, *_outdating(table, reader, tick_ms, _began(table, reader, dict.fromkeys(reader.links, index)))]
+    """Return the upstream jobs whose data has changed since a tick read it, in a run that began at this log index."""
+    found = []
+    candidates = {key for key in reader.links if table.changed.get(key, 0) > index}
+    if candidates:  # some tick of these jobs has changed, but perhaps none that this tick reads
+        direct_reads = [read for read in reads(reader, tick_ms, TICKS_MAX, candidates) if read.direct]
+        found = [read.job for read in direct_reads if _has_changed(table, reader, read, index)]
+
+    starts = _starts_of_builds(table, reader, dict.fromkeys(reader.links, index))
+    return found + _changed_since_builds(table, reader, tick_ms, starts)
 
 
 def lacks_build(
@@ -42,92 +56,162 @@ def lacks_build(
 ) -> bool:
     """Return whether a new run of a tick would be stale at once, because a build that it needs is outdated.
 
+    If the load of 5 March has run again since the last build, the report of 5 March lacks a build.
+
     Args:
-        rebuilt: the builds that run before it.
-        written: the jobs of which a tick that it reads runs before these.
+        rebuilt: the builds that a plan runs before this tick.
+        written: the jobs in which the plan first runs a tick that this tick reads.
     """
     if not reader.builds:
         return False
-    began = _began(table, reader, dict.fromkeys(reader.links, FOR_EVER), rebuilt)
-    needed = {key: index for key, index in began.items() if key in reader.needed}
-    return any(key in reader.needed for key in _outdating(table, reader, tick_ms, needed, written))
+    read_in_future = dict.fromkeys(reader.links, FOR_EVER)
+    starts = _starts_of_builds(table, reader, read_in_future, rebuilt)
+    needed_starts = {key: index for key, index in starts.items() if key in reader.needed}
+    changed = _changed_since_builds(table, reader, tick_ms, needed_starts, written)
+    return any(key in reader.needed for key in changed)
 
 
 def value_ticks_of_build(table: Table, reader: Reader, tick_ms: int, key: JobKey, awaited: Sequence[int]) -> list[int]:
-    """Return the ticks of a build whose values a tick gets: the awaited ones, or the newest success in their place.
+    """Return the ticks of the build `key` whose returned values a tick of the reader gets.
 
-    That stands for an earlier tick without a success, and for one that began before the reader's sources changed.
-    A reader that accepts failures or takes `prime.Ticks` sees how each tick has ended.
+    These are the `awaited` ticks, but the build's newest success replaces those without a usable value. If the build
+    failed on 5 March and succeeded on 6 March, a repaired report of 5 March gets the value of 6 March.
     """
-    newest_ms = newest_tick(table, key, reader.links[key].timeline)
-    sees_ends = not reader.links[key].strict or key[1] in jobs_read_by_tick(reader.own.bundle.job)
+    link = reader.links[key]
+    newest_ms = newest_tick(table, key, link.timeline)
     if newest_ms is None:
-        return [*awaited]
+        return list(awaited)
+    if not awaited:
+        return [newest_ms]
+    _project, name = key
+    sees_failures = not link.strict or name in jobs_read_by_tick(reader.own.bundle.job)
 
-    def counts(at_ms: int) -> bool:
-        state = state_of(table, *key, at_ms)
-        if state is not TickState.SUCCESS:
-            return state in ENDED_AS and (sees_ends or at_ms > newest_ms)
-        began = _began(table, reader, {key: changed_at(table, key, (at_ms,)) + 1})
-        return at_ms != awaited[-1] or not _outdating(table, reader, tick_ms, began)
+    def is_replaced(build_tick_ms: int) -> bool:
+        """Return whether the reader gets the build's newest success instead of this awaited tick."""
+        state = state_of(table, *key, build_tick_ms)
+        if state is TickState.SUCCESS:
+            is_last = build_tick_ms == awaited[-1]
+            return is_last and _is_value_outdated(table, reader, tick_ms, key, build_tick_ms)
+        if state not in ENDED_AS:  # it has no finished run
+            return True
+        return build_tick_ms <= newest_ms and not sees_failures
 
-    return sorted({at_ms if counts(at_ms) else newest_ms for at_ms in awaited}) or [newest_ms]
+    return sorted({newest_ms if is_replaced(at_ms) else at_ms for at_ms in awaited})
 
 
 def check_stands_in(reader: Reader, key: JobKey) -> None:
-    """Raise ValueError if the value of a build is made of one day's value, so that no tick can stand for another."""
-    carried = {key}
-    for one, build in reader.upwards:
-        if one in carried:
-            if doubt := doubt_of_build(build):
-                raise ValueError(f"the value of another tick cannot be used, because {doubt}")
-            carried.update(build.valued)
+    """Raise ValueError unless the value of one tick of the build `key` can replace that of another tick.
+
+    It cannot if the build makes its value from that of a daily job, directly or through other builds. The value of
+    6 March then lacks the rows of 5 March.
+    """
+    contributors = {key}  # the jobs whose values go into the value of the build
+    for build_key, build in reader.upwards:
+        if build_key not in contributors:
+            continue
+        if doubt := doubt_of_build(build):
+            raise ValueError(f"the value of another tick cannot be used, because {doubt}")
+        contributors.update(build.valued)
 
 
 def _record(table: Table, key: JobKey) -> TickRecord:
+    """Return the tick record of a job, or an empty one."""
     return table.rows.records.get("/".join(key), _NO_RECORD)
 
 
-def _began(
+def _is_value_outdated(table: Table, reader: Reader, tick_ms: int, key: JobKey, build_tick_ms: int) -> bool:
+    """Return whether the sources of the reader's tick have changed since a successful tick of the build `key` began."""
+    end_index = changed_at(table, key, (build_tick_ms,))
+    starts = _starts_of_builds(table, reader, {key: end_index + 1})
+    return bool(_changed_since_builds(table, reader, tick_ms, starts))
+
+
+def _starts_of_builds(
     table: Table, reader: Reader, read_at: dict[JobKey, int], rebuilt: Container[JobKey] = ()
 ) -> dict[JobKey, int]:
-    """Return for each build the log index at which the run began whose data is read. read_at: of the first ones."""
-    began: dict[JobKey, int] = {}
+    """Return for each build above a reader the log index at which the run began whose data the reader gets.
+
+    Take `staging -> marts -> report`, and a report that began at index 90. It has read the last run of marts that
+    ended before 90. If that began at 70, it has read the last run of staging that ended before 70.
+
+    Args:
+        read_at: the index at which the reader reads each direct dependency, or FOR_EVER for a run in the future.
+            This function adds the jobs behind the builds.
+        rebuilt: the builds that will run again before such a future run. Their start is FOR_EVER too.
+    """
+    starts: dict[JobKey, int] = {}
     for key, build in reader.upwards:
-        if (index := read_at.get(key)) is None:
+        read_index = read_at.get(key)
+        if read_index is None:
             continue
-        began[key] = index if index == FOR_EVER and key in rebuilt else _last_start(_record(table, key), index)
-        read_at |= {above: min(began[key], read_at.get(above, FOR_EVER)) for above in build.links}
-    return began
+        if read_index == FOR_EVER and key in rebuilt:
+            starts[key] = FOR_EVER
+        else:
+            starts[key] = _last_start(_record(table, key), read_index)
+        _note_reads(read_at, build, starts[key])
+    return starts
+
+
+def _note_reads(read_at: dict[JobKey, int], build: Reader, index: int) -> None:
+    """Note in `read_at` that a build has read its dependencies at a log index. The earliest read of a job counts."""
+    for key in build.links:
+        read_at[key] = min(index, read_at.get(key, FOR_EVER))
 
 
 def _last_start(record: TickRecord, index: int) -> int:
-    """Return when the last success of a build began that ended before a log index. A full list may have dropped it."""
-    unknown = index if len(record.builds) == BUILDS_MAX else 0
-    return next((start for start, end in reversed(record.builds) if end < index), unknown)
+    """Return the log index at which a build began its last successful run that ended before `index`, or 0 if none did.
+
+    The record keeps only the newest runs. If it may have dropped that run, the build counts as up to date at `index`.
+    """
+    for start_index, end_index in reversed(record.builds):
+        if end_index < index:
+            return start_index
+    may_have_dropped = len(record.builds) == BUILDS_MAX
+    return index if may_have_dropped else 0
 
 
-def _outdating(
-    table: Table, reader: Reader, tick_ms: int, began: dict[JobKey, int], written: Container[JobKey] = ()
+def _changed_since_builds(
+    table: Table, reader: Reader, tick_ms: int, starts: dict[JobKey, int], written: Container[JobKey] = ()
 ) -> list[JobKey]:
-    """Return the jobs that have changed after the builds below them began, and the builds with a later revision."""
+    """Return the jobs because of which the builds above a tick have outdated data for it.
+
+    Args:
+        starts: the log index at which each build began, or FOR_EVER if it will run again first.
+        written: the jobs in which a plan is about to change a tick that this tick reads.
+    """
     read_at: dict[JobKey, int] = {}
-    for key, index in began.items():
-        read_at |= {above: min(index, read_at.get(above, FOR_EVER)) for above in reader.builds[key].links}
-    jobs = {key for key, index in read_at.items() if table.changed.get(key, 0) > index}
-    behind = sources(reader, tick_ms, TICKS_MAX, jobs) if jobs else ()
-    return [
-        *(key for key, index in read_at.items() if key in written and index < FOR_EVER),
-        *(read.job for read in behind if _has_changed(table, reader, read, read_at[read.job])),
-        *(key for key, index in began.items() if _is_revised(_record(table, key), index, reader, tick_ms)),
-    ]
+    for key, index in starts.items():
+        _note_reads(read_at, reader.builds[key], index)
+
+    # Sources that are about to change, while their build does not run again.
+    found = [key for key, index in read_at.items() if key in written and index < FOR_EVER]
+
+    # Sources that have changed since their build began.
+    candidates = {key for key, index in read_at.items() if table.changed.get(key, 0) > index}
+    if candidates:
+        source_reads = sources(reader, tick_ms, TICKS_MAX, candidates)
+        found += [read.job for read in source_reads if _has_changed(table, reader, read, read_at[read.job])]
+
+    # Builds whose own code has a new revision.
+    for key, index in starts.items():
+        if _is_revised(_record(table, key), index, reader, tick_ms):
+            found.append(key)
+    return found
 
 
 def _has_changed(table: Table, reader: Reader, read: Read, index: int) -> bool:
+    """Return whether an upstream tick that the reader has read got other data after a log index."""
     if reader.reads_all_earlier:
         return has_changed_up_to(table, read.job, read.until_ms, index)
     return changed_at(table, read.job, read.ticks) > index
 
 
-def _is_revised(build: TickRecord, index: int, reader: Reader, tick_ms: int) -> bool:
-    return index < build.revised_index and tick_ms > kept_through_ms(reader.own.timeline, build.revisions[-1].since)
+def _is_revised(build: TickRecord, start_index: int, reader: Reader, tick_ms: int) -> bool:
+    """Return whether a build got a new `revision` after its run began, and that revision concerns the reader's tick.
+
+    With `revision_since: 2026-03-05`, it concerns the ticks from 5 March on.
+    """
+    if start_index >= build.revised_index:
+        return False
+    since = build.revisions[-1].since
+    return tick_ms > kept_through_ms(reader.own.timeline, since)

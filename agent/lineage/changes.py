@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from itertools import takewhile
+from collections.abc import Iterator
 from typing import Final
 
 from agent.runtable.indexes.dependencies import JobKey
@@ -15,54 +14,83 @@ from agent.runtable.ticks.tick_data import changed_at
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, counting_run
 
-PARTLY_WRITTEN: Final = (
-    ENDED_AS.keys() - WROTE - {TickState.SKIPPED, TickState.INPUT_SKIPPED}
-)  # items may have succeeded
+_SKIPPED: Final = frozenset({TickState.SKIPPED, TickState.INPUT_SKIPPED})
 _CHANGED: Final = WROTE | {TickState.MARKED_FAILED}
+
+PARTLY_WRITTEN: Final = ENDED_AS.keys() - WROTE - _SKIPPED
+"""The states of a tick whose task has not succeeded as a whole, although some of its items or steps may have."""
 
 
 def has_data(table: Table, job: JobKey, tick_ms: int, state: TickState) -> bool:
-    """Return whether a tick in a state can become stale: its task, or one of its items, has done its work."""
+    """Return whether a tick in this state has written data. A failed tick has if a part of its work has succeeded."""
     if state not in PARTLY_WRITTEN:
         return state in WROTE
-    _run_id, row = counting_run(table, *job, tick_ms) or ("", None)
-    return isinstance(row, FinishedRow) and row.has_read
+    row = finished_run(table, job, tick_ms)
+    return row is not None and row.has_read
+
+
+def finished_run(table: Table, job: JobKey, tick_ms: int) -> FinishedRow | None:
+    """Return the run that gives a tick its state, or None if that run is unfinished or the table knows none."""
+    found = counting_run(table, *job, tick_ms)
+    if found is None:
+        return None
+    _run_id, row = found
+    return row if isinstance(row, FinishedRow) else None
 
 
 def can_be_stale(table: Table, key: str, state: TickState) -> bool:
-    """Return whether a tick with data can become stale. A success of another scheduler would stay so for ever.
+    """Return whether a tick with data of the job `key` becomes stale when its inputs change.
 
-    A failed run of this cluster can, whoever has its job now. A repair would keep its outdated work otherwise.
-    No tick of a job with state can, because no repair repeats it.
+    It does not if no repair would ever repeat it, because it would then stay stale for ever.
     """
-    row = table.rows.schedules.get(key)
-    elsewhere = row is not None and row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER
-    is_final = elsewhere and state is TickState.SUCCESS
-    return row is not None and not (is_final or row.terms.has_state)
+    schedule = table.rows.schedules.get(key)
+    if schedule is None:
+        return False
+    if schedule.terms.has_state:  # its cursor has moved on
+        return False
+    has_other_scheduler = schedule.off is not None and schedule.off.reason is OffReason.NOT_TAKEN_OVER
+    if has_other_scheduler:
+        # A run that failed on this cluster can still be repaired here, and must not keep its outdated work then.
+        return state is not TickState.SUCCESS
+    return True
 
 
 def has_changed_up_to(table: Table, job: JobKey, until_ms: int, index: int) -> bool:
-    """Return whether any tick up to a time has changed after a log index.
+    """Return whether any tick of a job up to `until_ms` got other data after a log index.
 
-    Cost: proportional to the job's known runs, or to all runs that have ended since, whichever is less.
+    It searches the job's known ticks, or the runs that have ended since the index, whichever are fewer.
     """
-    ticks: Iterable[int] = (known := table.past.within(job, NEVER, until_ms))
-    if len(known) > table.rows.index - index:
-        since = takewhile(lambda row: row.index > index, reversed(table.rows.finished.values()))
-        ticks = (row.scheduled_at_ms for row in since if (row.project, row.job) == job)
-    return changed_at(table, job, (tick_ms for tick_ms in ticks if tick_ms <= until_ms)) > index
+    known_ticks = table.past.within(job, NEVER, until_ms)
+    entries_since = table.rows.index - index
+    if len(known_ticks) <= entries_since:
+        return changed_at(table, job, known_ticks) > index
+    recent_ticks = (tick_ms for tick_ms in _ticks_ended_since(table, job, index) if tick_ms <= until_ms)
+    return changed_at(table, job, recent_ticks) > index
+
+
+def _ticks_ended_since(table: Table, job: JobKey, index: int) -> Iterator[int]:
+    """Yield the scheduled times of a job's runs that have ended after a log index, the last end first."""
+    for row in reversed(table.rows.finished.values()):
+        if row.index <= index:
+            return
+        if (row.project, row.job) == job:
+            yield row.scheduled_at_ms
 
 
 def may_have_forgotten(table: Table, index: int, *, stale: bool) -> bool:
-    """Return whether the table can have forgotten that an input has changed after the work of a tick began.
+    """Return whether an input of a tick may have changed in a run that the table has dropped since.
+
+    The table keeps finished runs only for a while, and the time of a change is stored with its run.
 
     Args:
-        index: the log index at which the work began.
-        stale: the tick is stale. Only that remains of an ordinary run which ended between two runs of the tick.
+        index: the log index at which the tick's work began.
+        stale: whether the tick is stale. That can be the only trace of such a dropped run.
     """
     return stale or index < table.rows.forgotten_index
 
 
 def is_undated(table: Table, job: JobKey, tick_ms: int) -> bool:
-    """Return whether the table has forgotten the run that last changed the data of a tick."""
-    return state_of(table, *job, tick_ms) in _CHANGED and not changed_at(table, job, (tick_ms,))
+    """Return whether the data of a tick has changed at an unknown time, because the table has dropped that run."""
+    if state_of(table, *job, tick_ms) not in _CHANGED:
+        return False
+    return changed_at(table, job, (tick_ms,)) == 0

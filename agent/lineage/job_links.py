@@ -13,81 +13,105 @@ from agent.runtable.ticks import job_names
 
 
 def meant(table: Table, key: JobKey, named: JobKey, at_ms: int | None = None) -> JobKey:
-    """Return the job that a dependency means. A former name that would close a circle means no other job.
+    """Return the job that a dependency refers to, after renames.
+
+    If `orders` was renamed to `sales`, a dependency on `orders` refers to `sales`. But if `sales` itself depends on the
+    dependent job, that would form a cycle, and the name `orders` stays.
 
     Args:
         key: the job that has the dependency.
-        named: the job as the dependency names it.
-        at_ms: when the job was read, if that was not now.
+        named: the upstream job, as the dependency names it.
+        at_ms: the time at which that name was read, or None for now.
     """
-    then = named if at_ms is None else _key(job_names.known_as(table, "/".join(named), at_ms))
-    now = _present(table, then)
-    if now == then:
-        return now
+    if at_ms is not None:
+        named = job_of(job_names.known_as(table, "/".join(named), at_ms))
+    renamed = _present_name(table, named)
+    if renamed == named:
+        return named
 
-    def edges(job: JobKey) -> list[JobKey]:
-        return [_present(table, upstream) for upstream in table.graph.upstreams(job)]
+    def present_upstreams(job: JobKey) -> list[JobKey]:
+        return [_present_name(table, upstream) for upstream in table.graph.upstreams(job)]
 
-    return then if key in reached(edges, now, sys.maxsize) else now
+    forms_cycle = key in reached(present_upstreams, renamed, sys.maxsize)
+    return named if forms_cycle else renamed
 
 
 def upstreams(table: Table, key: JobKey) -> list[JobKey]:
-    """Return the jobs on which a job depends, applied or not, each once."""
-    return list(dict.fromkeys(meant(table, key, named) for named in table.graph.upstreams(key)))
+    """Return the jobs on which a job depends directly, each once and by its present name. Some may not be applied."""
+    found = [meant(table, key, named) for named in table.graph.upstreams(key)]
+    return list(dict.fromkeys(found))
 
 
 def downstreams(table: Table, key: JobKey) -> list[JobKey]:
-    """Return the jobs that depend on a job, each once."""
-    found = dict.fromkeys(table.graph.downstreams(key))
-    for former in table.rows.records.get("/".join(key), TickRecord()).names:
-        named = (key[0], former.name)
-        found.update(dict.fromkeys(job for job in table.graph.downstreams(named) if meant(table, job, named) == key))
-    return list(found)
+    """Return the jobs that depend directly on a job, by its present name or a former one. Each appears once."""
+    project, _name = key
+    found = list(table.graph.downstreams(key))
+    record = table.rows.records.get("/".join(key), TickRecord())
+    for former in record.names:
+        former_key = (project, former.name)
+        dependents = table.graph.downstreams(former_key)
+        # Another job may have taken the former name since.
+        found += [job for job in dependents if meant(table, job, former_key) == key]
+    return list(dict.fromkeys(found))
 
 
 def knows_builds(table: Table) -> bool:
-    """Return whether all agents have the rules for builds."""
+    """Return whether all agents run a release that tracks what jobs read through builds."""
     return table.rows.level >= levels.BUILDS
 
 
 def may_be_build(table: Table, key: JobKey) -> bool:
-    """Return whether a job is a build, at least for readers with a window."""
-    row = table.rows.schedules.get("/".join(key))
-    return row is not None and row.terms.can_build and row.terms.scheduled and knows_builds(table)
+    """Return whether some readers treat a job as a build: a scheduled job that replaces all its data in each run.
+
+    A job with `needs_ticks: latest` is a build for all readers. A function without a window is one only for some.
+    """
+    schedule = table.rows.schedules.get("/".join(key))
+    if schedule is None or not schedule.terms.scheduled:
+        return False
+    return schedule.terms.can_build and knows_builds(table)
 
 
 def is_written_build(table: Table, key: JobKey) -> bool:
-    """Return whether a job is a build because its user has written `needs_ticks: latest`."""
-    return may_be_build(table, key) and table.rows.schedules["/".join(key)].terms.supersedes
+    """Return whether a job is a build for all readers, because its user has written `needs_ticks: latest`."""
+    if not may_be_build(table, key):
+        return False
+    return table.rows.schedules["/".join(key)].terms.supersedes
 
 
 def across_builds(table: Table, key: JobKey, edges: Callable[[Table, JobKey], list[JobKey]]) -> list[JobKey]:
-    """Return the `upstreams` or `downstreams` of a job, and those of each among them that may be a build."""
+    """Return the neighbours of a job in one direction, and the jobs beyond each neighbour that may be a build.
+
+    `edges` is `upstreams` or `downstreams`. Downstream of the load in `load -> build -> report -> mail`, the result is
+    the build and the report.
+    """
     found = edges(table, key)
     seen = {key, *found}
     for job in found:  # grows in the loop
         if may_be_build(table, job):
-            new = [other for other in edges(table, job) if other not in seen]
-            seen.update(new)
-            found += new
+            beyond = [other for other in edges(table, job) if other not in seen]
+            seen.update(beyond)
+            found += beyond
     return found
 
 
-def _present(table: Table, key: JobKey) -> JobKey:
-    return _key(job_names.meant(table, "/".join(key)))
+def written_by(table: Table, key: JobKey) -> tuple[str, ...]:
+    """Return the names of the tables that a job writes, as the job spells them, except those of another namespace."""
+    project, name = key
+    job = table.rows.jobs.get(project, {}).get(name)
+    declared = table.rows.resources.get(project, {}).get(name)
+    if job is None or declared is None:
+        return ()
+    granted = table.claims.granted(project, job.namespace, declared)
+    destinations = dict.fromkeys((*granted.destinations, granted.destination))
+    return tuple(filter(None, destinations))
 
 
-def _key(text: str) -> JobKey:
-    project, _, job = text.partition("/")
+def job_of(key: str) -> JobKey:
+    """Split `project/job` into the project and the name of the job."""
+    project, _, job = key.partition("/")
     return project, job
 
 
-def written_by(table: Table, key: JobKey) -> tuple[str, ...]:
-    """Return the tables of which a job counts as a writer, in its own spelling."""
-    project, name = key
-    job = table.rows.jobs.get(project, {}).get(name)
-    row = table.rows.resources.get(project, {}).get(name)
-    if job is None or row is None:
-        return ()
-    row = table.claims.granted(project, job.namespace, row)
-    return tuple(filter(None, dict.fromkeys((*row.destinations, row.destination))))
+def _present_name(table: Table, key: JobKey) -> JobKey:
+    """Return the job that has this name, or that had it before a rename."""
+    return job_of(job_names.meant(table, "/".join(key)))

@@ -20,76 +20,112 @@ WindowsOf = Callable[[JobKey], Awaitable[DataWindows | None]]
 
 
 class Readers:
-    """Reads each job at its first use, so make one for each task. Its methods raise what `windows_of` does."""
+    """A factory of `Reader` objects. Its methods raise what `windows_of` raises.
+
+    It caches each job at its first use and misses later applies, so make a new one for each request or pass.
+    """
 
     def __init__(self, table: Table, windows_of: WindowsOf) -> None:
         self._table = table
         self._windows_of = windows_of
         self._windows: dict[JobKey, DataWindows | None] = {}
-        self._direct: dict[JobKey, Reader] = {}
+        self._without_builds: dict[JobKey, Reader] = {}
 
     async def of_job(self, key: JobKey) -> Reader | None:
-        """Return a job as it is applied, or None."""
-        reader = await self._of_applied(key)
-        return reader and await self._with_builds(reader)
+        """Return an applied job with its dependencies and the builds above it, or None if it is not applied."""
+        reader = await self._applied_with_links(key)
+        if reader is None:
+            return None
+        return await self._with_builds(reader)
 
     async def of_bundle(self, bundle: Bundle, keys: Mapping[str, JobKey]) -> Reader:
-        """Return the job of a bundle. keys: the dependencies that count, as `upstream_keys` gives them."""
-        return await self._with_builds(await self._with_links(DataWindows.of(bundle), bundle, keys))
+        """Return the job of a run's bundle with its dependencies and the builds above it.
 
-    async def _read(self, key: JobKey) -> DataWindows | None:
+        Only the dependencies in `keys` count, which has the form that `upstream_keys` returns.
+        """
+        reader = await self._with_links(DataWindows.of(bundle), bundle, keys)
+        return await self._with_builds(reader)
+
+    async def _cached_windows(self, key: JobKey) -> DataWindows | None:
+        """Return the ticks and windows of a job, or None if it is not applied."""
         if key not in self._windows:
             self._windows[key] = await self._windows_of(key)
         return self._windows[key]
 
-    async def _of_applied(self, key: JobKey) -> Reader | None:
-        if key not in self._direct and (own := await self._read(key)) is not None:
-            bundle = replace(own.bundle, upstreams=tuple(map("/".join, self._table.graph.inferred(key))))
-            self._direct[key] = await self._with_links(own, bundle, upstream_keys(self._table, bundle))
-        return self._direct.get(key)
+    async def _applied_with_links(self, key: JobKey) -> Reader | None:
+        """Return an applied job with its direct dependencies, also those inferred from tables. None if not applied."""
+        if key in self._without_builds:
+            return self._without_builds[key]
+        own = await self._cached_windows(key)
+        if own is None:
+            return None
+        inferred = tuple(map("/".join, self._table.graph.inferred(key)))
+        bundle = replace(own.bundle, upstreams=inferred)
+        reader = await self._with_links(own, bundle, upstream_keys(self._table, bundle))
+        self._without_builds[key] = reader
+        return reader
 
     async def _with_links(self, own: DataWindows, bundle: Bundle, keys: Mapping[str, JobKey]) -> Reader:
+        """Return a job with a link for each of the bundle's dependencies that `keys` names. It has no builds yet."""
         links = {}
         for dependency in bundle.dependencies:
-            if (key := keys.get(dependency.job)) is not None:
-                windows = await self._read(key)
-                timeline = Timeline() if windows is None else windows.timeline
-                links[key] = Link(timeline, windows, dependency.trigger_rule in STRICT)
+            key = keys.get(dependency.job)
+            if key is None:
+                continue
+            windows = await self._cached_windows(key)
+            timeline = Timeline() if windows is None else windows.timeline
+            links[key] = Link(timeline, windows, strict=dependency.trigger_rule in STRICT)
         return Reader(own, links, all_rules=job_links.knows_builds(self._table))
 
     async def _with_builds(self, reader: Reader) -> Reader:
-        builds = dict[JobKey, Reader]()
-        line = [reader]
-        for below in line:  # grows in the loop
-            for key in below.links:
-                if key not in builds and self._is_build(key, below, reader) and (build := await self._of_applied(key)):
+        """Return a reader with its `builds`: those among its dependencies, those among theirs, and so on."""
+        builds: dict[JobKey, Reader] = {}
+        queue = [reader]
+        for dependent in queue:  # grows in the loop
+            for key in dependent.links:
+                if key in builds or not self._is_build(key, dependent, reader):
+                    continue
+                build = await self._applied_with_links(key)
+                if build is not None:
                     builds[key] = build
-                    line.append(build)
+                    queue.append(build)
         return replace(reader, builds=builds) if builds else reader
 
-    def _is_build(self, key: JobKey, below: Reader, reader: Reader) -> bool:
-        """Return whether a job is a build for a reader. below: the job on the way that depends on it."""
+    def _is_build(self, key: JobKey, dependent: Reader, reader: Reader) -> bool:
+        """Return whether a reader treats the job `key` as a build, whose newest run has all data.
+
+        `dependent` depends directly on that job. It is the reader itself, or a build between the two.
+        """
         if not job_links.may_be_build(self._table, key):
             return False
-        return job_links.is_written_build(self._table, key) or takes_whole(reader.own, below.own, key[1])
+        if job_links.is_written_build(self._table, key):
+            return True
+        _project, function = key
+        return takes_whole(reader.own, dependent.own, function)
 
 
 def upstream_keys(table: Table, bundle: Bundle, read_ms: int | None = None) -> dict[str, JobKey]:
-    """Return the jobs that a job depends on, by the names in its dependencies.
+    """Map each job name in a bundle's dependencies to the job that it refers to now, after renames.
 
-    read_ms: when the bundle was made, if that was not now.
+    `read_ms` is the time at which the bundle was made, or None for now.
     """
-    own = (bundle.project, bundle.job.name)
-    named = (dependency for dependency in bundle.dependencies if dependency.job)
-    return {each.job: job_links.meant(table, own, job_key(bundle.project, each), read_ms) for each in named}
+    own_key = (bundle.project, bundle.job.name)
+    found = {}
+    for dependency in bundle.dependencies:
+        if dependency.job:  # an HTTP dependency names no job
+            named = job_key(bundle.project, dependency)
+            found[dependency.job] = job_links.meant(table, own_key, named, read_ms)
+    return found
 
 
 def job_key(project: str, dependency: DependencySpec) -> JobKey:
-    """Return the key of the job that a dependency names. project: the project of the dependent job.
+    """Return the job that a dependency names as `job` or `project/job`. `project` is that of the dependent job.
 
-    In the project of a test, the name of the tested project stands for the project of the test.
+    A test runs in a copy of its project. There, `shop/orders` refers to the job in the copy of `shop`.
     """
-    named, slash, name = dependency.job.partition("/")
-    if slash and named == tested_project(project):
+    if "/" not in dependency.job:
+        return project, dependency.job
+    named_project, name = job_links.job_of(dependency.job)
+    if named_project == tested_project(project):
         return project, name
-    return (named, name) if slash else (project, named)
+    return named_project, name

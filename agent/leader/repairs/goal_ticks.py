@@ -1,4 +1,7 @@
-"""What a tick of a repair's goal needs, once the work above it has ended (docs/design/repairs.md)."""
+"""Whether a planned tick of a repair gets a run, once the work above it has ended (docs/design/repairs.md).
+
+A repair is stored as replays, and `position` is the place of a job in the plan of one of them.
+"""
 
 from __future__ import annotations
 
@@ -40,9 +43,16 @@ class TickInputs(NamedTuple):
     reader: Reader
 
     def ticks(self) -> Iterator[tuple[str, str, int]]:
-        """Yield the ticks whose staleness it takes over, the latest of each job first. Those of builds do not count."""
-        of_data = (read for read in self.reads if read.job not in self.reader.builds)
-        return ((*read.job, tick_ms) for read in of_data for tick_ms in reversed(read.ticks))
+        """Yield the upstream ticks whose staleness would pass on to this tick, as (project, job, tick), newest first.
+
+        Builds are left out, because a build can be stale for the sake of another day.
+        """
+        for read in self.reads:
+            if read.job in self.reader.builds:
+                continue
+            project, job = read.job
+            for tick_ms in reversed(read.ticks):
+                yield project, job, tick_ms
 
 
 InputsAt = Callable[[int], Awaitable[TickInputs]]
@@ -55,10 +65,10 @@ class TickSource(Protocol):
         """Return the jobs on which a job depends."""
 
     async def inputs_of(self, job: ReplayJob, *, backfill: bool) -> InputsAt:
-        """Return the inputs of a job's ticks. They are valid until a job is applied, renamed or deleted."""
+        """Return a function that gives the inputs of each tick of a job. It is valid until any job changes."""
 
     async def inheritance(self, job: ReplayJob, tick_ms: int, above: TickInputs) -> Inheritance:
-        """Return what the run of a tick takes from the earlier one."""
+        """Return the successful work that a new run of a tick keeps from its last run, instead of repeating it."""
 
 
 class NoStart(Enum):
@@ -71,43 +81,77 @@ class NoStart(Enum):
 async def judge(
     table: Table, replay: Replay, position: int, tick_ms: int, above: TickInputs, source: TickSource
 ) -> StartRepairTick | NoStart:
-    """Return the command that starts a tick, without its time, or why it does not start."""
-    job = replay.plan.jobs[position]
-    terms = terms_of(replay)
-    tick = job.project, job.job, tick_ms
-    is_fresh = state_of(table, *tick) is TickState.SUCCESS and not is_stale(table, *tick)
-    is_done = is_fresh and not _runs_if_fresh(table, replay, position, source)
-    if is_done or not is_wanted(table, replay, position, tick_ms):
+    """Return the command that starts a planned tick of a repair, or the reason why the tick gets no run now.
+
+    `above` has the inputs of the tick. The caller sets the time of the command.
+    """
+    if not _needs_run(table, replay, position, tick_ms, source):
         return NoStart.NOTHING_TO_DO
-    if is_overtaken(table, replay, position, tick_ms):
-        return NoStart.NOTHING_TO_DO if position in terms.latest else NoStart.BLOCKED
-    if may_be_forgotten(table, replay, position, tick_ms):
+    if is_overtaken(table, replay, position, tick_ms):  # it would overwrite the data of a later tick
+        needs_only_latest = position in terms_of(replay).latest
+        return NoStart.NOTHING_TO_DO if needs_only_latest else NoStart.BLOCKED
+    if may_be_forgotten(table, replay, position, tick_ms):  # it may have had its run already
         return NoStart.BLOCKED
-    before_ms = previous_ms(table, *tick)
-    if not _are_met(table, above.needs) or lacks_build(table, above.reader, tick_ms):
+
+    job = replay.plan.jobs[position]
+    before_ms = previous_ms(table, job.project, job.job, tick_ms)
+    if _lacks_input(table, job, tick_ms, before_ms, above):
         return NoStart.BLOCKED
-    if codec.run_of(job).depends_on_past and missing_past(table, *tick, before_ms) is not None:
+
+    terms = terms_of(replay)
+    if terms.stale and _has_stale_input(table, job, before_ms, above):
+        plan_accepts_that = (position, tick_ms) in terms.ends_stale
+        if not plan_accepts_that:
+            return NoStart.BLOCKED  # it would be stale again at once
+
+    inheritance = await source.inheritance(job, tick_ms, above)
+    if inheritance.task_again and not may_repeat(replay, position):
         return NoStart.BLOCKED
-    inputs = (*above.ticks(), *awaited(past.as_input(table, job.project, job.job, before_ms)))
-    if terms.stale and any(is_stale(table, *each) for each in inputs) and (position, tick_ms) not in terms.ends_stale:
-        return NoStart.BLOCKED  # it would have to run again
-    earlier = await source.inheritance(job, tick_ms, above)
-    if earlier.task_again and not may_repeat(replay, position):
-        return NoStart.BLOCKED
-    return StartRepairTick(0, replay.id, position, replay.round, tick_ms, above.gates, before_ms, earlier)
+    return StartRepairTick(0, replay.id, position, replay.round, tick_ms, above.gates, before_ms, inheritance)
+
+
+def _needs_run(table: Table, replay: Replay, position: int, tick_ms: int, source: TickSource) -> bool:
+    """Return whether a planned tick still needs a run. Since the plan, it may have succeeded or been dismissed."""
+    job = replay.plan.jobs[position]
+    tick = (job.project, job.job, tick_ms)
+    is_fresh = state_of(table, *tick) is TickState.SUCCESS and not is_stale(table, *tick)
+    if is_fresh and not _runs_if_fresh(table, replay, position, source):
+        return False
+    return is_wanted(table, replay, position, tick_ms)
 
 
 def _runs_if_fresh(table: Table, replay: Replay, position: int, source: TickSource) -> bool:
-    """Return whether a backfill runs a fresh tick: by request, or as the latest of a job whose input has changed."""
-    job = replay.plan.jobs[position]
+    """Return whether a job's planned ticks run although they have succeeded and are not stale.
+
+    Only a backfill does that: with `--again`, or for a job that needs only its latest tick and has got new input.
+    """
     terms = terms_of(replay)
-    if terms.backfill is None or terms.backfill.again:
-        return terms.backfill is not None
-    changes = (table.changed.get(key, 0) for key in source.upstreams((job.project, job.job)))
-    return position in terms.latest and max(changes, default=0) > terms.seen_index
+    if terms.backfill is None:
+        return False
+    if terms.backfill.again:
+        return True
+    if position not in terms.latest:
+        return False
+    job = replay.plan.jobs[position]
+    upstreams = source.upstreams((job.project, job.job))
+    return any(table.changed.get(key, 0) > terms.seen_index for key in upstreams)
 
 
-def _are_met(table: Table, gates: Sequence[GatePlan]) -> bool:
-    """Return whether the awaited ticks would let a run begin, or skip it."""
-    decisions = (decide(gate.rule, awaited_tick_states(table, gate)) for gate in gates)
-    return all(decision in {Decision.RUN, Decision.SKIPPED} for decision in decisions)
+def _lacks_input(table: Table, job: ReplayJob, tick_ms: int, before_ms: int | None, above: TickInputs) -> bool:
+    """Return whether a tick lacks an upstream tick, an up-to-date build, or its own previous tick `before_ms`."""
+    for gate in above.needs:
+        decision = decide(gate.rule, awaited_tick_states(table, gate))
+        if decision not in {Decision.RUN, Decision.SKIPPED}:
+            return True
+    if lacks_build(table, above.reader, tick_ms):
+        return True
+    if codec.run_of(job).depends_on_past:
+        return missing_past(table, job.project, job.job, tick_ms, before_ms) is not None
+    return False
+
+
+def _has_stale_input(table: Table, job: ReplayJob, before_ms: int | None, above: TickInputs) -> bool:
+    """Return whether a tick would read a stale tick: upstream, or with `depends_on_past` its own at `before_ms`."""
+    own_past = past.as_input(table, job.project, job.job, before_ms)
+    inputs = (*above.ticks(), *awaited(own_past))
+    return any(is_stale(table, *tick) for tick in inputs)

@@ -1,4 +1,8 @@
-"""How far a producer of large values runs ahead of the jobs below it in a repair (docs/design/values.md)."""
+"""How far a producer of large values may run ahead of its readers in a repair (docs/design/values.md).
+
+Without a limit, a backfill of a year would first run all 365 loads. Their values would fill the disk, and be deleted
+before the job below has read them.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,12 @@ from agent.util.value_file import Held
 
 
 class Stock(NamedTuple):
-    """The large values on the leader's disk. sizes: of the largest value of each job that has returned one."""
+    """The large values on the leader's disk.
+
+    Attributes:
+        sizes: the bytes of the largest value of each job that has returned one.
+        bytes_max: the space for all values.
+    """
 
     values: Sequence[Held] = ()
     sizes: Mapping[JobKey, int] = {}
@@ -22,7 +31,12 @@ class Stock(NamedTuple):
 
 
 class _Reader(NamedTuple):
-    """A job below a producer. next_ms: its first tick to start. awaited: by its oldest unfinished tick."""
+    """The progress of a job that reads a producer's values.
+
+    Attributes:
+        next_ms: the next tick that it will start.
+        awaited: the producer's ticks that its oldest unfinished tick needs, in order.
+    """
 
     job: JobKey
     next_ms: int
@@ -30,51 +44,89 @@ class _Reader(NamedTuple):
 
 
 class Headway:
-    """How far the jobs of repairs have come, as one pass has found it. The next pass renews its `stock`."""
+    """How far the readers of large values have come in one pass. The next pass renews `stock`, and then asks it."""
 
     def __init__(self, stock: Stock) -> None:
         self.stock = stock
         self._sizes = dict(stock.sizes)
-        self._below: dict[tuple[str, JobKey], list[_Reader]] = {}
-        self._unread_bytes: dict[str, int] = {}
+        self._readers: dict[tuple[str, JobKey], list[_Reader]] = {}  # by repair and producer
+        self._unread_cache: dict[str, int] = {}  # by repair
 
     def has_values(self, job: JobKey) -> bool:
         """Return whether a job has returned large values, or is assumed to."""
         return job in self._sizes
 
     def note(self, replay: Replay, position: int, next_ms: int, gates: Sequence[GatePlan]) -> None:
-        """Note the next tick of a job, and the gates of its oldest unfinished one.
+        """Record how far a job of a repair has come in reading the large values of its upstream jobs.
 
-        Until one of its runs has ended, its values are assumed to be as large as its inputs.
+        Args:
+            replay, position: the job, by its place in a replay of the repair.
+            next_ms: the next tick that it will start.
+            gates: what its oldest unfinished tick waits for.
         """
-        job = replay.plan.jobs[position].project, replay.plan.jobs[position].job
-        for gate in (gate for gate in gates if self.has_values((gate.project, gate.job))):
-            reader = _Reader(job, next_ms, gate.ticks_ms or (next_ms,))
-            self._below.setdefault((replay.parts[0], (gate.project, gate.job)), []).append(reader)
-            if not replay.progress[position].counts:
-                self._sizes.setdefault(job, self._sizes[gate.project, gate.job])
+        planned = replay.plan.jobs[position]
+        job = (planned.project, planned.job)
+        repair_id = replay.parts[0]
+        has_finished_run = bool(replay.progress[position].counts)
+        for gate in gates:
+            producer = (gate.project, gate.job)
+            if not self.has_values(producer):
+                continue
+            reader = _Reader(job, next_ms, awaited=gate.ticks_ms or (next_ms,))
+            self._readers.setdefault((repair_id, producer), []).append(reader)
+            if not has_finished_run:  # assume that its own values are as large as its input
+                self._sizes.setdefault(job, self._sizes[producer])
 
     def holds(self, replay: Replay, job: JobKey, ticks: Sequence[int], tick_ms: int, active: Counter[JobKey]) -> bool:
-        """Return whether a tick waits for the jobs below it. ticks: of its job, in order. active: the runs by job."""
+        """Return whether the next tick of a producer must wait until its readers have caught up.
+
+        It waits once it is `parallel` ticks ahead of a reader. If space is short, it runs only the ticks that its
+        readers need now, one at a time.
+
+        Args:
+            replay: the part of the repair that has the tick.
+            job: the producer.
+            ticks: all its ticks in the repairs, in order.
+            tick_ms: the tick that could start.
+            active: the number of unfinished runs of repairs, by job.
+        """
         if not self.has_values(job):
             return False
-        ahead = [one for one in self._below.get((replay.parts[0], job), ()) if tick_ms > one.awaited[-1]]
-        coming = self._sizes[job] + sum(count * self._sizes.get(key, 0) for key, count in active.items())
-        if self._unread(replay) + coming > self.stock.bytes_max // 2:  # the other half is for what readers need next
-            return bool(ahead or active[job])
-        place = bisect_right(ticks, tick_ms)
-        leads = (place - bisect_right(ticks, one.next_ms) + active[one.job] for one in ahead if tick_ms > one.next_ms)
-        return max(leads, default=0) >= replay.plan.parallel
+        repair_id = replay.parts[0]
+        readers = self._readers.get((repair_id, job), ())
+        lagging = [reader for reader in readers if tick_ms > reader.awaited[-1]]
+        if self._is_space_short(replay, job, active):
+            return bool(lagging) or active[job] > 0
 
-    def _unread(self, replay: Replay) -> int:
-        """Return the size of the values that a repair has made, and has yet to read."""
-        if (repair := replay.parts[0]) not in self._unread_bytes:
-            self._unread_bytes[repair] = sum(
-                held.size
-                for held in self.stock.values
-                if held.at_ms >= replay.created_at_ms
-                if any(
-                    held.tick_ms >= one.awaited[0] for one in self._below.get((repair, (held.project, held.job)), ())
-                )
-            )
-        return self._unread_bytes[repair]
+        lead = 0
+        for reader in lagging:
+            if tick_ms > reader.next_ms:
+                ticks_ahead = bisect_right(ticks, tick_ms) - bisect_right(ticks, reader.next_ms)
+                lead = max(lead, ticks_ahead + active[reader.job])
+        return lead >= replay.plan.parallel
+
+    def _is_space_short(self, replay: Replay, job: JobKey, active: Counter[JobKey]) -> bool:
+        """Return whether one more value of a job would let the unread values take over half of the space.
+
+        The values of the `active` runs count too. The other half is kept for the values that readers need next.
+        """
+        coming_bytes = self._sizes[job]
+        for key, run_count in active.items():
+            coming_bytes += run_count * self._sizes.get(key, 0)
+        return self._unread_bytes(replay) + coming_bytes > self.stock.bytes_max // 2
+
+    def _unread_bytes(self, replay: Replay) -> int:
+        """Return the size of the values that were stored since a repair began, and that its jobs have yet to read."""
+        repair_id = replay.parts[0]
+        if repair_id in self._unread_cache:
+            return self._unread_cache[repair_id]
+        total = 0
+        for value in self.stock.values:
+            if value.at_ms < replay.created_at_ms:
+                continue
+            producer = (value.project, value.job)
+            readers = self._readers.get((repair_id, producer), ())
+            if any(value.tick_ms >= reader.awaited[0] for reader in readers):
+                total += value.size
+        self._unread_cache[repair_id] = total
+        return total

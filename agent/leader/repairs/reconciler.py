@@ -10,15 +10,15 @@ import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.leader.repairs.goal_ticks import InputsAt, NoStart, TickInputs, TickSource, judge
+from agent.leader.repairs.goal_ticks import NoStart, TickInputs, TickSource, judge
+from agent.leader.repairs.goals import Goal, Part
 from agent.leader.repairs.headway import Headway, Stock
 from agent.leader.repairs.watermarks import MovingWork, awaits_ticks
-from agent.leader.replay_scheduler import ticks_after
 from agent.leader.schedules.timelines import previous_ms
 from agent.replication.replica import Replica
 from agent.runtable import codec
@@ -46,16 +46,16 @@ AGAIN_MS: Final = 10_000  # until the next pass if the table does not change, an
 QUIET_MS: Final = 5000  # before blocked ticks are given up, because a schedule above them pauses between two runs
 
 Command = StartRepairTick | EndRepairPart
-Part = tuple[str, int, int]  # a replay, the position of a job in it, and its round
 
 
 async def run_repairs(
     replica: Replica, source: TickSource, examine: Callable[[], Awaitable[int]], stock: Callable[[], Stock] = Stock
 ) -> None:
-    """Reconcile the repairs while this agent leads. Ends when cancelled.
+    """Start the ticks of all repairs and backfills while this agent leads. Ends when cancelled.
 
-    examine: finds the ticks that results have made stale, and returns the number of the last result that it has seen.
-    stock: returns the large values of this agent.
+    Args:
+        examine: brings the stale ticks up to date, and returns the number of the last result that they reflect.
+        stock: returns the large values on this agent's disk.
     """
     reconciler = Reconciler(source, stock)
 
@@ -66,47 +66,43 @@ async def run_repairs(
         changed = replica.changed_if(has_work)
         term = replica.term
         if not has_work():
-            reconciler = Reconciler(source, stock)
+            reconciler = Reconciler(source, stock)  # drops what it remembers
             await asyncio.shield(changed)
             continue
+
         examined = await examine()
         commands = await reconciler.proposals(replica.table, replica.clock.now_ms(), examined)
-        if not any(await asyncio.gather(*(_propose(replica, command, term) for command in commands))):
-            await asyncio.sleep(PAUSE_S + len(reconciler.upstreams) * PAUSE_PER_JOB_S)
-            await asyncio.wait([changed], timeout=(QUIET_MS if reconciler.is_quiet else AGAIN_MS) / 1000)
+        accepted = await asyncio.gather(*(_propose(replica, command, term) for command in commands))
+        if any(accepted):
+            continue
+        await asyncio.sleep(PAUSE_S + len(reconciler.upstreams) * PAUSE_PER_JOB_S)
+        timeout_ms = QUIET_MS if reconciler.has_blocked_part else AGAIN_MS
+        await asyncio.wait([changed], timeout=timeout_ms / 1000)
 
 
 async def _propose(replica: Replica, command: Command, term: int) -> bool:
+    """Propose a command as the leader of a term, and return whether the run table has accepted it."""
     try:
-        code = (await replica.propose_in_term(command, term)).code
+        applied = await replica.propose_in_term(command, term)
+        code = applied.code
     except Refusal as refusal:
         code = refusal.code
-    if code not in {"ok", "stale"}:
+    if code not in {"ok", "stale"}:  # "stale" only means that the table has changed since the pass
         log.warning("a repair's tick was not accepted", extra={"replay": command.replay_id, "code": code})
         await asyncio.sleep(1)
     return code == "ok"
 
 
-@dataclass(slots=True)
-class _Goal:
-    """The ticks of one job in all repairs.
+class _Front(NamedTuple):
+    """How far a job has come in its repairs. FOR_EVER stands for no such tick.
 
     Attributes:
-        ticks: those that have had no run, oldest first.
-        times: of all its ticks, in order.
-        judged: why ticks do not start. It holds while the job and its upstreams have the `rows` of that time.
-        quiet_ms: since when a part has had only blocked ticks left.
-        failed_ms: when a tick last could not be judged.
+        next_ms: its first planned tick that starts in this pass, or still waits.
+        moving_ms: its first tick with work that will proceed by itself. Downstream jobs wait from there on.
     """
 
-    parts: list[Part]
-    ticks: dict[tuple[int, Part], None]
-    times: list[int]
-    inputs: dict[Part, InputsAt] = field(default_factory=dict)
-    judged: dict[tuple[int, Part], NoStart] = field(default_factory=dict)
-    rows: list[object] = field(default_factory=list)
-    quiet_ms: dict[Part, int] = field(default_factory=dict)
-    failed_ms: int = NEVER
+    next_ms: int
+    moving_ms: int
 
 
 @dataclass(slots=True)
@@ -115,33 +111,49 @@ class _Pass:
 
     Attributes:
         free: by repair, how many more runs it may have.
-        active: by job, the number of runs that repairs have made and that have not ended.
-        is_surveyed: the pass before has known all its repairs and all producers of large values.
-        insists: a repair without a run starts a producer although that is ahead of its readers.
-        has_held: a producer has not started for that reason.
+        active: by job, the number of unfinished runs that repairs have created.
+        headway: how far the readers of large values have come. This pass fills it for the next one.
+        is_surveyed: the previous pass had the same repairs and producers of large values, so its headway is valid.
+        insists: a repair without any run starts a producer even if that is ahead of its readers.
+        has_held: a producer was held back because it is ahead of its readers.
     """
 
     table: Table
     now_ms: int
     free: dict[str, int]
     active: Counter[JobKey]
-    insists: bool
     headway: Headway
-    is_surveyed: bool = False
+    is_surveyed: bool
+    insists: bool
     has_held: bool = False
     commands: list[Command] = field(default_factory=list)
 
+    def parts_of(self, key: JobKey) -> dict[Part, Replay]:
+        """Return the unfinished shares that a job has in the repairs of this pass, each with its replay."""
+        found = {}
+        for replay_id, position in self.table.replaying.of_jobs.get(key, {}).items():
+            replay = self.table.rows.replays[replay_id]
+            repair_id = replay.parts[0]
+            is_in_pass = repair_id in self.free
+            if is_in_pass and not replay.progress[position].exhausted:
+                found[Part(replay_id, position, replay.round)] = replay
+        return found
+
     def has_room(self, replay: Replay, position: int) -> bool:
-        """Return whether a repair may have one more run of a job."""
+        """Return whether the limits of a job, of its repair and of its namespace permit one more run."""
         job = replay.plan.jobs[position]
-        if 0 < job.at_once <= self.active[job.project, job.job]:
+        if job.at_once > 0 and self.active[job.project, job.job] >= job.at_once:
             return False
-        return self.free[replay.parts[0]] > 0 and bool(room_of_replayed(self.table, replay, position))
+        repair_id = replay.parts[0]
+        if self.free[repair_id] <= 0:
+            return False
+        return bool(room_of_replayed(self.table, replay, position))
 
     def start(self, replay: Replay, command: StartRepairTick) -> None:
-        """Add the start of a tick, which takes a place of its repair and of its job."""
+        """Add the command that starts a tick, and count its run against the limits of its repair and its job."""
         job = replay.plan.jobs[command.job]
-        self.free[replay.parts[0]] -= 1
+        repair_id = replay.parts[0]
+        self.free[repair_id] -= 1
         self.active[job.project, job.job] += 1
         self.commands.append(replace(command, time_ms=self.now_ms))
 
@@ -150,215 +162,308 @@ class Reconciler:
     """The computation of the next commands of all repairs.
 
     Attributes:
-        upstreams: of the jobs of the repairs and of all jobs above these, in the order of their dependencies.
+        upstreams: the direct dependencies of the repairs' jobs and of all jobs above them, upstream jobs first.
     """
 
     def __init__(self, source: TickSource, stock: Callable[[], Stock] = Stock) -> None:
         self._source = source
         self._stock = stock
         self.upstreams: dict[JobKey, list[JobKey]] = {}
-        self._goals: dict[JobKey, _Goal] = {}
-        self._job_changes = -1  # of the table, when `upstreams` was made
-        self._repairs: set[str] = set()  # whose jobs it has
-        self._headway = Headway(Stock())  # of the last pass
-        self._surveyed = set[str](), set[JobKey]()  # its repairs and producers
-
-    async def proposals(self, table: Table, now_ms: int, examined: int) -> list[Command]:
-        """Return what to propose now. Proposing it twice is harmless. examined: as in `MovingWork`."""
-        for insists in (False, False, True):  # a pass holds producers by the readers' ticks of the pass before
-            now = await self._pass(table, now_ms, examined, insists=insists)
-            if now.commands or not now.has_held:
-                break
-        return now.commands
-
-    async def _pass(self, table: Table, now_ms: int, examined: int, *, insists: bool) -> _Pass:
-        while self._job_changes != table.job_changes or not self._repairs.issuperset(table.replaying.repairs):
-            await self._read_graph(table)
-        repairs = [table.rows.replays[replay_id] for replay_id in table.replaying.repairs]
-        runs = map(table.rows.runs.__getitem__, table.replaying.of_repairs())
-        stock = self._headway.stock = self._stock()
-        free = {replay.parts[0]: free_places(table, replay) for replay in repairs}
-        now = _Pass(table, now_ms, free, Counter((run.project, run.job) for run in runs), insists, Headway(stock))
-        known = {*free}, {*stock.sizes}
-        now.is_surveyed = known == self._surveyed
-        self._surveyed = known
-        planned_ms = max((replay.created_at_ms for replay in repairs), default=NEVER)
-        moving = MovingWork(table, examined)
-        watermarks = dict[JobKey, int]()
-        async for key, above in in_slices(self.upstreams.items()):
-            if len(now.commands) >= PROPOSALS_MAX:
-                break
-            above_ms = min(map(watermarks.__getitem__, above), default=FOR_EVER)
-            own_ms = moving.earliest_ms(key)
-            parts = _parts(now, key)
-            watermarks[key] = min(above_ms, await self._reconcile(now, key, parts, above_ms, own_ms))
-            if watermarks[key] <= planned_ms and _needs_latest(table, key, parts):
-                watermarks[key] = NEVER  # a later success can stand for every earlier tick
-        self._headway = now.headway
-        return now
+        self._goals: dict[JobKey, Goal] = {}
+        # What `upstreams` was read from.
+        self._job_changes = -1
+        self._graph_repairs: set[str] = set()
+        # What the previous pass has seen.
+        self._last_headway = Headway(Stock())
+        self._last_repairs: set[str] = set()
+        self._last_producers: set[JobKey] = set()
 
     @property
-    def is_quiet(self) -> bool:
-        """Whether a part is about to give up its blocked ticks."""
-        return any(goal.quiet_ms for goal in self._goals.values())
+    def has_blocked_part(self) -> bool:
+        """Whether a job has only blocked ticks left in a repair, which gives them up after QUIET_MS."""
+        return any(goal.blocked_since_ms for goal in self._goals.values())
+
+    async def proposals(self, table: Table, now_ms: int, examined: int) -> list[Command]:
+        """Return the commands that start ticks or end parts of repairs now. Proposing them twice is harmless.
+
+        A pass holds back a producer of large values by what the previous pass saw of its readers. If nothing starts
+        for that reason, a second pass has current figures. A third one starts the producer anyway, to avoid a deadlock.
+
+        `examined` is the number of the last queued result that the stale ticks reflect.
+        """
+        for insists in (False, False, True):
+            current = await self._begin_pass(table, now_ms, insists=insists)
+            await self._visit_jobs(current, MovingWork(table, examined))
+            self._last_headway = current.headway
+            if current.commands or not current.has_held:
+                break
+        return current.commands
+
+    async def _begin_pass(self, table: Table, now_ms: int, *, insists: bool) -> _Pass:
+        """Bring the dependencies up to date, and return a new pass with the present numbers of runs and free places."""
+        while self._is_graph_outdated(table):
+            await self._read_graph(table)
+
+        free = {replay.parts[0]: free_places(table, replay) for replay in _repairs(table)}
+        runs = [table.rows.runs[run_id] for run_id in table.replaying.of_repairs()]
+        active = Counter((run.project, run.job) for run in runs)
+
+        stock = self._stock()
+        self._last_headway.stock = stock
+        is_surveyed = self._last_repairs == free.keys() and self._last_producers == stock.sizes.keys()
+        self._last_repairs = set(free)
+        self._last_producers = set(stock.sizes)
+        return _Pass(table, now_ms, free, active, Headway(stock), is_surveyed, insists)
+
+    async def _visit_jobs(self, current: _Pass, moving: MovingWork) -> None:
+        """Collect the commands of a pass, job by job, upstream jobs first.
+
+        Each job gets a watermark: the earliest tick with moving work in it or above it. Its readers wait from there on.
+        """
+        last_plan_ms = max((replay.created_at_ms for replay in _repairs(current.table)), default=NEVER)
+        watermarks: dict[JobKey, int] = {}
+        async for key, upstreams in in_slices(self.upstreams.items()):
+            if len(current.commands) >= PROPOSALS_MAX:
+                break
+            above_ms = min((watermarks[upstream] for upstream in upstreams), default=FOR_EVER)
+            own_ms = moving.earliest_ms(key)
+            parts = current.parts_of(key)
+            if parts:
+                own_ms = await self._reconcile(current, key, parts, above_ms, own_ms)
+            else:
+                self._goals.pop(key, None)
+
+            watermark_ms = min(above_ms, own_ms)
+            was_due_at_plan = watermark_ms <= last_plan_ms
+            if was_due_at_plan and _needs_latest(current.table, key, parts):
+                watermark_ms = NEVER  # its next success replaces the data of all days, so all readers wait
+            watermarks[key] = watermark_ms
+
+    def _is_graph_outdated(self, table: Table) -> bool:
+        """Return whether a job has changed or a repair has begun since `upstreams` was read."""
+        if self._job_changes != table.job_changes:
+            return True
+        return not self._graph_repairs.issuperset(table.replaying.repairs)
 
     async def _read_graph(self, table: Table) -> None:
-        """Read the dependencies. If jobs change meanwhile, the caller must repeat that."""
+        """Read into `upstreams` the dependencies of all jobs in repairs. If jobs change meanwhile, call it again."""
         if self._job_changes != table.job_changes:  # an awaited job may have another name, or other ticks
             for goal in self._goals.values():
                 goal.inputs = {}
-                goal.judged = {}
+                goal.verdicts = {}
         self._job_changes = table.job_changes
-        self._repairs = set(table.replaying.repairs)
-        line = [(job.project, job.job) for one in table.replaying.repairs for job in table.rows.replays[one].plan.jobs]
+        self._graph_repairs = set(table.replaying.repairs)
+
+        queue: list[JobKey] = []
+        for replay in _repairs(table):
+            queue += [(job.project, job.job) for job in replay.plan.jobs]
         found: dict[JobKey, list[JobKey]] = {}
-        async for key in in_slices(line):  # grows in the loop
+        async for key in in_slices(queue):  # grows in the loop
             if key not in found:
                 found[key] = self._source.upstreams(key)
-                line += found[key]
-        if self._job_changes == table.job_changes:  # else the edges could form a circle
-            self.upstreams = {key: found[key] for key in in_order(found.__getitem__, found)}
-            self._goals = {key: goal for key, goal in self._goals.items() if key in found}
+                queue += found[key]
 
-    async def _reconcile(self, now: _Pass, key: JobKey, parts: dict[Part, Replay], above_ms: int, own_ms: int) -> int:
-        """Start the ready ticks of a job, and end its finished parts. Return its earliest tick with moving work.
+        if self._job_changes != table.job_changes:  # old and new dependencies together could form a cycle
+            return
+        upstream_first = in_order(found.__getitem__, found)
+        self.upstreams = {key: found[key] for key in upstream_first}
+        self._goals = {key: goal for key, goal in self._goals.items() if key in found}
 
-        above_ms, own_ms: the earliest ticks with moving work above the job, and in it.
+    async def _reconcile(
+        self, current: _Pass, key: JobKey, parts: dict[Part, Replay], above_ms: int, own_ms: int
+    ) -> int:
+        """Start the ready ticks of one job, and end its finished shares in repairs.
+
+        Args:
+            parts: the job's unfinished shares.
+            above_ms: the earliest tick with moving work in any job above it.
+            own_ms: the earliest tick with moving work in the job itself.
+
+        Returns:
+            `own_ms` with the work that this adds. After an error it is NEVER, so that all ticks below the job wait.
         """
-        if not parts:
-            self._goals.pop(key, None)
-            return own_ms
-        goal = await self._goal(now.table, key, parts)
-        if now.now_ms < goal.failed_ms + AGAIN_MS:
+        goal = await self._goal(current.table, key, parts)
+        has_just_failed = current.now_ms < goal.failed_ms + AGAIN_MS
+        if has_just_failed:
             return NEVER
         try:
-            next_ms, own_ms = await self._start_ticks(now, goal, parts, above_ms, own_ms)
-            has_next = above_ms != NEVER and next_ms != FOR_EVER  # with NEVER it waits for all ticks above it
-            if has_next and any(map(now.headway.has_values, self.upstreams[key])):
-                for part, replay in parts.items():
-                    oldest = await self._inputs(goal, part, replay, max(goal.times[0], min(own_ms, next_ms)))
-                    now.headway.note(replay, part[1], next_ms, oldest.gates)
+            front = await self._start_ticks(current, goal, parts, above_ms, own_ms)
+            if above_ms != NEVER:  # else the job waits for all ticks above it, so these must not wait for the job
+                await self._note_headway(current, key, goal, parts, front)
         except (Refusal, BlobError, ValueError) as error:  # the other jobs go on
             log.warning("a repair's next tick is not known", extra={"job": "/".join(key), "error": str(error)})
-            goal.failed_ms = now.now_ms
+            goal.failed_ms = current.now_ms
             return NEVER
+
+        own_ms = front.moving_ms
         for part, replay in parts.items():
-            if next_ms <= replay.plan.jobs[part[1]].stretches[-1][1]:
-                goal.quiet_ms.pop(part, None)
+            job = replay.plan.jobs[part.position]
+            _from_ms, last_planned_ms = job.stretches[-1]
+            if front.next_ms <= last_planned_ms:
+                goal.blocked_since_ms.pop(part, None)
             else:
-                own_ms = min(own_ms, await _end_part(now, goal, part, replay))
+                await _end_part(current, goal, part, job)
+                own_ms = min(own_ms, _first_released_ms(current.table, replay, job))
         return own_ms
 
-    async def _goal(self, table: Table, key: JobKey, parts: dict[Part, Replay]) -> _Goal:
-        """Return what is remembered of a job, as far as it is still true."""
+    async def _goal(self, table: Table, key: JobKey, parts: dict[Part, Replay]) -> Goal:
+        """Return the planned ticks of a job, with what earlier passes have found out as far as it still holds."""
         goal = self._goals.get(key)
         if goal is None or goal.parts != list(parts):
-            ticks = []
-            for part, replay in parts.items():
-                ahead = ticks_after(replay.plan, part[1], replay.progress[part[1]].cursor)  # 0.21.0 has moved cursors
-                ticks += [(tick_ms, part) async for tick_ms in in_slices(ahead)]
-            goal = self._goals[key] = _Goal(
-                list(parts), dict.fromkeys(sorted(ticks)), sorted(at for at, _part in ticks)
-            )
-        names = ["/".join(each) for each in (key, *self.upstreams[key])]
-        rows: list[object] = [*map(table.rows.records.get, names), *map(table.rows.schedules.get, names)]
-        if rows != goal.rows:
-            goal.rows = rows
-            goal.judged = {}
+            goal = await Goal.of(parts)
+            self._goals[key] = goal
+        goal.drop_outdated_verdicts(table, (key, *self.upstreams[key]))
         return goal
 
     async def _start_ticks(
-        self, now: _Pass, goal: _Goal, parts: dict[Part, Replay], above_ms: int, own_ms: int
-    ) -> tuple[int, int]:
-        """Start ticks, oldest first. Return the first tick that waits or starts, and the first with moving work."""
+        self, current: _Pass, goal: Goal, parts: dict[Part, Replay], above_ms: int, own_ms: int
+    ) -> _Front:
+        """Start the planned ticks of a job, oldest first, until one has to wait. Return how far the job has come.
+
+        `above_ms` and `own_ms` are the earliest ticks with moving work above the job, and in the job itself.
+        """
         next_ms = FOR_EVER
         done = []
-        async for tick_ms, part in in_slices(goal.ticks):
+        async for tick_ms, part in in_slices(goal.pending):
             replay = parts[part]
-            position = part[1]
-            if has_had_run(now.table, replay, position, tick_ms):
+            if has_had_run(current.table, replay, part.position, tick_ms):
                 done.append((tick_ms, part))
                 continue
-            if tick_ms >= above_ms or (tick_ms > own_ms and codec.run_of(replay.plan.jobs[position]).depends_on_past):
+
+            job = replay.plan.jobs[part.position]
+            awaits_upstream = tick_ms >= above_ms
+            if awaits_upstream or _awaits_own_past(job, tick_ms, own_ms):
                 next_ms = min(next_ms, tick_ms)
                 break
-            if (tick_ms, part) in goal.judged:
+            if (tick_ms, part) in goal.verdicts:
                 continue
-            if not now.has_room(replay, position) or self._holds(now, goal, replay, position, tick_ms):
-                next_ms = min(next_ms, tick_ms)
-                own_ms = min(own_ms, tick_ms)
-                break
-            above = await self._inputs(goal, part, replay, tick_ms)
-            if any(read.until_ms >= above_ms for read in above.reads):  # an input is due after the tick
-                next_ms = min(next_ms, tick_ms)
-                own_ms = min(own_ms, tick_ms)
-                break
-            start = await judge(now.table, replay, position, tick_ms, above, self._source)
-            if isinstance(start, NoStart):
-                goal.judged[tick_ms, part] = start
-            else:
-                next_ms = min(next_ms, tick_ms)
-                own_ms = min(own_ms, tick_ms)
-                now.start(replay, start)
-        for each in done:
-            del goal.ticks[each]
-        return next_ms, own_ms
 
-    async def _inputs(self, goal: _Goal, part: Part, replay: Replay, tick_ms: int) -> TickInputs:
+            verdict = await self._judge_if_ready(current, goal, part, replay, tick_ms, above_ms)
+            if isinstance(verdict, NoStart):
+                goal.verdicts[tick_ms, part] = verdict
+                continue
+
+            # The tick starts now or soon, so the jobs below wait for it.
+            next_ms = min(next_ms, tick_ms)
+            own_ms = min(own_ms, tick_ms)
+            if verdict is None:
+                break
+            current.start(replay, verdict)
+
+        for tick in done:
+            del goal.pending[tick]
+        return _Front(next_ms, own_ms)
+
+    async def _judge_if_ready(
+        self, current: _Pass, goal: Goal, part: Part, replay: Replay, tick_ms: int, above_ms: int
+    ) -> StartRepairTick | NoStart | None:
+        """Return the command that starts a tick, the reason why it gets no run, or None if it has to wait.
+
+        `above_ms` is the earliest upstream tick with moving work. That can be an input although it is later than the
+        tick, as when a report at 02:00 reads the load at 03:00.
+        """
+        if not current.has_room(replay, part.position):
+            return None
+        if self._is_ahead_of_readers(current, goal, replay, part.position, tick_ms):
+            current.has_held = True
+            return None
+        inputs = await self._inputs(goal, part, replay, tick_ms)
+        if any(read.until_ms >= above_ms for read in inputs.reads):
+            return None
+        return await judge(current.table, replay, part.position, tick_ms, inputs, self._source)
+
+    async def _inputs(self, goal: Goal, part: Part, replay: Replay, tick_ms: int) -> TickInputs:
+        """Return what a planned tick reads and waits for. The specs of the jobs are loaded once for each part."""
         if part not in goal.inputs:
+            job = replay.plan.jobs[part.position]
             is_backfill = terms_of(replay).backfill is not None
-            goal.inputs[part] = await self._source.inputs_of(replay.plan.jobs[part[1]], backfill=is_backfill)
-        return await goal.inputs[part](tick_ms)
+            goal.inputs[part] = await self._source.inputs_of(job, backfill=is_backfill)
+        inputs_at = goal.inputs[part]
+        return await inputs_at(tick_ms)
 
-    def _holds(self, now: _Pass, goal: _Goal, replay: Replay, position: int, tick_ms: int) -> bool:
-        """Return whether a producer of large values leaves its place to the jobs below it."""
-        job = replay.plan.jobs[position]
-        repair = replay.parts[0]
-        parallel = replay.plan.parallel
-        key = job.project, job.job
-        if now.insists and now.free[repair] == parallel:
+    async def _note_headway(
+        self, current: _Pass, key: JobKey, goal: Goal, parts: dict[Part, Replay], front: _Front
+    ) -> None:
+        """Record how far a reader of large values has come, so that the next pass keeps its producers close to it."""
+        if front.next_ms == FOR_EVER:  # it has started all its ticks
+            return
+        if not any(map(current.headway.has_values, self.upstreams[key])):
+            return
+        oldest_unfinished_ms = min(front.moving_ms, front.next_ms)
+        oldest_planned_ms = max(goal.times[0], oldest_unfinished_ms)
+        for part, replay in parts.items():
+            inputs = await self._inputs(goal, part, replay, oldest_planned_ms)
+            current.headway.note(replay, part.position, front.next_ms, inputs.gates)
+
+    def _is_ahead_of_readers(self, current: _Pass, goal: Goal, replay: Replay, position: int, tick_ms: int) -> bool:
+        """Return whether a tick of a producer of large values must wait until the jobs below it have read more."""
+        repair_id = replay.parts[0]
+        is_repair_idle = current.free[repair_id] == replay.plan.parallel
+        if current.insists and is_repair_idle:
             return False
-        if now.is_surveyed:
-            holds = self._headway.holds(replay, key, goal.times, tick_ms, now.active)
-        else:
-            holds = any(map(now.headway.has_values, (key, *self.upstreams[key])))
-        now.has_held |= holds
-        return holds
+        job = replay.plan.jobs[position]
+        key = (job.project, job.job)
+        if current.is_surveyed:
+            return self._last_headway.holds(replay, key, goal.times, tick_ms, current.active)
+        # The readers' progress is unknown, so each job that may return large values waits for the next pass.
+        return any(map(current.headway.has_values, (key, *self.upstreams[key])))
 
 
-def _parts(now: _Pass, key: JobKey) -> dict[Part, Replay]:
-    """Return the unfinished parts that a job has in the repairs of a pass."""
-    found = {}
-    for replay_id, position in now.table.replaying.of_jobs.get(key, {}).items():
-        replay = now.table.rows.replays[replay_id]
-        if replay.parts[0] in now.free and not replay.progress[position].exhausted:
-            found[replay_id, position, replay.round] = replay
-    return found
+def _repairs(table: Table) -> list[Replay]:
+    """Return the replays of the repairs and backfills that have ticks left to start."""
+    return [table.rows.replays[replay_id] for replay_id in table.replaying.repairs]
+
+
+def _awaits_own_past(job: ReplayJob, tick_ms: int, moving_ms: int) -> bool:
+    """Return whether `depends_on_past` lets a tick wait for its job's unfinished work on the tick `moving_ms`."""
+    return tick_ms > moving_ms and codec.run_of(job).depends_on_past
 
 
 def _needs_latest(table: Table, key: JobKey, parts: dict[Part, Replay]) -> bool:
-    row = table.rows.schedules.get("/".join(key))
-    if row is not None and (row.terms.supersedes or row.terms.whole_function):
+    """Return whether each run of a job replaces all its data, by its present spec or by the plan of a repair."""
+    schedule = table.rows.schedules.get("/".join(key))
+    if schedule is not None and (schedule.terms.supersedes or schedule.terms.whole_function):
         return True
-    return any(position in terms_of(replay).latest for (_id, position, _round), replay in parts.items())
+    return any(part.position in terms_of(replay).latest for part, replay in parts.items())
 
 
-async def _end_part(now: _Pass, goal: _Goal, part: Part, replay: Replay) -> int:
-    """End a part in which no tick waits or can start. Return the earliest tick whose run begins at that end."""
-    job = replay.plan.jobs[part[1]]
-    blocked = sorted(tick_ms for (tick_ms, of), why in goal.judged.items() if of == part and why is NoStart.BLOCKED)
-    if not blocked or now.now_ms >= goal.quiet_ms.setdefault(part, now.now_ms) + QUIET_MS:
-        now.commands.append(EndRepairPart(now.now_ms, *part, len(blocked), await _unrecorded(now.table, job, blocked)))
-    released = claimed_runs(now.table, replay, job)
-    return min((run.scheduled_at_ms for run in released if not awaits_ticks(run)), default=FOR_EVER)
+async def _end_part(current: _Pass, goal: Goal, part: Part, job: ReplayJob) -> None:
+    """Add the command that ends a job's share in a repair, now that none of its ticks waits or can start.
+
+    If ticks are blocked, that must have lasted for QUIET_MS, because a schedule above may be about to run their input.
+    """
+    blocked = goal.blocked_ticks(part)
+    if blocked:
+        since_ms = goal.blocked_since_ms.setdefault(part, current.now_ms)
+        if current.now_ms < since_ms + QUIET_MS:
+            return
+    unrecorded = await _unrecorded_spans(current.table, job, blocked)
+    command = EndRepairPart(current.now_ms, part.replay_id, part.position, part.round, len(blocked), unrecorded)
+    current.commands.append(command)
 
 
-async def _unrecorded(table: Table, job: ReplayJob, blocked: list[int]) -> tuple[tuple[int, int], ...]:
-    """Return `EndRepairPart.unrecorded` for some blocked ticks: the newest spans, as far as a record holds them."""
+def _first_released_ms(table: Table, replay: Replay, job: ReplayJob) -> int:
+    """Return the earliest tick of a job whose waiting run begins once a repair stops holding it back, or FOR_EVER."""
+    held_back = claimed_runs(table, replay, job)
+    ready_ticks = [run.scheduled_at_ms for run in held_back if not awaits_ticks(run)]
+    return min(ready_ticks, default=FOR_EVER)
+
+
+async def _unrecorded_spans(table: Table, job: ReplayJob, blocked: list[int]) -> tuple[tuple[int, int], ...]:
+    """Return the blocked ticks that would not show as missing, because they never had a run and none is to come.
+
+    The run table gives them the state `blocked`. Successive ticks form one span (after, through). The result has only
+    the newest spans, as many as a tick record can hold.
+    """
     spans: list[tuple[int, int]] = []
     async for tick_ms in in_slices(blocked):
-        tick = job.project, job.job, tick_ms
-        if state_of(table, *tick) in UNRECORDED and not is_to_come(table, *tick):
-            after_ms = previous_ms(table, *tick) or tick_ms - 1
-            spans.append((spans.pop()[0] if spans and spans[-1][1] == after_ms else after_ms, tick_ms))
-    return tuple(spans[-RANGES_MAX // 2 :])
+        tick = (job.project, job.job, tick_ms)
+        if state_of(table, *tick) not in UNRECORDED or is_to_come(table, *tick):
+            continue
+        after_ms = previous_ms(table, *tick) or tick_ms - 1
+        continues_last_span = bool(spans) and spans[-1][1] == after_ms
+        if continues_last_span:
+            after_ms, _through_ms = spans.pop()
+        spans.append((after_ms, tick_ms))
+    spans_max = RANGES_MAX // 2  # the gap after each span takes a range too
+    return tuple(spans[-spans_max:])

@@ -1,4 +1,8 @@
-"""The work that moves in a job. Its earliest tick is the job's *watermark*, at which repairs below the job wait."""
+"""The *moving work* of a job: what will change its ticks without an operator.
+
+The earliest tick with such work is the job's *watermark*. While the load of 5 March runs, a repair can start the report
+of 4 March, but the reports from 5 March on wait.
+"""
 
 from __future__ import annotations
 
@@ -17,47 +21,65 @@ class MovingWork:
     """The runs, replays and results that will change ticks without an operator. The table may change between calls."""
 
     def __init__(self, table: Table, examined: int) -> None:
-        """examined: the number of the last result that the stale ticks reflect."""
+        """`examined` is the number of the last queued result that the stale ticks reflect."""
         self._table = table
-        self._listed = examined
-        self._unexamined: dict[str, int] = {}  # the earliest tick by `project/job`
+        self._listed_through = examined
+        self._unexamined_ms: dict[str, int] = {}  # the earliest tick by `project/job`
 
     def earliest_ms(self, key: JobKey) -> int:
-        """Return the earliest tick of a job with such work, or FOR_EVER."""
-        return min((self._of_results(key), *self._of_runs(key), *self._of_replays(key)))
+        """Return the earliest tick of a job that a run, a replay or a queued result will change, or FOR_EVER."""
+        ticks = [self._earliest_unexamined_ms(key)]
+        ticks += self._ticks_of_runs(key)
+        ticks += self._next_ticks_of_replays(key)
+        return min(ticks)
 
-    def _of_results(self, key: JobKey) -> int:
-        """Return the earliest tick with a result that may still make others stale."""
+    def _earliest_unexamined_ms(self, key: JobKey) -> int:
+        """Return the earliest tick of a job whose result is queued and may yet make others stale, or FOR_EVER."""
         rows = self._table.rows
-        for result in filter(None, map(rows.results.get, range(self._listed + 1, rows.results_count + 1))):
-            self._unexamined[result.key] = min(result.tick_ms, self._unexamined.get(result.key, FOR_EVER))
-        self._listed = rows.results_count
-        return self._unexamined.get("/".join(key), FOR_EVER)
+        for number in range(self._listed_through + 1, rows.results_count + 1):
+            result = rows.results.get(number)
+            if result is not None:
+                known_ms = self._unexamined_ms.get(result.key, FOR_EVER)
+                self._unexamined_ms[result.key] = min(known_ms, result.tick_ms)
+        self._listed_through = rows.results_count
+        return self._unexamined_ms.get("/".join(key), FOR_EVER)
 
-    def _of_runs(self, key: JobKey) -> Iterator[int]:
-        """Yield the ticks of moving runs. A held run may wait in vain, unless its job works or a replay made it."""
+    def _ticks_of_runs(self, key: JobKey) -> list[int]:
+        """Return the ticks of a job's unfinished runs that will end by themselves.
+
+        A run that the job's concurrency limit holds back may be stuck behind one that waits in vain. So it counts only
+        if another run of the job makes progress, or if a replay has created it.
+        """
         runs = self._table.rows.runs
-        index = self._table.concurrency
-        active = [run for run in map(runs.__getitem__, index.active(key)) if _moves(run)]
-        held = [run for run in map(runs.__getitem__, index.held(key)) if (active or run.replay) and _moves(run)]
-        return (run.scheduled_at_ms for run in (*active, *held) if run.origin in TICK_ORIGINS)
+        concurrency = self._table.concurrency
+        moving = [runs[run_id] for run_id in concurrency.active(key) if _moves(runs[run_id])]
+        is_job_at_work = bool(moving)
+        for run_id in concurrency.held(key):
+            run = runs[run_id]
+            gets_its_turn = is_job_at_work or run.replay
+            if gets_its_turn and _moves(run):
+                moving.append(run)
+        return [run.scheduled_at_ms for run in moving if run.origin in TICK_ORIGINS]
 
-    def _of_replays(self, key: JobKey) -> Iterator[int]:
-        """Yield the next time of each plain replay that has a free place or a begun run."""
+    def _next_ticks_of_replays(self, key: JobKey) -> Iterator[int]:
+        """Yield the earliest time that each replay of a job has yet to run. Repairs and stuck replays are left out."""
         rows = self._table.rows
-        index = self._table.replaying
-        for replay_id, position in index.of_jobs.get(key, {}).items():
+        replaying = self._table.replaying
+        for replay_id, position in replaying.of_jobs.get(key, {}).items():
             replay = rows.replays[replay_id]
             if replay.plan.repair is not None:
                 continue
-            if replay_id in index.ready or any(rows.runs[run_id].begun for run_id in index.runs(replay_id)):
-                yield max(time_ahead(replay, position)[0], replay.plan.jobs[position].first_ms)
+            has_free_place = replay_id in replaying.ready
+            if has_free_place or any(rows.runs[run_id].begun for run_id in replaying.runs(replay_id)):
+                remaining_from_ms, _remaining_to_ms = time_ahead(replay, position)
+                yield max(remaining_from_ms, replay.plan.jobs[position].first_ms)
 
 
 def awaits_ticks(run: Run) -> bool:
-    """Return whether a run waits for another tick."""
+    """Return whether a run waits for another tick. Waiting for an HTTP dependency does not count."""
     return any(gate.waits and gate.plan.kind is not GateKind.HTTP for gate in run.gates)
 
 
 def _moves(run: Run) -> bool:
+    """Return whether a run can proceed: no repair is about to replace it, and it waits for no other tick."""
     return not run.claimed and not awaits_ticks(run)

@@ -9,13 +9,12 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 from weakref import ref
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.handlers.tick_commands import SPANS_MAX
-from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import Ranges, StaleEdit, TickRecord
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
@@ -23,7 +22,7 @@ from agent.runtable.ticks.stale_ticks import examined
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.stale.examination import Examination
-from agent.service.stale.tick_links import Cause, JobSpan, TickLinks, parts
+from agent.service.stale.tick_links import Cause, JobSpan, TickLinks, Times, parts
 from agent.store.errors import BlobError
 
 log = logging.getLogger(__name__)
@@ -37,13 +36,20 @@ RETRY_S: Final = 10.0
 CATCH_UP_S: Final = 10.0  # how long a request waits
 
 
+class _Passed(NamedTuple):
+    """The number of a result up to which all are examined and had no effect. It holds only for this table object."""
+
+    table: ref[Table]
+    through: int
+
+
 class StaleTicks:
-    """The use cases."""
+    """The examination of queued results on this agent, as a loop of the leader and on request."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
-        self._passed: tuple[ref[Table], int] | None = None  # the results up to this one have no consequence
+        self._passed: _Passed | None = None
         self._examining = asyncio.Lock()
         self._failed = False
 
@@ -57,34 +63,37 @@ class StaleTicks:
             return False
         return True
 
-    async def below(self, root: str, after_ms: int, through_ms: int) -> dict[str, list[tuple[int, int]]]:
-        """Return the ticks that are stale because of a span of a job, as spans by job. Raises Refusal, BlobError."""
+    async def below(self, root: str, after_ms: int, through_ms: int) -> dict[str, list[Times]]:
+        """Return by job the ticks that are stale because of a span of the job `root`. Raises Refusal, BlobError."""
         table = self._context.replica.table
-        found = dict[str, Ranges]()
+        links = TickLinks(table, self._catalog.readers().of_job)
+        found: dict[str, Ranges] = {}
 
-        async def visit(span: JobSpan) -> list[tuple[int, int]]:
-            for each in table.rows.records.get(span.key, TickRecord()).stale_by:
-                if job_names.meant(table, each.root) != root:
+        async def collect(span: JobSpan) -> list[Times]:
+            """Add the ticks in a span that `root` has made stale to `found`. The walk continues below all of it."""
+            record = table.rows.records.get(span.key, TickRecord())
+            for entry in record.stale_by:
+                if job_names.meant(table, entry.root) != root:
                     continue
-                for part in each.ticks.within(*span[1:]):
+                for part in entry.ticks.within(span.after_ms, span.through_ms):
                     found[span.key] = found.get(span.key, Ranges()).put(part)
-            return [span[1:]]
+            return [span.times]
 
         starts = [JobSpan(root, after_ms, through_ms)]
-        links = TickLinks(table, self._catalog.readers().of_job)
-        if table.rows.records.get(root, TickRecord()).revisions:  # it can be the root of its own ticks
-            starts += (JobSpan(key, after_ms, through_ms) for key in await links.readers_of_build(root))
+        if table.rows.records.get(root, TickRecord()).revisions:
+            # A revision outdates the job's own ticks, and those of its readers if it is a build.
+            starts += [JobSpan(key, after_ms, through_ms) for key in await links.readers_of_build(root)]
             for span in starts:
-                await visit(span)
-        await links.walk(starts, lambda *_span: True, visit, Cause.CHANGED)
-        return {key: list(parts(ticks, NEVER, ticks.ends[-1])) for key, ticks in found.items() if ticks.ends}
+                await collect(span)
+        await links.walk(starts, lambda _key, _after_ms: True, collect, Cause.CHANGED)
+        return {key: list(parts(ticks)) for key, ticks in found.items() if ticks.ends}
 
     async def run_forever(self) -> None:
         """Examine the results of ticks while this agent leads. Ends when cancelled."""
         replica = self._context.replica
 
         def has_work() -> bool:
-            return replica.leads_in_time and self._last() != replica.table.rows.results_count
+            return replica.leads_in_time and self._last_examined() != replica.table.rows.results_count
 
         while True:
             changed = replica.changed_if(has_work)
@@ -111,53 +120,84 @@ class StaleTicks:
         except Exception:  # the next leader would meet the same result, so it must not stop the agent
             self._failed = True
             log.exception("stale ticks cannot be found")
-        return self._last()
+        return self._last_examined()
 
-    def _last(self) -> int:
-        """Return the number of the last result that needs no examination."""
+    def _last_examined(self) -> int:
+        """Return the number of the last result that has left the queue, or that this agent found to have no effect."""
         table = self._context.replica.table
-        passed = self._passed[1] if self._passed is not None and self._passed[0]() is table else 0
-        return max(passed, examined(table))
+        if self._passed is None or self._passed.table() is not table:  # a snapshot can replace the table
+            return examined(table)
+        return max(self._passed.through, examined(table))
 
     async def _catch_up(self) -> None:
-        count = self._context.replica.table.rows.results_count
-        while self._last() < min(count, self._context.replica.table.rows.results_count):
+        """Examine all results that are queued at the time of the call. Raises Refusal, BlobError."""
+        replica = self._context.replica
+        target = replica.table.rows.results_count
+        # A table that is restored meanwhile can have fewer results.
+        while self._last_examined() < min(target, replica.table.rows.results_count):
             async with self._examining:
-                await self._examine(count)
+                await self._examine(target)
 
-    async def _examine(self, count: int) -> None:
-        """Examine results up to a number, or enough for one command, and propose what follows from them."""
-        table = self._context.replica.table
+    async def _examine(self, target: int) -> None:
+        """Examine one batch of the results up to the number `target`, and propose the edits that follow from it.
+
+        Results without an effect stay in the queue until they are many or old, which saves entries in the log.
+        """
+        replica = self._context.replica
+        table = replica.table
         after = examined(table)
-        jobs = table.job_changes
-        found = Examination(table, self._catalog.readers().of_job, self._last())
-        through = found.through
-        edits = 0
-        while through < count and await found.examine_next() and not (edits and len(found.edits) > EDITS_MAX):
-            through = found.through
-            edits = len(found.edits)
-            if through % SLICE == 0:
-                await asyncio.sleep(0)
+        job_changes_before = table.job_changes
+        examination = Examination(table, self._catalog.readers().of_job, self._last_examined())
+        through, edits = await _examine_batch(examination, target)
+
         oldest = table.rows.results.get(after + 1)
-        if oldest is None or (found.matters and table.job_changes != jobs):  # the next pass knows better
+        if oldest is None:  # another agent was faster
             return
-        crowded = through - after >= KEPT_MAX or oldest.at_ms < table.rows.time_ms - KEPT_MS
-        if found.matters or (crowded and self._context.replica.leads):
-            await self._propose(after, through, found.edits[:edits])
+        if examination.matters and table.job_changes != job_changes_before:  # the next pass reads the new jobs
+            return
+
+        is_queue_long = through - after >= KEPT_MAX
+        is_queue_old = oldest.at_ms < table.rows.time_ms - KEPT_MS
+        trims_queue = (is_queue_long or is_queue_old) and replica.leads
+        if examination.matters or trims_queue:
+            await self._propose(after, through, edits)
         else:
-            self._passed = (ref(table), through)
+            self._passed = _Passed(ref(table), through)
 
     async def _propose(self, after: int, through: int, edits: Sequence[StaleEdit]) -> None:
-        """Propose edits. Only those of a single result can need several commands.
+        """Store the edits that follow from the results numbered `after + 1` to `through`, and dequeue these results.
 
-        Its last edits go first. An examination does not go on below a tick that is stale already, so after a failure
-        the next one still finds all that are left.
+        The edits of one result can need several commands. The edits furthest downstream then go first, and only the
+        last command dequeues the result. After a crash in between, the next examination still finds the remaining
+        ticks, although it stops at ticks that are stale already.
         """
-        for first in reversed(range(0, len(edits) or 1, EDITS_MAX)):
-            part = tuple(edits[first : first + EDITS_MAX])
-            command = c.FoundStale(self._context.now_ms(), after, after if first else through, part)
+        offsets = range(0, max(len(edits), 1), EDITS_MAX)
+        for offset in reversed(offsets):
+            chunk = tuple(edits[offset : offset + EDITS_MAX])
+            dequeue_through = through if offset == 0 else after
+            command = c.FoundStale(self._context.now_ms(), after, dequeue_through, chunk)
             applied = await self._context.replica.propose(command)
-            if applied.code == "stale":
+            if applied.code == "stale":  # another agent was faster
                 return
             if not applied.ok:
                 raise Refusal(applied.code, "the run table refuses the stale ticks", 500)
+
+
+async def _examine_batch(examination: Examination, target: int) -> tuple[int, list[StaleEdit]]:
+    """Examine results up to the number `target`, while their edits fit into one command.
+
+    Return the number of the last result of the batch, and the edits. The first result with edits always belongs to
+    the batch, however many it has.
+    """
+    through = examination.through
+    edit_count = 0
+    while through < target:
+        if not await examination.examine_next():
+            break
+        if edit_count > 0 and len(examination.edits) > EDITS_MAX:
+            break
+        through = examination.through
+        edit_count = len(examination.edits)
+        if through % SLICE == 0:
+            await asyncio.sleep(0)
+    return through, examination.edits[:edit_count]

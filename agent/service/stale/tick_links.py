@@ -1,4 +1,4 @@
-"""The walk from some ticks to those that read them, and on (docs/design/reads.md)."""
+"""The walk from changed ticks down to the ticks that have read them, directly or not (docs/design/reads.md)."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from typing import NamedTuple
 from agent.jobspec.reads import Reader, horizons, readers
 from agent.lineage import job_links
 from agent.lineage.builds import newest_tick
+from agent.lineage.job_links import job_of as job_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, TickState
@@ -23,14 +24,20 @@ log = logging.getLogger(__name__)
 ReadJob = Callable[[JobKey], Awaitable[Reader | None]]
 """Returns an applied job with those above it, or None. Raises BlobError."""
 
+Times = tuple[int, int]
+"""The times after the first one, up to and including the second."""
+
+MattersAfter = Callable[[str, int], bool]
+"""Returns whether a job (`project/job`) has any tick of interest after a time."""
+
 
 class Cause(Enum):
     """What has happened to the ticks at which a walk begins."""
 
-    STALE = auto()  # like all ticks that it reaches. Readers of a build ignore that
+    STALE = auto()  # they have become stale, and their data is as before
     NEW = auto()  # the schedule has given them their first data
-    RENEWED = auto()  # they were stale, and have other data now
-    CHANGED = auto()  # any other change: only this one outdates the ticks that await a build
+    RENEWED = auto()  # they were stale, and have run again
+    CHANGED = auto()  # any other change, such as a mark, or another run of a fresh tick
 
 
 class JobSpan(NamedTuple):
@@ -40,131 +47,198 @@ class JobSpan(NamedTuple):
     after_ms: int
     through_ms: int
 
+    @property
+    def times(self) -> Times:
+        """The two times, without the job."""
+        return self.after_ms, self.through_ms
 
-def job_of(key: str) -> JobKey:
-    """Return the project and the name in a key."""
-    project, _, job = key.partition("/")
-    return project, job
 
-
-def parts(
-    ranges: Ranges, after_ms: int = NEVER, through_ms: int = FOR_EVER, *, inside: bool = True
-) -> Iterator[tuple[int, int]]:
-    """Yield the parts of a span that are in some ranges, or those that are not."""
-    return (span[:2] for span in ranges.within(after_ms, through_ms) if (span.state is not TickState.NONE) is inside)
+def parts(ranges: Ranges, after_ms: int = NEVER, through_ms: int = FOR_EVER, *, inside: bool = True) -> Iterator[Times]:
+    """Yield the parts of a span of time that the ranges cover. With `inside=False`, yield the gaps instead."""
+    for span in ranges.within(after_ms, through_ms):
+        is_covered = span.state is not TickState.NONE
+        if is_covered == inside:
+            yield span.after_ms, span.through_ms
 
 
 class TickLinks:
-    """The links as the jobs are applied now. Each job is read at its first use, so make one for each task."""
+    """The links between the ticks of the applied jobs.
+
+    It caches each job at its first use and misses later applies, so make a new one for each request or pass.
+    """
 
     def __init__(self, table: Table, read: ReadJob, *, all_rules: bool = True) -> None:
-        """all_rules: as in `Reader`."""
+        """With `all_rules=False`, only direct dependencies link ticks, as in the releases that knew no builds."""
         self._table = table
         self._read = read
         self._all_rules = all_rules
         self._jobs: dict[str, Reader] = {}
-        self._spans: dict[Hashable, list[tuple[int, int]]] = {}  # many jobs have the same window and schedule
+        self._reading_cache: dict[Hashable, list[Times]] = {}
 
     async def job(self, key: str) -> Reader | None:
-        """Return a job with those above it, or None if it is not applied. Raises BlobError."""
-        if key not in self._jobs and (job := await self._read(job_of(key))) is not None:
-            self._jobs[key] = job if self._all_rules else Reader(job.own, job.links, all_rules=False)
-        return self._jobs.get(key)
+        """Return a job with its upstream jobs, or None if it is not applied. Raises BlobError."""
+        if key in self._jobs:
+            return self._jobs[key]
+        job = await self._read(job_of(key))
+        if job is None:
+            return None
+        if not self._all_rules:
+            job = Reader(job.own, job.links, all_rules=False)
+        self._jobs[key] = job
+        return job
 
     async def readers_of_build(self, key: str) -> dict[str, Reader]:
-        """Return the jobs for which a job is a build, directly or through other builds."""
+        """Return the downstream jobs that treat the job `key` as a build, directly or through other builds."""
         build = job_of(key)
-        below = self._jobs_below(key) if job_links.may_be_build(self._table, build) else ()
-        return {each: job for each in below if (job := await self.job(each)) and build in job.builds}
+        if not job_links.may_be_build(self._table, build):
+            return {}
+        found = {}
+        for downstream in self._jobs_below(key):
+            job = await self.job(downstream)
+            if job is not None and build in job.builds:
+                found[downstream] = job
+        return found
 
     async def walk(
         self,
         starts: Iterable[JobSpan],
-        wanted: Callable[[str, int], bool],
-        visit: Callable[[JobSpan], Awaitable[Iterable[tuple[int, int]]]],
+        matters_after: MattersAfter,
+        visit: Callable[[JobSpan], Awaitable[Iterable[Times]]],
         cause: Cause = Cause.STALE,
     ) -> None:
-        """Visit the ticks of which some spans are inputs, then those below these, and so on. No tick is visited twice.
+        """Visit the ticks that read some changed ticks, then the ticks that read those, and so on, each at most once.
 
-        With `depends_on_past`, all later ticks of a job await a tick. They are visited as one span.
+        With `depends_on_past`, all later ticks of the same job count as readers of a tick.
 
         Args:
-            starts: the spans. Their ticks are visited only if they await an earlier one.
-            wanted: whether the ticks of a job after a time can matter. It spares the computation.
-            visit: gets ticks, and returns the spans among them with which to go on.
+            starts: the changed ticks. One of them is visited only if it reads another.
+            matters_after: a quick test that lets the walk skip a job.
+            visit: gets some ticks, and returns those among them below which the walk continues.
+            cause: what has happened to `starts`. All ticks below them have only become stale.
         """
-        self._spans.clear()  # later ticks may be due by now
-        todo = deque((span, cause) for span in starts)
-        seen = dict[str, Ranges]()
-        while todo:
-            above, cause = todo.popleft()
-            own = [above.key] if past.is_needed(self._table, above.key) else []
-            for key in (*own, *self._jobs_below(above.key)):
-                if key in own:
-                    spans = await self._later(above) if wanted(key, above.after_ms + 1) else []
-                else:
-                    spans = await self._below(key, above, cause, wanted)
-                for span in spans:
-                    for new in list(parts(seen.get(key, Ranges()), *span, inside=False)):
-                        todo += ((JobSpan(key, *more), Cause.STALE) for more in await visit(JobSpan(key, *new)))
-                    seen[key] = seen.get(key, Ranges()).put(Span(*span, TickState.STALE))
+        self._reading_cache.clear()  # later ticks may be due by now
+        queue = deque((span, cause) for span in starts)
+        visited: dict[str, Ranges] = {}
 
-    def _jobs_below(self, key: str) -> Iterator[str]:
-        return map("/".join, job_links.across_builds(self._table, job_of(key), job_links.downstreams))
+        async def visit_once(key: str, times: Times) -> None:
+            """Visit the ticks of a job in a span that the walk has not seen yet, and queue what `visit` returns."""
+            seen = visited.get(key, Ranges())
+            for unseen in parts(seen, *times, inside=False):
+                for onward in await visit(JobSpan(key, *unseen)):
+                    queue.append((JobSpan(key, *onward), Cause.STALE))
+            visited[key] = seen.put(Span(*times, TickState.STALE))
 
-    async def _later(self, above: JobSpan) -> list[tuple[int, int]]:
-        """Return the span of the past ticks of a job after the first of these, if there are any."""
-        job = await self.job(above.key)
-        now_ms = self._table.rows.time_ms
-        bounds = None if job is None else job.own.timeline.bounds(above.after_ms, min(above.through_ms, now_ms))
-        return [(bounds[0], now_ms)] if bounds is not None and bounds[0] < now_ms else []
+        while queue:
+            changed, cause = queue.popleft()
+            jobs_below = self._jobs_below(changed.key)
+            depends_on_past = past.is_needed(self._table, changed.key)
+            if depends_on_past and matters_after(changed.key, changed.after_ms + 1):
+                for times in await self._later_ticks(changed):
+                    await visit_once(changed.key, times)
+            for key in jobs_below:
+                for times in await self._outdated_ticks(key, changed, cause, matters_after):
+                    await visit_once(key, times)
 
-    async def _below(
-        self, key: str, above: JobSpan, cause: Cause, wanted: Callable[[str, int], bool]
-    ) -> list[tuple[int, int]]:
-        """Return the spans of the past ticks of a job that some ticks outdate."""
-        upstream = job_of(above.key)
-        has_later = wanted(key, above.after_ms)
-        if not has_later and (cause is Cause.NEW or not wanted(key, NEVER)):  # an earlier reader has waited for them
+    def _jobs_below(self, key: str) -> list[str]:
+        """Return the jobs that can read a job, directly or through builds, each as `project/job`."""
+        below = job_links.across_builds(self._table, job_of(key), job_links.downstreams)
+        return ["/".join(job) for job in below]
+
+    async def _later_ticks(self, changed: JobSpan) -> list[Times]:
+        """Return the ticks of the same job after the first changed one and up to now, as one span or none."""
+        job = await self.job(changed.key)
+        if job is None:
             return []
-        await asyncio.sleep(0)  # it takes up to milliseconds
+        now_ms = self._table.rows.time_ms
+        bounds = job.own.timeline.bounds(changed.after_ms, min(changed.through_ms, now_ms))
+        if bounds is None:
+            return []
+        first_ms, _last_ms = bounds
+        return [(first_ms, now_ms)] if first_ms < now_ms else []
+
+    async def _outdated_ticks(
+        self, key: str, changed: JobSpan, cause: Cause, matters_after: MattersAfter
+    ) -> list[Times]:
+        """Return the past ticks of the downstream job `key` that a change of some upstream ticks outdates.
+
+        A reader is usually due after its input. But a report at 02:00 can wait for the load at 03:00, so the last tick
+        before the change is considered too.
+        """
+        has_later_ticks = matters_after(key, changed.after_ms)
+        if not has_later_ticks:
+            if cause is Cause.NEW:  # an earlier reader has waited for this first data
+                return []
+            if not matters_after(key, NEVER):
+                return []
+
+        await asyncio.sleep(0)  # what follows can take milliseconds
         try:
             job = await self.job(key)
-            if job is None or not _is_concerned(job, upstream, cause):
+            if job is None or not _is_concerned(job, job_of(changed.key), cause):
                 return []
-            if not (has_later or _reaches(job, job.own.timeline.latest_ms(above.after_ms), above)):
-                return []
-            newest = self._newest(job_of(key), job, above) if cause is not Cause.STALE else []
-            return [*self._reading(job, above), *newest]
+            if not has_later_ticks:
+                tick_before_ms = job.own.timeline.latest_ms(changed.after_ms)
+                if tick_before_ms is None or not _can_read(job, tick_before_ms, changed):
+                    return []
+            found = self._reading_ticks(job, changed)
+            if job.reads_all_earlier and cause is not Cause.STALE:
+                found = found + self._from_newest_success(job_of(key), job, changed)
         except ValueError as error:
             log.warning("the stale ticks of a job cannot be computed", extra={"job": key, "error": str(error)})
             return []
+        return found
 
-    def _reading(self, job: Reader, above: JobSpan) -> list[tuple[int, int]]:
-        upstream = job_of(above.key)
-        own = job.own
-        way = (upstream, own.latest, *job.links, *job.builds) if upstream in job.behind else job.links[upstream]
-        case = (own, own.bundle.job.behavior.wait_for_window, way, above.after_ms, above.through_ms)
-        if case not in self._spans:
-            found = readers(job, upstream, above.after_ms, above.through_ms, self._table.rows.time_ms)
-            self._spans[case] = [(own.timeline.previous_ms(first) or first - 1, last) for first, last in found]
-        return self._spans[case]
+    def _reading_ticks(self, job: Reader, changed: JobSpan) -> list[Times]:
+        """Return the past ticks of a job that read some changed upstream ticks.
 
-    def _newest(self, key: JobKey, job: Reader, above: JobSpan) -> list[tuple[int, int]]:
-        """Return the span from the newest success of a job on, if that reads all earlier ticks and so these."""
-        tick_ms = newest_tick(self._table, key, job.own.timeline) if job.reads_all_earlier else None
-        if tick_ms is None or not _reaches(job, tick_ms, above):
+        The result is cached, because many jobs have the same window, schedule and path to the upstream job.
+        """
+        upstream = job_of(changed.key)
+        path: Hashable = job.links.get(upstream)
+        if upstream in job.behind:
+            path = (upstream, job.own.latest, *job.links, *job.builds)
+        cache_key = (job.own, job.waits_for_window, path, changed.times)
+
+        spans = self._reading_cache.get(cache_key)
+        if spans is None:
+            found = readers(job, upstream, changed.after_ms, changed.through_ms, self._table.rows.time_ms)
+            spans = [(_span_start_ms(job, first_ms), last_ms) for first_ms, last_ms in found]
+            self._reading_cache[cache_key] = spans
+        return spans
+
+    def _from_newest_success(self, key: JobKey, job: Reader, changed: JobSpan) -> list[Times]:
+        """Return the ticks from the newest success on, for a job that reads the whole history of the changed job.
+
+        If the load of 1 March runs again on 6 March, the build of 6 March is outdated. The list is empty if the newest
+        success was due before the changed ticks.
+        """
+        newest_ms = newest_tick(self._table, key, job.own.timeline)
+        if newest_ms is None or not _can_read(job, newest_ms, changed):
             return []
-        return [(job.own.timeline.previous_ms(tick_ms) or tick_ms - 1, max(tick_ms, self._table.rows.time_ms))]
+        through_ms = max(newest_ms, self._table.rows.time_ms)
+        return [(_span_start_ms(job, newest_ms), through_ms)]
+
+
+def _span_start_ms(job: Reader, tick_ms: int) -> int:
+    """Return the time after which the span of a tick begins. That is the previous tick, so that spans have no gaps."""
+    return job.own.timeline.previous_ms(tick_ms) or tick_ms - 1
 
 
 def _is_concerned(job: Reader, upstream: JobKey, cause: Cause) -> bool:
-    """Return whether a cause in an upstream job can outdate a reader. Below a build, the sources decide."""
+    """Return whether what has happened to ticks of an upstream job can outdate ticks of this job.
+
+    The nightly run of a build, or its repair, outdates no daily report. A report turns stale with the load of its day.
+    """
     if upstream not in job.builds:
         return job.reads_job(upstream)
-    return cause is Cause.CHANGED or (job.reads_all_earlier and cause is not Cause.STALE)
+    if cause is Cause.CHANGED:
+        return True
+    if cause is Cause.STALE:
+        return False
+    return job.reads_all_earlier  # the build has new data, and this job reads all of it
 
 
-def _reaches(job: Reader, tick_ms: int | None, above: JobSpan) -> bool:
-    """Return whether a tick is late enough to read some upstream ticks."""
-    return tick_ms is not None and horizons(job, tick_ms)[job_of(above.key)] > above.after_ms
+def _can_read(job: Reader, tick_ms: int, changed: JobSpan) -> bool:
+    """Return whether a tick of a job is late enough to read any of the changed upstream ticks."""
+    reads_until_ms = horizons(job, tick_ms)[job_of(changed.key)]
+    return reads_until_ms > changed.after_ms

@@ -1,0 +1,113 @@
+"""Whether a run that has just ended is stale already, because of its inputs or its revision."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from agent.jobspec.reads import Reader, reads
+from agent.jobspec.revisions import kept_through_ms
+from agent.lineage import job_links
+from agent.lineage.builds import changed_inputs
+from agent.lineage.changes import is_undated, may_have_forgotten
+from agent.lineage.job_links import job_of
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.tick_rows import TickResult
+from agent.runtable.runs import past
+from agent.runtable.runs.gates import TICKS_MAX
+from agent.runtable.table import Table
+from agent.runtable.ticks.tick_data import changed_at
+from agent.service.stale.draft import StaleDraft
+from agent.service.stale.tick_links import TickLinks
+
+_Input = tuple[JobKey, Sequence[int]]  # a job, and the ticks of it that a run has read
+
+
+class RunInputs:
+    """The check of what one finished run of the job `key` has read."""
+
+    def __init__(self, table: Table, links: TickLinks, draft: StaleDraft, key: str, result: TickResult) -> None:
+        self._table = table
+        self._links = links
+        self._draft = draft
+        self._key = key
+        self._job_key = job_of(key)
+        self._result = result
+
+    async def stale_roots(self, *, was_stale: bool) -> list[str]:
+        """Return the jobs because of which the data of the run is stale. The list is empty if it is fresh.
+
+        These are the job itself if the run had an old revision, the roots of the stale ticks that it has read, and the
+        jobs that have changed since it read them. `was_stale` is the state of the tick before this run.
+        """
+        table = self._table
+        result = self._result
+        roots = [self._key] if await self._has_old_revision() else []
+
+        # A retry can keep work that is so old that the table no longer knows all changes since.
+        has_kept_work = result.resumed and result.changed
+        in_doubt = has_kept_work and may_have_forgotten(table, result.read_index, stale=was_stale)
+
+        inputs: list[_Input] = []
+        changed: list[JobKey] = []
+        if in_doubt or self._has_suspect_upstream():
+            job = await self._links.job(self._key)
+            if job is not None:
+                inputs += self._upstream_ticks(job, of_all_jobs=in_doubt)
+                changed += changed_inputs(table, job, result.tick_ms, result.read_index)
+
+        if own_ticks := await self._own_previous_tick():
+            inputs.append((self._job_key, own_ticks))
+            if changed_at(table, self._job_key, own_ticks) > result.read_index:
+                changed.append(self._job_key)
+
+        for upstream, ticks in inputs:
+            roots += self._draft.roots("/".join(upstream), ticks)
+            if in_doubt and any(is_undated(table, upstream, tick_ms) for tick_ms in ticks):
+                changed.append(upstream)  # the time of its last change is unknown, so assume that it was later
+        roots += map("/".join, changed)
+        return list(dict.fromkeys(roots))
+
+    async def _has_old_revision(self) -> bool:
+        """Return whether the run had an earlier `revision` of its job, and `revision_since` includes its tick."""
+        since = self._result.outdated_since
+        if since is None:
+            return False
+        job = await self._links.job(self._key)
+        if job is None:
+            return False
+        return self._result.tick_ms > kept_through_ms(job.own.timeline, since)
+
+    def _has_suspect_upstream(self) -> bool:
+        """Return whether any input of the run can be stale or changed. This quick test loads no job's spec."""
+        for upstream in job_links.upstreams(self._table, self._job_key):
+            if self._table.changed.get(upstream, 0) > self._result.read_index:
+                return True
+            if self._draft.has_stale_ticks("/".join(upstream)):
+                return True
+            if job_links.may_be_build(self._table, upstream):  # a job behind it may have changed
+                return True
+        return False
+
+    def _upstream_ticks(self, job: Reader, *, of_all_jobs: bool) -> list[_Input]:
+        """Return the ticks that the run has read of the upstream jobs with stale ticks, or of all upstream jobs.
+
+        Builds are left out. A stale build concerns a run only if the sources of the run's own day have changed.
+        """
+        upstreams = {*job.links, *job.behind}
+        if not of_all_jobs:
+            upstreams = {key for key in upstreams if self._draft.has_stale_ticks("/".join(key))}
+        if not upstreams:
+            return []
+        found = reads(job, self._result.tick_ms, TICKS_MAX, upstreams - job.builds.keys())
+        return [(read.job, read.ticks) for read in found]
+
+    async def _own_previous_tick(self) -> tuple[int, ...]:
+        """Return the tick of its own job that the run builds on with `depends_on_past`, or an empty tuple."""
+        tick_ms = self._result.tick_ms
+        previous_ms: int | None = self._result.after_ms
+        is_unknown = previous_ms == tick_ms - 1  # the run was created without the time of the previous tick
+        if is_unknown and past.is_needed(self._table, self._key):
+            job = await self._links.job(self._key)
+            previous_ms = None if job is None else job.own.timeline.previous_ms(tick_ms)
+        gates = past.as_input(self._table, *self._job_key, previous_ms)
+        return tuple(gate.ticks_ms[0] for gate in gates)
