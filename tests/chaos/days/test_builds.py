@@ -117,7 +117,7 @@ def test_a_replay_through_a_build_leaves_nothing_stale():
 def test_the_upgrade_shows_no_new_problem_and_the_rules_hold_after_it(monkeypatch, jobs):
     async def story(project):
         await with_a_failed_day(project)
-        await project.repair(stale=True)
+        await project.repair(stale=True, older=True)
         assert await project.problems() == (0, 0)
         monkeypatch.setattr(cluster, "NEWEST", levels.NEWEST)
         for host in project.cluster.workers:
