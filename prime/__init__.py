@@ -141,6 +141,8 @@ if TYPE_CHECKING:
         needs: Sequence[_Upstream] | Mapping[str, _Upstream | Sequence[_Upstream]] = ...,
         retries: int = ...,
         retry_delay: str | float | timedelta = ...,
+        lookback: str | float | timedelta = ...,
+        on_stale: str = ...,
         steps: Sequence[Callable[..., Any]] = ...,
         for_each: Iterable[Any] | _Upstream = ...,
         args: Mapping[str, Any] = ...,
@@ -168,6 +170,8 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
             waits for the others.
         needs: further upstream jobs, as a list or by the names of arguments.
         retries, retry_delay: how often a failed attempt is repeated, and after which time, such as "30s".
+        lookback: each new tick loads the ticks of this period before it again, such as "3d", for rows that come late.
+        on_stale: if the input of a finished tick changes, it can "wait" for a repair, "run" again, or "ignore" that.
         steps: functions that run before this one. An argument with the name of one gets its value.
         for_each: the function is called for each of these values, with the argument `item`. It can also be a step or
             an upstream job that returns the values.

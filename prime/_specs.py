@@ -18,7 +18,9 @@ from prime._dag_contract import TIMES_MAX
 
 _SCHEDULE: Final = {"cron": "interval", "times": "times", "start": "start_date"}
 _OF_TASK: Final = ("for_each", "approval")
-_SHORT: Final = {*_SCHEDULE, *RETRY, *_OF_TASK, "after", "needs", "window", "timezone", "args", "assets", "store"}
+_OF_BEHAVIOR: Final = ("on_stale", "lookback")
+_OTHERS: Final = ("after", "needs", "window", "timezone", "args", "assets", "store")
+_SHORT: Final = {*_SCHEDULE, *RETRY, *_OF_TASK, *_OF_BEHAVIOR, *_OTHERS}
 _KEYS: Final = {
     *("revision", "revision_since", "requires_prime", "state"),
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
@@ -45,7 +47,8 @@ def spec_of(job: prime.Job) -> tuple[Spec, Calls | None]:
     own = calls.spec if calls is not None else _without_function(keys)
     spec = merge({"version": 3, "name": job.name}, _timing(keys, has_steps="steps" in own))
     merge(spec, own)
-    merge(spec, {"behavior": retry} if (retry := retry_of(keys)) else {})
+    if behavior := _behavior(keys):
+        merge(spec, {"behavior": behavior})
     merge(spec, {key: value for key, value in keys.items() if key in _KEYS and key not in ("task", "steps")})
     _depend(spec, upstreams, calls.tick_inputs if calls is not None else ())
     return spec, calls
@@ -57,6 +60,14 @@ def lacking(job: prime.Job) -> list[str]:
     if not listed(keys.get("after", [])) or "window" in keys.get("task", ()) or keys.get("window", "") is None:
         return []
     return [what for keyword, what in (("window", "window"), ("timezone", "time zone")) if keyword not in keys]
+
+
+def _behavior(keys: Spec) -> Spec:
+    """Return the keys below `behavior` that have a keyword. A number as `lookback` is in seconds."""
+    behavior = {keyword: keys[keyword] for keyword in _OF_BEHAVIOR if keys.get(keyword) is not None}
+    if type(behavior.get("lookback")) in (int, float):
+        behavior["lookback"] = f"{behavior['lookback']}s"
+    return retry_of(keys) | behavior
 
 
 def _check_keywords(keys: Spec) -> None:

@@ -58,6 +58,14 @@ class NeedsTicks(StrEnum):
     LATEST = "latest"  # each run replaces everything
 
 
+class OnStale(StrEnum):
+    """What happens to a tick whose input has changed since it ran."""
+
+    WAIT = "wait"  # it is stale until an operator repairs it
+    RUN = "run"  # it runs again by itself
+    IGNORE = "ignore"  # it keeps its result, and is no problem
+
+
 class Pull(StrEnum):
     """When the image of an instance is pulled."""
 
@@ -183,6 +191,7 @@ class BehaviorSpec:
         workspace: True if the instances of a run share a folder, else UNSET.
         wait_for_window: True if a run also waits for the upstream ticks whose windows overlap its own, else UNSET.
         starts_disabled: True if a new job waits for `job enable`, else UNSET.
+        on_stale, lookback: as written. `when_stale` has the default.
     """
 
     depends_on_past: bool = False
@@ -203,6 +212,15 @@ class BehaviorSpec:
     wait_for_window: bool | UnsetType = UNSET
     max_active_steps: int | UnsetType = UNSET
     starts_disabled: bool | UnsetType = UNSET
+    on_stale: OnStale | UnsetType = UNSET
+    lookback: str | UnsetType = UNSET
+
+    @property
+    def when_stale(self) -> OnStale:
+        """The `on_stale` that is in force. A lookback implies `run`."""
+        if self.lookback:
+            return OnStale.RUN
+        return self.on_stale or OnStale.WAIT
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

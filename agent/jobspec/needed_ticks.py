@@ -8,7 +8,7 @@ from typing import Final
 
 from agent.jobspec import intervals
 from agent.jobspec.bundle import with_window_rules
-from agent.jobspec.jobspec import JobSpec, NeedsTicks, ScheduleSpec, WindowSpec
+from agent.jobspec.jobspec import JobSpec, NeedsTicks, OnStale, ScheduleSpec, WindowSpec
 from agent.jobspec.python_calls import has_sources, is_dag
 from agent.jobspec.timeline import BEGINNING_MS, Timeline
 
@@ -21,7 +21,7 @@ class NeededTicks:
 
     Attributes:
         value: the written value, or the default.
-        written: whether the job, or a `this.yaml` above it, has the key.
+        written: whether the job, or a `this.yaml` above it, has the key, or has a window and `on_stale: run`.
         by_window: the value is `all` only because the window has a length. The job may still replace all its data.
         incremental: each run covers the time since the tick before, so no other run covers a tick that is left out.
         dated: it is a DAG with empty intervals, whose logical dates count like windows.
@@ -47,6 +47,8 @@ def needed_ticks(job: JobSpec, preset: WindowSpec | None = None) -> NeededTicks:
     incremental = intervals.is_incremental(job, window)
     if isinstance(behavior.needs_ticks, NeedsTicks):
         return NeededTicks(behavior.needs_ticks, written=True, by_window=False, incremental=incremental)
+    if behavior.when_stale is OnStale.RUN and intervals.has_length(job, window):  # older ticks are safe to run
+        return NeededTicks(NeedsTicks.ALL, written=True, by_window=False, incremental=incremental)
     by_keys = behavior.catch_up or behavior.depends_on_past
     by_window = not by_keys and intervals.has_length(job, window)
     needs_all = by_keys or by_window

@@ -7,7 +7,7 @@ from typing import Final
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER, FinishedRow
-from agent.runtable.rows.schedule_rows import OffReason
+from agent.runtable.rows.schedule_rows import OffReason, OnStale
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_data import changed_at
@@ -48,11 +48,19 @@ def can_be_stale(table: Table, key: str, state: TickState) -> bool:
         return False
     if schedule.terms.has_state:  # its cursor has moved on
         return False
+    if ignores_changes(table, key):
+        return False
     has_other_scheduler = schedule.off is not None and schedule.off.reason is OffReason.NOT_TAKEN_OVER
     if has_other_scheduler:
         # A run that failed on this cluster can still be repaired here, and must not keep its outdated work then.
         return state is not TickState.SUCCESS
     return True
+
+
+def ignores_changes(table: Table, key: str) -> bool:
+    """Return whether a job (`project/job`) has `on_stale: ignore`, like a mail that must not be sent twice."""
+    schedule = table.rows.schedules.get(key)
+    return schedule is not None and schedule.terms.on_stale is OnStale.IGNORE
 
 
 def has_changed_up_to(table: Table, job: JobKey, until_ms: int, index: int) -> bool:

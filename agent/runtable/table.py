@@ -226,9 +226,9 @@ class Table:
         if isinstance(row, Run):
             size -= 2 + 2 * len(row.gates) + sum([3 + 2 * len(instance.attempts) for instance in row.instances])
         elif isinstance(row, Replay) and row.plan.repair is not None:
-            size -= 5
-        elif isinstance(row, TickRecord):
             size -= 6
+        elif isinstance(row, TickRecord):
+            size -= 8
         elif isinstance(row, Secret):
             size -= 1
         if isinstance(row, Row):
@@ -508,7 +508,7 @@ class Table:
 
         With the row's own key, 100,000 schedules need less memory.
         """
-        size = len(_encoder.encode(row)) + len(key) - 4 if row is not None else 0  # earlier releases lack four terms
+        size = len(_encoder.encode(row)) + len(key) - 6 if row is not None else 0  # earlier releases lack six terms
         self.schedule_changes.follow(key, row.terms.after if row is not None else "")
         self._bytes_used += size - self._schedule_sizes.pop(key, 0)
         if size:

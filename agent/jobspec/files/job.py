@@ -26,6 +26,7 @@ from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
+from agent.jobspec.files.on_stale import check_on_stale, read_lookback
 from agent.jobspec.files.retry import read_job_retry
 from agent.jobspec.files.schedule_dates import read_date, read_day, read_times
 from agent.jobspec.files.state import with_state
@@ -53,6 +54,7 @@ from agent.jobspec.jobspec import (
     NotifySpec,
     OnAgentLost,
     OnFailure,
+    OnStale,
     Overlap,
     Pull,
     QuantitySpec,
@@ -112,6 +114,8 @@ _MOVED = {
     "executor": "task.executor",
     "interval": "schedule.interval",
     "needs_ticks": "behavior.needs_ticks",
+    "lookback": "behavior.lookback",
+    "on_stale": "behavior.on_stale",
     "pull": "metadata.pull",
     "resource": "metadata.resource",
     "retry": "behavior.retry",
@@ -235,6 +239,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         reader.problem("window", "has no effect here; it belongs to task.window", Severity.WARNING)
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     check_approvals(job, reader)
+    check_on_stale(job, reader)
     reader.close(_MOVED)
     return job
 
@@ -360,6 +365,8 @@ def _behavior(reader: Reader) -> BehaviorSpec:
         workspace=reader.boolean("workspace", False) or UNSET,
         wait_for_window=reader.boolean("wait_for_window", False) or UNSET,
         max_active_steps=steps_max or UNSET,
+        on_stale=reader.choice("on_stale", OnStale, None) or UNSET,
+        lookback=read_lookback(reader) or UNSET,
     )
     if behavior.needs_ticks is NeedsTicks.LATEST and behavior.depends_on_past:
         message = "latest contradicts depends_on_past: true, under which each run needs the one before; use one of them"

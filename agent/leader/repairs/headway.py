@@ -1,4 +1,4 @@
-"""How far a producer of large values may run ahead of its readers in a repair (docs/design/values.md).
+"""How far a producer of large values may run ahead of its readers in a repair (docs/design/data.md).
 
 Without a limit, a backfill of a year would first run all 365 loads. Their values would fill the disk, and be deleted
 before the job below has read them.

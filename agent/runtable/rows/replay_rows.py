@@ -108,6 +108,7 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
         ends_stale: (position, tick) of the ticks that run with `stale` although an input is stale.
         backfill: None = it is no backfill.
         builds: those of `latest` whose success may run again without `stale`, also in a repair.
+        automatic: the leader has started it, for jobs with `on_stale: run`.
     """
 
     parts: tuple[str, ...]
@@ -122,6 +123,7 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
     ends_stale: tuple[tuple[Count, Count], ...] = ()
     backfill: BackfillTerms | None = None
     builds: tuple[Count, ...] = ()
+    automatic: bool = False
 
     def relies_on(self, key: str) -> bool:
         """Return whether a job is in `relied_on`."""
@@ -256,6 +258,11 @@ class Replay(msgspec.Struct, array_like=True, gc=False, frozen=True):
         if self.plan.repair is None:
             return "replay"
         return "repair" if self.plan.repair.backfill is None else "backfill"
+
+    @property
+    def automatic(self) -> bool:
+        """Whether it is a part of a repair that the leader has started by itself."""
+        return self.plan.repair is not None and self.plan.repair.automatic
 
     @property
     def command(self) -> str:

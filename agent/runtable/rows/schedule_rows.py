@@ -6,7 +6,7 @@ of two hosts can differ (`agent/leader/schedules/due_ticks.py`).
 
 from __future__ import annotations
 
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 from functools import lru_cache
 from typing import Final
 
@@ -30,6 +30,14 @@ class Timetable(FrozenRow, frozen=True):
     catch_up: bool = False
 
 
+class OnStale(IntEnum):
+    """`behavior.on_stale`: what happens to a tick whose input has changed. A number keeps the rows small."""
+
+    WAIT = 0
+    RUN = 1
+    IGNORE = 2
+
+
 class ScheduleTerms(FrozenRow, frozen=True):
     """What a job file says about its schedule.
 
@@ -45,6 +53,7 @@ class ScheduleTerms(FrozenRow, frozen=True):
         has_state: its runs continue each other, so none is repeated, and no tick is stale.
         revision, revision_since: as in the job file (`revisions.py`).
         whole_function: it is a function without a window and `needs_ticks`, and so a build for readers with a window.
+        lookback_ms: a new tick outdates the ticks that are at most so much earlier; 0 = none.
     """
 
     timetable: Timetable
@@ -60,6 +69,8 @@ class ScheduleTerms(FrozenRow, frozen=True):
     revision_since: str = ""
     whole_function: bool = False
     has_state: bool = False
+    on_stale: OnStale = OnStale.WAIT
+    lookback_ms: Count = 0
 
     @property
     def can_build(self) -> bool:

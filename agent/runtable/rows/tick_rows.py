@@ -235,6 +235,8 @@ class TickRecord(FrozenRow, frozen=True):
         builds: of a job that can be a build: the log indexes at which its last successes began and ended.
         revised_index: the log index of its last new revision.
         closed: ticks that were older than a success at the upgrade to level 20, until their state changes.
+        refreshed_index: the log index at which the job's part of an automatic repair last ended.
+        covered_index: the log index up to which that repair knew the changes of data, or at which it was cancelled.
     """
 
     states: Ranges = Ranges()
@@ -249,6 +251,8 @@ class TickRecord(FrozenRow, frozen=True):
     builds: tuple[tuple[Count, Count], ...] = ()
     revised_index: Count = 0
     closed: Ranges = Ranges()
+    refreshed_index: Count = 0
+    covered_index: Count = 0
 
     @property
     def at_limit(self) -> bool:

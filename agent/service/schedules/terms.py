@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from agent.jobspec import lookback
 from agent.jobspec.jobspec import BehaviorSpec, JobSpec, NeedsTicks
 from agent.jobspec.needed_ticks import is_whole_function
 from agent.jobspec.render.notifications import deadlines_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import Overlap
-from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
+from agent.runtable.rows.schedule_rows import OnStale, ScheduleTerms, Timetable
 
 
 def terms_of(project: str, job: JobSpec, *, builds: bool = False) -> ScheduleTerms:
@@ -35,6 +36,8 @@ def terms_of(project: str, job: JobSpec, *, builds: bool = False) -> ScheduleTer
         job.revision_since or "",
         builds and is_whole_function(job),
         has_state=bool(job.state),
+        on_stale=OnStale[behavior.when_stale.name],
+        lookback_ms=lookback.length_ms(behavior.lookback) if behavior.lookback else 0,
     )
 
 

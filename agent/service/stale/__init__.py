@@ -1,1 +1,1 @@
-"""Which ticks are stale, because data that they have read has changed (docs/design/problems.md)."""
+"""Which ticks are stale, because data that they have read has changed (docs/design/repairs.md)."""

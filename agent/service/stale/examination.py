@@ -19,11 +19,13 @@ from msgspec.structs import replace
 from agent.jobspec.revisions import kept_through_ms
 from agent.lineage import job_links
 from agent.lineage.builds import newest_tick
+from agent.lineage.changes import ignores_changes
 from agent.lineage.job_links import job_of
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import Ranges, Span, StaleEdit, TickRecord, TickResult, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
+from agent.service.stale import lookback
 from agent.service.stale.candidates import Candidates
 from agent.service.stale.draft import StaleDraft
 from agent.service.stale.run_inputs import RunInputs
@@ -143,6 +145,20 @@ class Examination:
         tick = JobSpan(key, result.tick_ms - 1, result.tick_ms)
         cause = self._cause(key, result, was_stale=bool(old_roots))
         await self._links.walk([tick], self._candidates.any_after, visit, cause)
+        if lookback.looks_back(self._table, key, result, was_stale=bool(old_roots)):
+            await self._outdate_lookback(key, result.tick_ms)
+
+    async def _outdate_lookback(self, key: str, tick_ms: int) -> None:
+        """Make the ticks in the lookback of a new tick stale, and their readers. Their root is the job itself."""
+        job = await self._links.job(key)
+        if job is None:
+            return
+        visit = partial(self._mark_candidates, roots=[key], skip_imported=False)
+        outdated = []
+        for earlier_ms in lookback.ticks_to_reload(self._table, key, job.own.timeline, tick_ms):
+            newly_stale = await visit(JobSpan(key, earlier_ms - 1, earlier_ms))
+            outdated += [JobSpan(key, *times) for times in newly_stale]
+        await self._links.walk(outdated, self._candidates.any_after, visit)
 
     def _cause(self, key: str, result: TickResult, *, was_stale: bool) -> Cause:
         """Return what a run has done to the data of its tick. That decides which readers it concerns."""
@@ -160,7 +176,7 @@ class Examination:
 
         `old_roots` are the jobs because of which it was stale before. Return those because of which this run is stale.
         """
-        if key not in self._table.rows.records:
+        if key not in self._table.rows.records or ignores_changes(self._table, key):
             return []
         has_read = result.read_index > 0
         roots = []

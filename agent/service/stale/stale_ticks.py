@@ -16,6 +16,7 @@ from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.handlers.tick_commands import SPANS_MAX
 from agent.runtable.rows.tick_rows import Ranges, StaleEdit, TickRecord
+from agent.runtable.runs import past
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.stale_ticks import examined
@@ -85,6 +86,8 @@ class StaleTicks:
             starts += [JobSpan(key, after_ms, through_ms) for key in await links.readers_of_build(root)]
             for span in starts:
                 await collect(span)
+        elif not past.is_needed(table, root):  # only a lookback can have outdated its own ticks
+            await collect(starts[0])
         await links.walk(starts, lambda _key, _after_ms: True, collect, Cause.CHANGED)
         return {key: list(parts(ticks)) for key, ticks in found.items() if ticks.ends}
 

@@ -6,7 +6,7 @@ Times are hours since the first day of data. A table has a text for each hour, w
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 DAY, WEEK = 24, 168
 ANY_HOUR = "any"  # the only row of a constant list
@@ -20,6 +20,8 @@ class Job:
         kind: a `load` or `dag` copies the source, a `report` its window of the tables above, and a `build` all of them.
         values: it runs after the first job above, unless that is a list, and reads values instead of tables.
         today: its window is the period that has just begun.
+        lookback: for so many hours after a tick, later ticks load its window again.
+        on_stale: the key of that name. With `ignore` the job is a mail, whose table is never corrected.
     """
 
     name: str
@@ -30,6 +32,8 @@ class Job:
     values: bool = False
     today: bool = False
     waits: bool = False
+    lookback: int = 0
+    on_stale: str = ""
 
     def window(self, tick):
         end = int(tick - self.at + 0.01) + self.every * self.today
@@ -62,26 +66,56 @@ SHAPES = {
 }
 
 
+def automatic(jobs):
+    """Return a shape whose loads look back three ticks, and whose reports follow. Its builds have no key."""
+    keys = {"load": lambda job: {"lookback": 3 * job.every}, "report": lambda _job: {"on_stale": "run"}}
+    return tuple(replace(job, **keys[job.kind](job)) if job.kind in keys else job for job in jobs)
+
+
+LATE_SHAPES = {name: automatic(jobs) for name, jobs in SHAPES.items() if name not in ("list", "dag")}
+LATE_SHAPES["mail"] = (*LATE_SHAPES["plain"], Job("mail", "report", 4, ("report",), on_stale="ignore"))
+LATE_SHAPES["two loads"] = automatic((Job("early", "load", 1.75), LOAD, Job("report", "report", 4, ("early", "load"))))
+
+
+def cursor_rows(after, now):
+    """Return the ids that a cursor finds after an id. One row arrives in each hour, and has that hour as its id."""
+    return list(range(after + 1, int(now) + 1))
+
+
 @dataclass
 class World:
-    """The source and the code. late: how often rows were added to each hour."""
+    """The source and the code.
+
+    Attributes:
+        late: by load and hour, how often rows were added of which an operator knows.
+        arrivals: by load and hour, the times at which rows arrive unnoticed.
+    """
 
     jobs: tuple[Job, ...]
     late: Counter = field(default_factory=Counter)
     versions: Counter = field(default_factory=Counter)
+    arrivals: dict = field(default_factory=dict)
 
-    def rows(self, job, tick, version, above):
-        """Return what one run writes. above: the tables that it reads."""
+    def added(self, job, hour, now):
+        """Return how often the source of a load has got more rows for an hour, up to a time."""
+        return self.late[job.name, hour] + sum(at <= now for at in self.arrivals.get((job.name, hour), ()))
+
+    def rows(self, job, tick, version, above, now):
+        """Return what one run writes. above: the tables that it reads. now: when it reads the source."""
         if job.kind in ("load", "dag"):
-            return {str(hour): f"{job.name}{version}({hour}+{self.late[job.name, hour]})" for hour in job.window(tick)}
+            return {str(hour): f"{job.name}{version}({hour}+{self.added(job, hour, now)})" for hour in job.window(tick)}
         every = {hour for table in above for hour in table} if above else {ANY_HOUR}
         hours = every if job.kind == "build" else map(str, job.window(tick))
         parts = {hour: [table.get(hour) or table.get(ANY_HOUR, "absent") for table in above] for hour in hours}
         return {hour: f"{job.name}{version}({' '.join(texts)})" for hour, texts in parts.items()}
 
     def from_scratch(self, now):
+        """Return all tables, with the rows that have arrived within the lookback of their load."""
         tables = {job.name: {} for job in self.jobs}
         for job in self.jobs:
-            for tick in job.ticks(now)[-1 if job.kind == "build" else 0 :]:
-                tables[job.name] |= self.rows(job, tick, self.versions[job.name], [tables[one] for one in job.above])
+            ticks = job.ticks(now)
+            above = [tables[name] for name in job.above]
+            for tick in ticks[-1 if job.kind == "build" else 0 :]:
+                last_look = min(tick + job.lookback, ticks[-1])
+                tables[job.name] |= self.rows(job, tick, self.versions[job.name], above, last_look)
         return tables

@@ -69,7 +69,7 @@ class Project:
         if job.values:
             inputs = json.loads(environment["INPUTS"])
             above = [inputs[one][0]["outputs"] if len(inputs[one]) == 1 else {} for one in job.above]
-        rows = self.world.rows(job, tick, int(version), above)
+        rows = self.world.rows(job, tick, int(version), above, self.now)
         self.begun.append((name, tick))
 
         def ended(exit_code):
@@ -102,6 +102,10 @@ class Project:
         if job.kind == "build":
             return {**spec, "task": task, "behavior": {"needs_ticks": "latest", "max_active_runs": 1}}
         behavior = {"needs_ticks": "all", "wait_for_window": job.waits}
+        if job.lookback:
+            behavior["lookback"] = f"{job.lookback}h"
+        if job.on_stale:
+            behavior["on_stale"] = job.on_stale
         return {**spec, "task": {**task, "window": window}, "behavior": behavior}
 
     async def apply(self):
@@ -150,6 +154,8 @@ class Project:
         right = self.world.from_scratch(self.now)
         for table in (await self.api("listTables"))["tables"]:
             name, until = table["name"].rpartition(".")[2], table["complete_until"]
+            if self.jobs[name].on_stale == "ignore":
+                continue
             wrong = {
                 hour: self.tables[name].get(hour) for hour, _row in right[name].items() - self.tables[name].items()
             }

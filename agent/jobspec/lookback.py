@@ -1,0 +1,51 @@
+"""The key `behavior.lookback`: how far back a job loads its earlier ticks again (docs/design/late-rows.md)."""
+
+from __future__ import annotations
+
+import re
+from datetime import timedelta
+from itertools import islice
+from typing import Final
+
+from agent.jobspec.timeline import Timeline
+from agent.jobspec.timing import duration
+from agent.jobspec.timing.cron import load_location
+from agent.util.timestamps import milliseconds, moment
+
+DAYS_MAX: Final = 28
+TICKS_MAX: Final = 31  # that one new tick outdates (P12)
+DAY_MS: Final = 86_400_000
+_DAYS_AND_REST: Final = re.compile(r"([0-9]{1,6})([dw])([0-9].*)?")
+
+
+def length_ms(text: str) -> int:
+    """Return the length of a lookback such as `3d`, `1w`, `6h` or `1d12h`. Raises ValueError."""
+    days = 0
+    rest = text
+    if match := _DAYS_AND_REST.fullmatch(text):
+        count, unit, rest = match.groups(default="0")
+        days = int(count) * (7 if unit == "w" else 1)
+    try:
+        length = timedelta(days=days) + duration.parse(rest)
+    except ValueError:
+        raise ValueError(f'expected a duration such as "3d" or "6h", got {text!r}') from None
+    if length < timedelta(seconds=1):
+        raise ValueError(f"expected at least 1s, got {text}; remove the key to load each tick once")
+    if length > timedelta(days=DAYS_MAX):
+        raise ValueError(f"expected at most {DAYS_MAX}d, got {text}; load older days with `prime backfill --again`")
+    return length // timedelta(milliseconds=1)
+
+
+def ticks_before(timeline: Timeline, tick_ms: int, lookback_ms: int) -> list[int]:
+    """Return the earlier ticks within the lookback of a tick, newest first. Raises ValueError for an unknown zone.
+
+    With `3d`, those of 6 March at 02:00 are 5, 4 and 3 March at 02:00. That also holds if one of these days has 25
+    hours, because the clocks have changed.
+    """
+    start_ms = tick_ms - lookback_ms
+    if lookback_ms % DAY_MS == 0:
+        local = moment(tick_ms).astimezone(load_location(timeline.location))
+        same_time_of_day = local - timedelta(milliseconds=lookback_ms)
+        start_ms = min(start_ms, milliseconds(same_time_of_day))
+    newest_first = timeline.within(start_ms - 1, tick_ms - 1, reverse=True)
+    return list(islice(newest_first, TICKS_MAX))

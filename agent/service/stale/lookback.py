@@ -1,0 +1,50 @@
+"""The earlier ticks that a new tick outdates in a job with `lookback` (docs/design/late-rows.md)."""
+
+from __future__ import annotations
+
+from agent.jobspec.lookback import ticks_before
+from agent.jobspec.timeline import Timeline
+from agent.lineage.changes import finished_run
+from agent.lineage.job_links import job_of
+from agent.runtable.rows.model import RunState
+from agent.runtable.rows.tick_rows import TickResult, TickState
+from agent.runtable.table import Table
+
+
+def looks_back(table: Table, key: str, result: TickResult, *, was_stale: bool) -> bool:
+    """Return whether a run of a job with `lookback` has given its tick the first data, on time or in a repair.
+
+    A reload must not count. It would outdate the three days before its own, and so on through the job's history.
+    """
+    schedule = table.rows.schedules.get(key)
+    if schedule is None or not schedule.terms.lookback_ms:
+        return False
+    if not result.changed:
+        return False
+    if result.is_first:
+        return True
+    if table.rows.records[key].states.at(result.tick_ms) is TickState.MARKED_FAILED:
+        return False
+
+    rows = filter(None, map(table.rows.finished.get, table.awaiting.runs_of(*job_of(key), result.tick_ms)))
+    earlier_states = [row.state for row in rows if row.finished_at_ms < result.at_ms]
+    if earlier_states:
+        return RunState.SUCCESS not in earlier_states
+    return not was_stale  # a stale tick had data, although the table has dropped that run
+
+
+def ticks_to_reload(table: Table, key: str, timeline: Timeline, tick_ms: int) -> list[int]:
+    """Return the ticks in the lookback of a tick whose last run had ended before that tick was due.
+
+    For the tick of 6 March at 02:00, the load of 4 March is among them unless it has run again since that time. So
+    the ticks of a first backfill, which all run after they were due, do not outdate each other.
+    """
+    record = table.rows.records[key]
+    found = []
+    for earlier_ms in ticks_before(timeline, tick_ms, table.rows.schedules[key].terms.lookback_ms):
+        if record.dismissed.at(earlier_ms) is not TickState.NONE:
+            continue
+        run = finished_run(table, job_of(key), earlier_ms)
+        if run is None or run.finished_at_ms < tick_ms:  # a run that the table has dropped counts as old
+            found.append(earlier_ms)
+    return found
