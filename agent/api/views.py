@@ -319,13 +319,13 @@ def explanation(row: Explanation) -> r.ExplanationView:
     )
 
 
-def gate_explanation(row: GateExplanation, days: JobWindows, own: str) -> r.GateExplanationView:
-    """Convert the explanation of a gate. own: the job of its run."""
+def gate_explanation(row: GateExplanation, days: JobWindows) -> r.GateExplanationView:
+    """Convert the explanation of a gate."""
     return r.GateExplanationView(
         kind=row.kind,
-        what=days.dated(row.what, own),
+        what=row.what,
         state=row.state,
-        why=days.dated(row.why, own),
+        why=row.why,
         since=moment(row.since_ms),
         until=maybe(row.until_ms),
         count=row.count,

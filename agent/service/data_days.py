@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from datetime import UTC, date, datetime
+from datetime import UTC, date
 from typing import Final, NamedTuple
 
 from agent.errors import Refusal
@@ -21,14 +20,13 @@ from agent.service.jobs.catalog import Catalog
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 from agent.util.recent import Recent
-from agent.util.timestamps import milliseconds, moment
+from agent.util.timestamps import moment
 
 log: Final = logging.getLogger(__name__)
 
 KEPT_MAX: Final = 2000  # windows of bundles in memory (P12)
 FIRST_DAY: Final = date(1971, 1, 1)
 LAST_DAY: Final = date(8999, 12, 31)
-_TICK: Final = re.compile(r"(?:(?P<job>[^\s/]+/\S+): tick|(?P<run>run \w+ of)|the tick) (?P<at>[\d-]{10}T[\d:]{8}Z)")
 
 
 class DaySpan(NamedTuple):
@@ -104,16 +102,9 @@ class JobWindows:
         except ValueError as error:
             raise Refusal("invalid", f"the window of {key}: {error}; select its ticks by time", 422) from error
 
-    def dated(self, text: str, own: str) -> str:
-        """Put the days into a sentence of the run table, which knows no windows. own: the job that it is about."""
-
-        def with_day(found: re.Match[str]) -> str:
-            key = found["job"] or own
-            tick_ms = milliseconds(datetime.fromisoformat(found["at"]))
-            before = f"{key}: " if found["job"] else f"{found['run']} " if found["run"] else ""
-            return before + self.words(key, tick_ms) if self.of(key, tick_ms) else found[0]
-
-        return _TICK.sub(with_day, text)
+    def day_and_tick(self, key: str, tick_ms: int) -> str | None:
+        """Return `words` for a tick that has days of data, else None. It serves as a `TickName`."""
+        return self.words(key, tick_ms) if self.of(key, tick_ms) else None
 
 
 class DataDayFinder:
@@ -132,6 +123,11 @@ class DataDayFinder:
     async def _of_job(self, key: str) -> DataWindows | None:
         project, _, name = key.partition("/")
         return await self._catalog.windows(project, name)
+
+    async def around(self, run: Run) -> JobWindows:
+        """Return the windows of the job of a run, and of the jobs that the run depends on."""
+        upstreams = [f"{gate.plan.project}/{gate.plan.job}" for gate in run.gates if gate.plan.job]
+        return await self.of_jobs([f"{run.project}/{run.job}", *upstreams])
 
     async def of_runs(self, runs: Sequence[Run]) -> dict[str, DataDays | None]:
         """Return the data of runs, by their ids."""

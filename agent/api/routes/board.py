@@ -80,8 +80,7 @@ async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAn
     found = await context.service.overviews.of(sent.project, newest, reach(request))
     finder = context.service.data_days
     rows = (*(trouble.row for trouble in found.troubles), *found.next)
-    awaited = (trouble.awaited.key for trouble in found.troubles if trouble.awaited is not None)
-    days = await finder.of_jobs([*(row.key for row in rows), *awaited])
+    days = await finder.of_jobs(row.key for row in rows)
     data = await finder.of_runs([*(run for run, _median_ms in found.running), *(one.run for one in found.failures)])
     outdated = found.changes != context.service.overviews.changes
     return b.OverviewAnswer(
@@ -109,7 +108,7 @@ def _trouble(trouble: Trouble, days: JobWindows) -> b.TroubleView:
         job=row.name,
         run=trouble.run_id or None,
         instance=trouble.instance,
-        why=trouble.dated(days),
+        why=trouble.why,
         output=trouble.output,
         since=views.maybe(trouble.since_ms),
         data=days.of(row.key, trouble.since_ms) if is_tick and trouble.since_ms is not None else None,

@@ -18,6 +18,7 @@ from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, counted_tick
 from agent.runtable.ticks.tick_runs import ENDED_AS, run_state
 from agent.runtable.views.explain_past import TICK_BEFORE, describe_past, why_behind
 from agent.runtable.views.run_progress import ASKING
+from agent.runtable.views.tick_names import TickName, by_time
 from agent.util.timestamps import timestamp
 
 AWAITED_MAX: Final = 1000  # shown per gate, those that keep it closed first (P12)
@@ -74,29 +75,35 @@ class GateExplanation:
     awaited: tuple[Awaited, ...]
 
 
-def explain_gates(table: Table, run: Run, final_states: Mapping[str, str] = _NONE) -> list[GateExplanation]:
+def explain_gates(
+    table: Table, run: Run, final_states: Mapping[str, str] = _NONE, day_of: TickName = by_time
+) -> list[GateExplanation]:
     """Explain each gate of the run, in order, with the current state of what it waits for.
 
     Args:
         final_states: the final states of runs that the table has forgotten, by id.
     """
-    return [_explanation(table, run, gate, final_states) for gate in run.gates]
+    return [_explanation(table, run, gate, final_states, day_of) for gate in run.gates]
 
 
-def _explanation(table: Table, run: Run, gate: Gate, final_states: Mapping[str, str]) -> GateExplanation:
+def _explanation(
+    table: Table, run: Run, gate: Gate, final_states: Mapping[str, str], day_of: TickName
+) -> GateExplanation:
     if gate.plan.kind is GateKind.PAST:
-        return _past(table, run, gate)
+        return _past(table, run, gate, day_of)
     if gate.plan.kind is GateKind.ENABLED:
         why = f"waits: {why_dag_paused(table, run.project, run.job)}" if gate.waits else _ended(gate)
-        return GateExplanation(gate.plan.kind, what_of(gate), gate.state, why, gate.since_ms, gate.due_ms, 0, ())
+        return GateExplanation(
+            gate.plan.kind, what_of(gate, day_of), gate.state, why, gate.since_ms, gate.due_ms, 0, ()
+        )
     if run.behind:
         why = f"not reached yet: the run first waits for {what_of(run.gates[0])}"
-        return GateExplanation(gate.plan.kind, what_of(gate), gate.state, why, gate.since_ms, None, 0, ())
+        return GateExplanation(gate.plan.kind, what_of(gate, day_of), gate.state, why, gate.since_ms, None, 0, ())
     awaited = _awaited(table, gate, final_states)
     awaited.sort(key=lambda run: run.state in _GOOD or is_met(gate.plan, run.state))
     return GateExplanation(
         gate.plan.kind,
-        what_of(gate),
+        what_of(gate, day_of),
         gate.state,
         _why(gate, awaited),
         gate.since_ms,
@@ -115,10 +122,13 @@ def why_dag_paused(table: Table, project: str, job: str) -> str:
     return f"the DAG {job} is paused ({why}), until `prime job enable {job} --project {project}`"
 
 
-def _past(table: Table, run: Run, gate: Gate) -> GateExplanation:
+def _past(table: Table, run: Run, gate: Gate, day_of: TickName) -> GateExplanation:
     """Explain the gate of a run that depends on its past."""
     before = past_of(table, run)
-    why = why_behind(table, run) if gate.waits else f"{_ended(gate)}; {describe_past(table, run, before)}"
+    if gate.waits:
+        why = why_behind(table, run, day_of)
+    else:
+        why = f"{_ended(gate)}; {describe_past(table, run, before, day_of)}"
     awaited: tuple[Awaited, ...] = ()
     if before is not None:
         state = before.row.state if before.row is not None else ENDED_AS.get(before.state, before.state)
@@ -126,7 +136,7 @@ def _past(table: Table, run: Run, gate: Gate) -> GateExplanation:
             Awaited(f"{run.project}/{run.job}", before.run_id, before.tick_ms, state, before.run_id in table.asking),
         )
     return GateExplanation(
-        gate.plan.kind, what_of(gate), gate.state, why, gate.since_ms, gate.due_ms, len(awaited), awaited
+        gate.plan.kind, what_of(gate, day_of), gate.state, why, gate.since_ms, gate.due_ms, len(awaited), awaited
     )
 
 
@@ -145,7 +155,7 @@ def _awaited(table: Table, gate: Gate, final_states: Mapping[str, str]) -> list[
     return found
 
 
-def what_of(gate: Gate) -> str:
+def what_of(gate: Gate, day_of: TickName = by_time) -> str:
     """Return what a gate waits for, as text."""
     plan = gate.plan
     if plan.kind is GateKind.PAST:
@@ -156,19 +166,22 @@ def what_of(gate: Gate) -> str:
         return f"run {plan.run_id} of {plan.project}/{plan.job}"
     if plan.kind is GateKind.HTTP:
         return f"http {plan.name}"
-    ticks = f"{len(plan.ticks_ms)} ticks" if len(plan.ticks_ms) != 1 else f"tick {timestamp(plan.ticks_ms[0])}"
-    return f"{plan.project}/{plan.job}: {ticks}"
+    job = f"{plan.project}/{plan.job}"
+    if len(plan.ticks_ms) != 1:
+        return f"{job}: {len(plan.ticks_ms)} ticks"
+    tick = day_of(job, plan.ticks_ms[0]) or f"tick {timestamp(plan.ticks_ms[0])}"
+    return f"{job}: {tick}"
 
 
-def gate_sentence(gate: Gate) -> str:
+def gate_sentence(gate: Gate, day_of: TickName = by_time) -> str:
     """Describe how a gate ended its run."""
     if gate.timed_out:
-        return f"the wait for {what_of(gate)} has timed out"
+        return f"the wait for {what_of(gate, day_of)} has timed out"
     if gate.state is GateState.SKIPPED:
-        return f"skipped because of {what_of(gate)}"
+        return f"skipped because of {what_of(gate, day_of)}"
     if len(gate.plan.ticks_ms) > 1:
         return f"{gate.plan.project}/{gate.plan.job}: at least one of {len(gate.plan.ticks_ms)} ticks failed"
-    return f"{what_of(gate)} failed"
+    return f"{what_of(gate, day_of)} failed"
 
 
 def _why(gate: Gate, awaited: list[Awaited]) -> str:

@@ -9,6 +9,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.past import Before, past_of, tick_before
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import ENDED_AS
+from agent.runtable.views.tick_names import TickName, by_time
 from agent.util.timestamps import timestamp
 
 TICK_BEFORE: Final = "the run of the tick before"
@@ -22,7 +23,7 @@ _WITHOUT_RUN: Final = {
 }
 
 
-def why_behind(table: Table, run: Run) -> str:
+def why_behind(table: Table, run: Run, day_of: TickName = by_time) -> str:
     """Explain a run that waits for its past."""
     before = past_of(table, run)
     between = 0
@@ -30,15 +31,19 @@ def why_behind(table: Table, run: Run) -> str:
         before = past_of(table, before.row)
         between = between + 1
     others = f", as {between} earlier run{'s do' if between > 1 else ' does'}" if between else ""
-    return f"waits for its past{others} (behavior.depends_on_past): {describe_past(table, run, before)}"
+    return f"waits for its past{others} (behavior.depends_on_past): {describe_past(table, run, before, day_of)}"
 
 
-def describe_past(table: Table, run: Run, before: Before | None) -> str:
+def describe_past(table: Table, run: Run, before: Before | None, day_of: TickName = by_time) -> str:
     """Describe a tick before a run, and what to do if it keeps later runs from starting."""
     if before is None:
         return "there is no earlier run"
     at = timestamp(before.tick_ms)
-    subject = f"run {before.run_id} of {at}" if before.row is not None else f"the tick {at}"
+    key = f"{run.project}/{run.job}"
+    day = day_of(key, before.tick_ms)
+    subject = day or f"the tick {at}"
+    if before.row is not None:
+        subject = f"run {before.run_id} of {day or at}"
     if before.done:
         return f"{subject} has done its work"
     if isinstance(before.row, Run):
@@ -52,8 +57,9 @@ def describe_past(table: Table, run: Run, before: Before | None) -> str:
         ways = f"`prime replay create {job} {at}` runs it, as does `prime repair` if it is missing"
         return f"{subject} {what}. {ways}. {without}"
     first_id, first = _first_cause(table, before.run_id, before.row)
+    first_tick = day_of(key, first.scheduled_at_ms) or timestamp(first.scheduled_at_ms)
     return (
-        f"run {first_id} of {timestamp(first.scheduled_at_ms)} ended as {first.state}. `prime run retry {first_id}` "
+        f"run {first_id} of {first_tick} ended as {first.state}. `prime run retry {first_id}` "
         f"repeats it, and later runs follow. `prime repair {job}` uses the job as it is applied now. {without}"
     )
 

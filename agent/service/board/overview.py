@@ -26,7 +26,7 @@ from agent.service.problems.run_causes import cause
 from agent.service.queries import Queries, listing_scopes, unfinished_runs
 from agent.store.history.history import RunFilter
 from agent.util.clock import loop_time
-from agent.util.pacing import paced
+from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
 
 ATTENTION_MAX: Final = 50  # jobs with their reasons (P12)
@@ -163,7 +163,7 @@ class Overviews:
             ATTENTION_MAX, troubled, key=lambda row: (URGENCY[row.state], -len(row.failed), row.name)
         )
         explained = await self._troubles(first, min_index, part.reach)
-        blocked = self._blocked(rows)
+        blocked = await self._blocked(rows)
         scheduled = [row for row in rows if row.schedule is not None and row.schedule.next_ms is not None]
         return Overview(
             Counter(row.state for row in rows),
@@ -181,22 +181,28 @@ class Overviews:
     # -- what needs attention ----------------------------------------------------------------------------------------
 
     async def _troubles(self, rows: Sequence[JobRow], min_index: int, reach: Reach) -> list[Trouble]:
-        """Explain jobs that need attention, in the same order."""
-        problems = self._problems
-        found = []
-        survey = (
-            await problems.survey(min_index, PATIENCE_S, reach=reach) if any(row.open_ticks for row in rows) else None
-        )
-        explained = [await paced(troubles.of_open_ticks(row, survey)) if survey else None for row in rows]
-        others = [troubles.last_failure(row) for row, trouble in zip(rows, explained, strict=True) if trouble is None]
-        await problems.endings.read([run for run in others if run is not None], ATTENTION_MAX, PATIENCE_S)
-        for row, trouble in zip(rows, explained, strict=True):
-            found.append(trouble or troubles.of_last_run(self._context.replica.table, row, problems.endings, reach))
-        return found
+        """Explain jobs that need attention, in the same order: by their open ticks, or else by their last run."""
+        endings = self._problems.endings
+        days = self._problems.data_days
+        explained: dict[str, Trouble] = {}
+        if any(row.open_ticks for row in rows):
+            survey = await self._problems.survey(min_index, PATIENCE_S, reach=reach)
+            async for row in in_slices(rows):
+                if trouble := await troubles.of_open_ticks(row, survey, days):
+                    explained[row.key] = trouble
 
-    def _blocked(self, rows: Sequence[JobRow]) -> list[Trouble]:
+        others = [row for row in rows if row.key not in explained]
+        failed_runs = list(filter(None, map(troubles.last_failure, others)))
+        await endings.read(failed_runs, ATTENTION_MAX, PATIENCE_S)
+        for row in others:
+            explained[row.key] = await troubles.of_last_run(self._context.replica.table, row, endings, reach, days)
+        return [explained[row.key] for row in rows]
+
+    async def _blocked(self, rows: Sequence[JobRow]) -> list[Trouble]:
+        """Explain the jobs without open ticks that have a run whose wait only an operator can end."""
+        table = self._context.replica.table
         waiting = islice((row for row in rows if row.state is JobState.WAITING and not row.open_ticks), WAITING_MAX)
-        found = (troubles.of_unrecorded_wait(self._context.replica.table, row) for row in waiting)
+        found = [await troubles.of_unrecorded_wait(table, row, self._problems.data_days) for row in waiting]
         return [trouble for trouble in found if trouble is not None]
 
     # -- runs --------------------------------------------------------------------------------------------------------

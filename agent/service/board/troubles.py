@@ -14,16 +14,15 @@ from agent.runtable.views.explain import explain
 from agent.runtable.views.run_progress import Progress
 from agent.service.auth.reach import Reach
 from agent.service.board.job_board import STATES, JobRow, JobState
-from agent.service.data_days import JobWindows
+from agent.service.data_days import DataDayFinder, JobWindows
 from agent.service.problems.endings import EndedRun, Endings
 from agent.service.problems.open_kinds import OpenKind
-from agent.service.problems.root_causes import UNREAD, cause_of
+from agent.service.problems.root_causes import UNREAD, cause_of, jobs_in_cause
 from agent.service.problems.survey import Survey
-from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
+from agent.service.problems.tick_ranges import UNFINISHED, job_of
 from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.waits import holders_of, is_stuck
 from agent.service.schedules.status import with_wait
-from agent.util.pacing import Steps
 from agent.util.timestamps import timestamp
 
 BLOCKED_MAX: Final = 20  # jobs that one job keeps waiting
@@ -42,7 +41,6 @@ class Trouble:
         until_ms: when it gives up waiting.
         blocks: the jobs that wait for it.
         output: the last line of the failed attempt.
-        awaited: the ticks of another job whose last one `why` names.
     """
 
     row: JobRow
@@ -54,18 +52,9 @@ class Trouble:
     until_ms: int | None = None
     blocks: tuple[str, ...] = ()
     output: str = ""
-    awaited: Ticks | None = None
-
-    def dated(self, days: JobWindows) -> str:
-        """Return `why` with the days of data of the ticks that it names."""
-        if self.awaited is None:
-            return days.dated(self.why, self.row.key)
-        key = self.awaited.key
-        tick_ms = self.awaited.last_ms
-        return self.why.replace(f" of {timestamp(tick_ms)}", f" of {days.words(key, tick_ms)}", 1)
 
 
-def of_open_ticks(row: JobRow, survey: Survey) -> Steps[Trouble | None]:
+async def of_open_ticks(row: JobRow, survey: Survey, days: DataDayFinder) -> Trouble | None:
     """Explain a job by the newest of its most urgent open ticks. None: the survey has none."""
     graph = survey.graph
     numbers = survey.nodes.get(f"{row.project}/{row.name}")
@@ -76,15 +65,15 @@ def of_open_ticks(row: JobRow, survey: Survey) -> Steps[Trouble | None]:
         if not graph.nodes[root].above:
             break
         root = graph.nodes[root].above[0]
-    yield
+    windows = await days.of_jobs(jobs_in_cause(graph.nodes[root]))
     node = graph.nodes[number]
-    cause = cause_of(graph, root)
+    cause = cause_of(graph, root, windows.day_and_tick)
     tick = graph.finder.tick(node.ticks) if node.ticks.state in UNFINISHED else None
     why = cause.why
     if root != number:
         above = graph.nodes[root].ticks
         waits = "waits for" if tick is not None else "could not start because of"
-        why = f"{waits} {job_of(above.key)[1]} of {timestamp(above.last_ms)}: {why}"
+        why = f"{waits} {job_of(above.key)[1]} of {windows.words(above.key, above.last_ms)}: {why}"
     due_ms = tick.due_ms if tick is not None else None
     if due_ms is not None and due_ms <= graph.finder.now_ms:
         why = f"was due at {timestamp(due_ms)}; {why}"
@@ -99,7 +88,6 @@ def of_open_ticks(row: JobRow, survey: Survey) -> Steps[Trouble | None]:
         _gives_up_ms(tick.run) if tick is not None and tick.run is not None else None,
         _held_up(graph, numbers),
         cause.output,
-        graph.nodes[root].ticks if root != number else None,
     )
 
 
@@ -127,14 +115,14 @@ def last_failure(row: JobRow) -> EndedRun | None:
     return (row.failed[-1].id, row.failed[-1].finished_at_ms) if row.failed else None
 
 
-def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach) -> Trouble:
+async def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach, days: DataDayFinder) -> Trouble:
     """Explain a job without open ticks whose state needs attention."""
     waiting = (table.rows.runs[run_id] for run_id in table.awaiting.waiters_of_jobs([(row.project, row.name)]))
     names = dict.fromkeys(run.job for run in waiting if reach.has(run.project, run.namespace))
     blocks = tuple(islice(names, BLOCKED_MAX))
     last = last_failure(row)
     if row.state is JobState.LATE:
-        return _late(table, row, blocks)
+        return _late(table, row, blocks, await days.of_jobs([row.key]))
     if last is None:  # no run can be made of the job
         status = row.schedule
         return Trouble(row, row.state, "", "", status.message if status else "", status.since_ms if status else None)
@@ -145,10 +133,12 @@ def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach) -> Tr
     if not ending.how:
         why = f"retention has deleted the record of run {last[0]}, or this agent does not have it yet"
         return Trouble(row, row.state, "", "", why, since_ms, None, blocks)
-    return Trouble(row, row.state, last[0], ending.instance, ending.why, since_ms, None, blocks, ending.output)
+    windows = await days.of_jobs(ending.awaited_jobs)
+    why = ending.why_with(windows.day_and_tick)
+    return Trouble(row, row.state, last[0], ending.instance, why, since_ms, None, blocks, ending.output)
 
 
-def _late(table: Table, row: JobRow, blocks: tuple[str, ...]) -> Trouble:
+def _late(table: Table, row: JobRow, blocks: tuple[str, ...], windows: JobWindows) -> Trouble:
     """Explain a run that could have started, or a tick without a run."""
     late = next((run for run in row.runs if run.state == Progress.LATE), None)
     run = table.rows.runs.get(late.id) if late is not None else None
@@ -156,12 +146,13 @@ def _late(table: Table, row: JobRow, blocks: tuple[str, ...]) -> Trouble:
         status = with_wait(table, row.schedule)
         due_ms, why = (status.due_ms, status.message) if status is not None else (None, "")
         return Trouble(row, row.state, "", "", because("its tick has no run yet", why), due_ms, None, blocks)
-    waits = next(each for each in explain(table, run) if each.state not in INSTANCE_FINAL)
+    explanations = explain(table, run, day_of=windows.day_and_tick)
+    waits = next(each for each in explanations if each.state not in INSTANCE_FINAL)
     until_ms = waits.until_ms or run.start_due_ms
     return Trouble(row, row.state, run.id, waits.instance, waits.why, run.scheduled_at_ms, until_ms, blocks)
 
 
-def of_unrecorded_wait(table: Table, row: JobRow) -> Trouble | None:
+async def of_unrecorded_wait(table: Table, row: JobRow, days: DataDayFinder) -> Trouble | None:
     """Explain a run that no tick record has, if it waits for something that only an operator can end."""
     recorded = f"{row.project}/{row.name}" in table.rows.records
     for run in (table.rows.runs.get(recent.id) for recent in row.runs if recent.state == Progress.WAITING):
@@ -169,6 +160,8 @@ def of_unrecorded_wait(table: Table, row: JobRow) -> Trouble | None:
             continue
         stuck = next(filter(is_stuck, holders_of(table, run)), None)
         if stuck is not None:
-            why = f"waits for {job_of(stuck.key)[1]} of {timestamp(stuck.last_ms)}: {stuck.state.replace('_', ' ')}"
-            return Trouble(row, row.state, run.id, "", why, run.scheduled_at_ms, _gives_up_ms(run), awaited=stuck)
+            windows = await days.of_jobs([stuck.key])
+            tick = windows.words(stuck.key, stuck.last_ms)
+            why = f"waits for {job_of(stuck.key)[1]} of {tick}: {stuck.state.replace('_', ' ')}"
+            return Trouble(row, row.state, run.id, "", why, run.scheduled_at_ms, _gives_up_ms(run))
     return None

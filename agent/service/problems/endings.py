@@ -22,6 +22,7 @@ from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.approvals import step_of
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.runtable.views.steps import is_step
+from agent.runtable.views.tick_names import TickName
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
 from agent.service.problems.run_causes import cause, first_failed, how_it_failed, is_unapproved
@@ -66,6 +67,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         scope: the project and the namespace of the run.
         workspace, ended_ms: its folder, and its end.
         unapproved: an approval was rejected or has timed out.
+        shut_by: the gate that has ended the run.
     """
 
     why: str = ""
@@ -86,6 +88,16 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     ended_ms: int | None = None
     step: str = ""
     unapproved: bool = False
+    shut_by: Gate | None = None
+
+    def why_with(self, day_of: TickName) -> str:
+        """Return `why`. If it names an awaited tick, `day_of` gives the words for that tick."""
+        return self.why if self.shut_by is None else gate_sentence(self.shut_by, day_of)
+
+    @property
+    def awaited_jobs(self) -> list[str]:
+        """The jobs whose ticks `why` can name."""
+        return [key for key, _first_ms, _last_ms in self.awaited]
 
 
 class Endings:
@@ -312,7 +324,7 @@ def _cause_at_gate(run: Run, shut_by: Gate) -> Ending:
     if shut_by.plan.kind is GateKind.PAST:
         previous_ms = run.previous_ms or run.scheduled_at_ms - 1
     why = gate_sentence(shut_by)
-    return Ending(why, why, awaited=_awaited_ranges(unmet), previous_ms=previous_ms)
+    return Ending(why, why, awaited=_awaited_ranges(unmet), previous_ms=previous_ms, shut_by=shut_by)
 
 
 def _awaited_ranges(plans: Iterable[GatePlan]) -> tuple[tuple[str, int, int], ...]:

@@ -14,6 +14,7 @@ from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.views.explain import explain
 from agent.runtable.views.run_progress import ASKING, Progress, progress_of
+from agent.runtable.views.tick_names import TickName, by_time
 from agent.service.auth.reach import ask_owner
 from agent.service.problems.endings import MOVED, Ending
 from agent.service.problems.open_kinds import OpenKind
@@ -47,7 +48,7 @@ _WITHOUT_RECORD: Final = {
 }
 
 
-def general_cause(graph: WaitGraph, number: int) -> Ending:
+def general_cause(graph: WaitGraph, number: int, day_of: TickName = by_time) -> Ending:
     """Return why a root has no success, without details that change while its run goes on. Roots are grouped by it."""
     node = graph.nodes[number]
     table = graph.finder.table
@@ -55,7 +56,7 @@ def general_cause(graph: WaitGraph, number: int) -> Ending:
     if graph.is_foreign(node.ticks.key):
         why = ask_owner(table, job_of(node.ticks.key))
     elif state in ENDED_BY_RUN:
-        return _cause_of_ended_run(graph, number)
+        return _cause_of_ended_run(graph, number, day_of)
     elif state in UNFINISHED:
         if node.ending is not None and node.ending.how:  # a part of the run has failed
             return node.ending
@@ -67,11 +68,11 @@ def general_cause(graph: WaitGraph, number: int) -> Ending:
     return Ending(why, why)
 
 
-def cause_of(graph: WaitGraph, number: int) -> Ending:
+def cause_of(graph: WaitGraph, number: int, day_of: TickName = by_time) -> Ending:
     """Return why a root has no success. For an unfinished run, add what the run is doing now."""
     node = graph.nodes[number]
     table = graph.finder.table
-    general = general_cause(graph, number)
+    general = general_cause(graph, number, day_of)
     run = table.rows.runs.get(node.run_id)
     if run is None or node.ticks.state not in UNFINISHED:
         return general
@@ -80,6 +81,12 @@ def cause_of(graph: WaitGraph, number: int) -> Ending:
     if any(gate.waits for gate in run.gates):
         return general
     return _with_current_instance(table, run, general)
+
+
+def jobs_in_cause(node: Node) -> list[str]:
+    """Return the jobs whose ticks a sentence about a root can name: its own, and those that its run has ended for."""
+    awaited = [] if node.ending is None else node.ending.awaited_jobs
+    return [node.ticks.key, *awaited]
 
 
 def _with_current_instance(table: Table, run: Run, general: Ending) -> Ending:
@@ -95,7 +102,7 @@ def _with_current_instance(table: Table, run: Run, general: Ending) -> Ending:
     return general
 
 
-def _cause_of_ended_run(graph: WaitGraph, number: int) -> Ending:
+def _cause_of_ended_run(graph: WaitGraph, number: int, day_of: TickName) -> Ending:
     """Return how the run of a root has ended. If it ended for its inputs, say that these are no longer at fault."""
     ending = graph.nodes[number].ending
     if ending is None:
@@ -108,7 +115,7 @@ def _cause_of_ended_run(graph: WaitGraph, number: int) -> Ending:
     inputs = graph.ticks_of(graph.awaited(number))
     has_unfinished_input = any(ticks.state in UNFINISHED for ticks in inputs)
     how = GAVE_UP if has_unfinished_input else FREED
-    return Ending(f"{how} (at that time: {ending.why})", how)
+    return Ending(f"{how} (at that time: {ending.why_with(day_of)})", how)
 
 
 def _follows_success(table: Table, ticks: Ticks) -> bool:
