@@ -61,6 +61,7 @@ from agent.api.server.routing import (
 )
 from agent.errors import Refusal
 from agent.runtable.rows.catalog_rows import Role
+from agent.service.problems.freshness import consistent_read
 from agent.util.clock import loop_time
 from agent.util.shares import Shares
 
@@ -127,6 +128,9 @@ def _handler(route: Route) -> problems.Handler:
         parameters = await read_query(request, route.query)
         if isinstance(parameters, ReadQuery) and (parameters.consistent or parameters.min_index):
             auth.check_again(request)  # it was admitted by an older table
+        if isinstance(parameters, ReadQuery) and parameters.consistent and route.method in READS:
+            with consistent_read(context_of(request).service.context.replica.applied_index):
+                return await auth.respond(request, route, await route.read(request, parameters))
         if route.body_bytes_max <= BODY_BYTES_MAX or _is_small(request):
             response = await auth.respond(request, route, await route.read(request, parameters))
         else:

@@ -21,6 +21,7 @@ from agent.service.board import troubles
 from agent.service.board.job_board import ATTENTION, URGENCY, Board, JobBoard, JobRow, JobState, rows_of
 from agent.service.board.troubles import Trouble
 from agent.service.context import Context
+from agent.service.problems.freshness import is_too_old
 from agent.service.problems.problems import Problems
 from agent.service.problems.run_causes import cause
 from agent.service.queries import Queries, listing_scopes, unfinished_runs
@@ -142,7 +143,7 @@ class Overviews:
             board = await self._board.read(min_index)
             now_s = loop_time()
             known = self._kept.get(part)
-            if known is not None and known.index >= min_index:
+            if known is not None and known.index >= min_index and not is_too_old(known.at_s, known.index):
                 age_s = now_s - known.at_s
                 if age_s < SHARE * known.took_s or (known.overview.changes == self.changes and age_s < KEPT_S):
                     return known.overview

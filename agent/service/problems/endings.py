@@ -25,6 +25,7 @@ from agent.runtable.views.steps import is_step
 from agent.runtable.views.tick_names import TickName
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
+from agent.service.problems.freshness import patience_for_causes
 from agent.service.problems.run_causes import cause, first_failed, how_it_failed, is_unapproved
 from agent.service.problems.waits import strict_gates
 from agent.store.errors import HistoryError, LogsError
@@ -138,6 +139,7 @@ class Endings:
         unread = [run for run in runs[:KEPT_MAX] if run not in self._known]
         self._enqueue(unread)
         awaited = set(unread[:most])
+        patience_s = patience_for_causes(patience_s)
         if not awaited or patience_s <= 0:
             return
         done = asyncio.Event()

@@ -15,6 +15,7 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.data_days import JobWindows
 from agent.service.jobs.dependencies import relative_name
 from agent.service.problems.expected_ends import End
+from agent.service.problems.freshness import patience_for_causes
 from agent.service.problems.group_outlines import node_view
 from agent.service.problems.open_kinds import KINDS
 from agent.service.problems.problem_views import JobTicksView, OutlookView, RootCauseView, ticks_view
@@ -73,7 +74,7 @@ class Outlooks:
         """
         finder = await self._problems.finder(all_needs=False)
         endings = self._problems.endings
-        until_s = loop_time() + PATIENCE_S
+        until_s = loop_time() + patience_for_causes(PATIENCE_S)
         while True:
             graph = WaitGraph(finder, endings, within)
             awaited, starts = await paced(_first_nodes(graph, run))

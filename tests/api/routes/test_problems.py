@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -11,6 +12,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from agent.service.problems import reports
+from agent.service.problems.freshness import consistent_read
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.incidents import TICKS, after, apply, fails_on, problems, run_of, settled, start_schedules
 
@@ -413,3 +415,24 @@ async def test_a_long_error_keeps_the_cause_at_its_end(tmp_path: Path) -> None:
             300,
             "no cents",
         )
+
+
+@in_loop
+async def test_a_consistent_read_gets_no_kept_result_and_waits_for_causes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.undo()  # the patience that other tests get from `current_problems`
+    monkeypatch.setattr("agent.service.problems.problems.KEPT_S", math.inf)
+    monkeypatch.setattr("agent.service.problems.freshness.CONSISTENT_PATIENCE_S", 120)
+    async with prime(tmp_path) as agent:
+        await apply(agent, "load", MOCK_EXIT_CODE=fails_on(3))
+        start_schedules(agent)
+        await settled(agent)
+        service = agent.service.problems
+        with consistent_read(await service.newest_index()):
+            survey = await service.survey(patience_s=0)
+        assert (len(survey.groups), survey.unread) == (1, 0)
+
+        kept = await service.census()
+        await problems(agent)
+        assert await service.census() is not kept
