@@ -11,8 +11,11 @@ from agent.plugins.programs.airflow import human_input, record
 from agent.plugins.programs.reporting import Failure
 from agent.project.airflow.facts import Dag, Task
 from agent.project.airflow.findings import refusals
+from agent.runtable import levels
 from agent.worker.questions import split_question
-from prime._dag_contract import DECISION_FILE, QUESTION_KEY
+from prime._contract import DAG_ROLE, OUTPUTS_FILE
+from prime._dag_contract import ASKS, DECISION_FILE, QUESTION_KEY
+from tests.api.harness import in_loop, prime
 
 ANN = {"id": "7", "name": "ann"}
 REQUEST = {"subject": "Go?", "options": ["a", "b"], "defaults": ["b"], "params": {"n": 1}, "assigned_users": [ANN]}
@@ -78,3 +81,26 @@ def test_a_dag_that_asks_is_refused_only_beside_an_agent_of_the_previous_release
     task = Task(step="a", classes=("ApprovalOperator", "HITLOperator"))
     dag = Dag(dag_id="a", job="a", file="a.py", tasks={"a": task})
     assert (any(refusals(dag)), any(refusals(dag, is_mixed=True))) == (False, True)
+
+
+@in_loop
+async def test_a_task_asks_and_resumes_in_a_mixed_cluster(tmp_path: Path) -> None:
+    config = {"IMAGE": "none", DAG_ROLE: "task ask", "MOCK_DURATION_MS": "gate", "MOCK_EXIT_CODE": str(ASKS)}
+    steps = {"ask": {"task": "container", "executor": "mock", "config": config}}
+    spec = {"path": "job.yaml", "yaml": json.dumps({"version": 3, "name": "form", "owner": "me", "steps": steps})}
+    question = human_input.question_of(REQUEST | {"assigned_users": []}, {})
+    async with prime(tmp_path) as agent:
+        table = agent.replica.table
+        table.rows.level = levels.PREVIOUS
+        await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]})
+        run_id = (await agent.submit("form"))["id"]
+        attempt = await agent.running(run_id, "ask")
+        (outputs,) = tmp_path.rglob("out")
+        (outputs / OUTPUTS_FILE).write_text(json.dumps({QUESTION_KEY: question}))
+        agent.engine.release(attempt)
+        await agent.until(lambda: table.asking or run_id in table.rows.finished)
+        await agent.ok("POST", f"/api/v1/runs/{run_id}/instances/ask/decision", {"attempt": 1, "options": ["a"]})
+        await agent.running(run_id, "ask")
+        (decision,) = tmp_path.rglob(DECISION_FILE)
+        assert json.loads(decision.read_text())["answer"]["options"] == ["a"]
+        assert table.rows.level == levels.PREVIOUS
