@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from subprocess import PIPE
 from typing import Any
 
 import pytest
@@ -51,14 +53,16 @@ class Host:
         }
         (root / "kept").mkdir()
 
-    def task(self, code: str, files: dict[str, str] = FILES, day: int = 1, namespace: str = "sales") -> Any:
+    def task(
+        self, code: str, files: dict[str, str] = FILES, day: int = 1, namespace: str = "sales", project: str = "shop"
+    ) -> Any:
         """Return the value of an expression in a task."""
         own = Path(tempfile.mkdtemp(dir=self.root))
         (own / "tree").mkdir()
         for name, text in files.items():
             (own / "in" / name).parent.mkdir(parents=True, exist_ok=True)
             (own / "in" / name).write_text(text)
-        run = {"project": "shop", "namespace": namespace, "created_at": f"2026-03-0{day}T00:00:00Z"}
+        run = {"project": project, "namespace": namespace, "created_at": f"2026-03-0{day}T00:00:00Z"}
         env = {"JOB_DIR": str(own), "PRIME_CACHE": str(self.root / "cache"), "DIR": f"{self.layout['home']}/sql"}
         env |= {"PRIME_KEPT": terms_of(str(self.root / "kept"), "", 1, is_new=False), "PYTHONPATH": str(PLUGINS)}
         command = [*self.way, sys.executable, "-S", "-c", TASK, json.dumps([self.layout, run, code])]
@@ -124,6 +128,45 @@ def test_the_link_from_the_log_serves_one_namespace_with_the_files_of_its_newest
     assert host.task(code, day=2) == ["ann", []]
     assert "warning" in host.log
     assert host.task("[*view.missing]", namespace="other") == [home]
+
+
+@needs_mounts
+def test_each_test_uses_the_link_of_its_project_whose_runs_never_see_its_files(tmp_path: Path) -> None:
+    host = Host(tmp_path, FORBIDDEN, home := str(tmp_path / "opt/airflow"))
+    host.task("0", project="shop.t-0000aaaa")
+    subprocess.run(["/bin/sh", "-c", host.log.split("`")[1]], check=True)
+    code = f"sh('cat {home}/dags/a.py')"
+    assert host.task(code, FILES | {"dags/a.py": "tested"}, day=3, project="shop.t-0000bbbb") == "tested"
+    assert host.task(code, day=2) == "a"
+
+
+def test_a_test_waits_until_the_tasks_of_its_project_have_left_the_link(tmp_path: Path) -> None:
+    code = (
+        "import pathlib, sys; from programs.airflow.mount_tree import take_turn; "
+        "take_turn(pathlib.Path(sys.argv[1]), sys.argv[2]); print('in'); sys.stdin.read()"
+    )
+
+    def task(project: str) -> subprocess.Popen[bytes]:
+        command = [sys.executable, "-Suc", code, tmp_path, project]
+        return subprocess.Popen(command, cwd=PLUGINS, stdin=PIPE, stdout=PIPE, stderr=subprocess.STDOUT)
+
+    with task("shop") as first, task("shop") as second:
+        assert [one.stdout.readline() for one in (first, second)] == [b"in\n"] * 2
+        with task("shop.t-0000aaaa") as test:
+            before = test.stdout.readline()
+            first.stdin.close()
+            second.stdin.close()
+            assert before != b"in\n"
+            assert test.stdout.readline() == b"in\n"
+
+
+@needs_mounts
+def test_the_link_from_the_hint_spares_a_task_the_user_namespace(tmp_path: Path) -> None:
+    host = Host(tmp_path, USER, home := str(tmp_path / "opt/airflow"))
+    command = host.task("view.hint").split("`")[1]
+    shutil.rmtree(home, ignore_errors=True)  # below /tmp, a mount leaves an empty folder
+    subprocess.run(["/bin/sh", "-c", command], check=True)
+    assert host.task(f"view.hint, sh('cat {home}/dags/a.py')") == ["", "a"]
 
 
 def test_the_facts_have_no_password_unless_the_code_of_the_dag_shows_it() -> None:

@@ -16,8 +16,11 @@ from typing import Final, NamedTuple
 from prime._dag_contract import DAG_FILE, DECISION_FILE, EARLIER_FILE, VALUES_FILE, Layout
 
 from ..environment import OWN_FILES
+from ..reporting import say
 
 CURRENT: Final = "current"  # in the folder of shared trees: the link to the one in use
+_NEWEST: Final = "newest-run"  # beside it: has the time of the newest run that has used it
+_TURN_S: Final = 0.2  # between two looks at a link that another project uses
 _OF_PRIME: Final = frozenset({*OWN_FILES, DAG_FILE, DECISION_FILE, EARLIER_FILE, VALUES_FILE})
 _REPLACED_S: Final = 86_400  # for which a shared tree outlasts its use: a task can still work inside it
 
@@ -118,7 +121,7 @@ class Tree:
             digest.update(repr((path, kept, len(content), os.access(file, os.X_OK))).encode() + content)
         own = folder / f"tree-{digest.hexdigest()[:32]}"
         current = folder / CURRENT
-        newest = folder / "newest-run"
+        newest = folder / _NEWEST
         folder.mkdir(parents=True, exist_ok=True)
         with (folder / "lock").open("a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
@@ -151,6 +154,35 @@ class Tree:
             if old != own and old.stat().st_mtime < time.time() - _REPLACED_S:
                 shutil.rmtree(new, ignore_errors=True)
                 shutil.rmtree(old.rename(new), ignore_errors=True)  # half a tree must not keep its name
+
+
+def take_turn(folder: Path, project: str) -> None:
+    """Wait until no task of another project uses a folder of shared trees, and hold it until this process ends.
+
+    A project and each of its tests have the same link, but other files and kept folders. Raises OSError.
+    """
+    folder.mkdir(parents=True, exist_ok=True)
+    in_use = os.open(folder / "in-use", os.O_RDWR | os.O_CREAT, 0o666)
+    if _try_turn(folder, project, in_use):
+        return
+    say("airflow.mounts: waiting for other tasks, because the project and its tests use this host's links in turn")
+    while not _try_turn(folder, project, in_use):
+        time.sleep(_TURN_S)
+
+
+def _try_turn(folder: Path, project: str, in_use: int) -> bool:
+    user = folder / "project"
+    with (folder / "lock").open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not user.exists() or user.read_text() != project:
+            try:
+                fcntl.flock(in_use, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return False
+            (folder / _NEWEST).unlink(missing_ok=True)  # so the tree of the other project goes, however new it is
+            user.write_text(project)
+        fcntl.flock(in_use, fcntl.LOCK_SH)
+    return True
 
 
 def _make(entry: Entry, place: str, *, links: bool) -> None:

@@ -171,6 +171,8 @@ class StandIn:
         if state == RETRY and (backoff := attempt.task["backoff"]):
             attempt.record.not_before = (now() + retry_delay(attempt.record.failures, *backoff)).isoformat()
         if state in (RETRY, "failed"):
+            if self._view.hint:
+                warn(self._view.hint)
             warn(responder.cause or "the task has failed")  # `prime problems` shows the last line
         if state == "success" and attempt.runs.has_agent:
             try:
