@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 
 from agent.jobspec.files.airflow import AirflowConfig
-from agent.project.airflow.dag_folders import read_dags
+from agent.jobspec.files.job import parse_job
+from agent.project.airflow.dag_folders import DagFolder, read_dags
 from agent.project.airflow.imports import DagImport, Imported
 from agent.project.sent_files import Packer
 from tests.api.harness import in_loop, job_yaml
@@ -91,3 +92,50 @@ def test_the_job_of_an_import_has_the_place_and_the_new_variables_of_the_tasks_a
     assert [*map(keys["task"]["config"].get, env)] == ['s3://{{ "new" }}', env["SET"], None]
     assert (keys["task"]["executor"], keys["metadata"]["scheduler"]["queue"]) == ("docker", "big")
     assert {*keys, *keys["behavior"], *keys["metadata"]["scheduler"]}.isdisjoint(("api", "notify", "pool"))
+
+
+def translated(root: Path, facts: dict[str, Any], parent: str = "{}", hosts: int = 1, **keys: Any) -> DagFolder:
+    """Return the result of an import with these facts. parent: a this.yaml. keys: those of `airflow`."""
+    write(root, {"dags/a.py": "", "dags/b.py": "", "r.txt": "apache-airflow==2.11.2"})
+    source = AirflowConfig(dags="dags", requirements="r.txt", **keys)
+    order = DagImport(Packer(root), "pay", source, {}, (("this.yaml", parent),))
+    result = json.dumps({"version": "2.11.2", "supported": ["2.11"], **facts}).encode()
+    imported = Imported(order.facts_in(result), has_several_hosts=hosts > 1)
+    return read_dags(order, lambda _file: order.parents, lambda _order: imported)
+
+
+@pytest.mark.parametrize(
+    ("workspace", "parent", "hosts", "is_on_one_agent", "warnings"),
+    [
+        (None, "{}", 3, False, 1),
+        (None, "{}", 1, False, 0),
+        (None, "task: {executor: docker}", 3, False, 0),
+        (None, "behavior: {workspace: false}", 3, False, 0),
+        (None, "behavior: {workspace: true}", 3, True, 0),
+        (False, "{}", 3, False, 0),
+        (True, "{}", 3, True, 0),
+        (True, "behavior: {workspace: false}", 3, False, 0),
+    ],
+)
+def test_local_tasks_on_several_agents_get_one_warning_until_a_file_decides(
+    tmp_path: Path, workspace: bool | None, parent: str, hosts: int, is_on_one_agent: bool, warnings: int
+) -> None:
+    tasks = {name: {"step": name} for name in ("one", "two")}
+    dags = [{"dag_id": name, "job": name, "file": "a.py", "tasks": tasks} for name in ("sales", "stock")]
+    found = translated(tmp_path, {"dags": dags}, parent, hosts, workspace=workspace)
+    jobs = [parse_job(job.text, job.path, parents).job for job, parents in found.jobs]
+    assert [job.behavior.workspace is True for job in jobs] == [is_on_one_agent] * 2
+    assert len(found.problems) == warnings
+
+
+def test_a_refused_import_names_the_version_that_the_project_had(tmp_path: Path) -> None:
+    errors = {"dags/a.py": "ImportError: cannot import name 'A'", "dags/b.py": "KeyError: Variable a does not exist"}
+    found = translated(tmp_path, {"errors": errors}, upgraded_from="2.9.3")
+    assert ["2.9.3" in error.message for error in found.errors] == [True, False]
+
+
+def test_variables_with_defaults_share_one_warning(tmp_path: Path) -> None:
+    keys = {"AIRFLOW_VAR_LAKE": "lake", "AIRFLOW_VAR_STAGE": "stage"}
+    read = {name: {"dags/a.py": 1, "dags/b.py": 1} for name in keys}
+    (warning,) = translated(tmp_path, {"read": read, "lacking": list(keys), "keys": keys}).problems
+    assert all(key in warning.message for key in keys.values())

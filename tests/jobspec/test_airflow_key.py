@@ -43,6 +43,7 @@ def test_a_folder_of_the_system_is_no_target(target: str) -> None:
     [
         ({"mounts": {}}, "dags"),
         ({"image": "shop:1"}, "image"),
+        ({"workspace": True, "env": {"WORKSPACE": "sales"}}, "workspace"),
         ({"mounts": DAGS, "plugins": "plugins"}, "plugins"),
         ({"mounts": DAGS, "keep": ["data"]}, "keep"),
         ({"mounts": DAGS, "keep": ["flows"]}, "keep"),

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 from agent.cli.terminal import formatting
 from agent.client_errors import ClientError, Refused
-from agent.project.airflow.findings import HUMAN_INPUT
 from agent.project.airflow.imports import DagImport, Imported
 from agent.project.children import ChildFailed
 from agent.project.folder import FolderJob, JobOnDisk
@@ -31,10 +30,9 @@ _WAIT_S: Final = 10
 def import_dags(client: api.Client, project: str, order: DagImport, *, is_plan: bool) -> Imported:
     """Import the DAG files of a namespace with what its tasks get, if the caller may. Raises ChildFailed, OSError."""
     imported = _import(client, project, order, is_plan=is_plan)
-    tasks = (task for dag in (imported.facts.dags if imported.facts else ()) for task in dag.tasks.values())
-    if any(task.max_active or task.pool_slots != 1 or HUMAN_INPUT in task.classes for task in tasks):
-        return replace(imported, is_mixed=client.get(("cluster",))["level"] < levels.DAG_LIMITS)
-    return imported
+    cluster = client.get(("cluster",))
+    hosts = sum("process" in agent["executors"] for agent in cluster["agents"])
+    return replace(imported, is_mixed=cluster["level"] < levels.DAG_LIMITS, has_several_hosts=hosts > 1)
 
 
 def _import(client: api.Client, project: str, order: DagImport, *, is_plan: bool) -> Imported:

@@ -30,6 +30,8 @@ class AirflowConfig:
         home: AIRFLOW_HOME, if there are mounts.
         image: has Airflow and all packages, and runs the import and the tasks.
         queues: the `queue` of a task counts.
+        workspace: the default of `behavior.workspace` for its DAGs; None = the project does not have the key.
+        upgraded_from: the version of Airflow for which its DAGs were written, if tasks get another.
     """
 
     dags: str
@@ -44,6 +46,8 @@ class AirflowConfig:
     home: str = HOME
     image: str = ""
     queues: bool = False
+    workspace: bool | None = None
+    upgraded_from: str = ""
 
     @property
     def entries(self) -> tuple[str, ...]:
@@ -110,7 +114,11 @@ def read_airflow(reader: Reader) -> AirflowConfig:
         home=home,
         image=image,
         queues=reader.boolean("queues", False),
+        workspace=reader.boolean("workspace", False) if reader.has("workspace") else None,
+        upgraded_from=reader.string("upgraded_from", ""),
     )
+    if config.workspace and "WORKSPACE" in config.env:
+        reader.problem("workspace", "it sets the variable WORKSPACE, which env has too; rename your variable")
     _check_kept_code(reader, config)
     if reader.has("mounts"):
         _check_mounts(reader, config)

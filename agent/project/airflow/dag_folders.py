@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -22,8 +22,10 @@ from agent.project.airflow.settings import setting_warnings
 from agent.project.airflow.surroundings import surroundings_of
 from agent.project.children import ChildFailed
 from agent.project.jobs_files import Defined, as_yaml
+from agent.util.text import listed
 from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
+VARIABLES_SHOWN: Final = 100
 _NO_VARIABLE: Final = re.compile(r"Variable (\S+) (?:does not exist|not found)")
 _NO_CONNECTION: Final = re.compile(r"The conn_id `(.+?)` isn't defined")
 
@@ -83,7 +85,7 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
     unsure = {file for name in imported.withheld for file in facts.read.get(name, ())} if imported.denial else set()
     errors_of_files = {file: text for file, text in facts.errors.items() if file not in unsure}
     result.problems += (_import_error(file, text, source, imported) for file, text in errors_of_files.items())
-    result.problems += (one for one in _lacks(facts, source, imported) if one.file not in unsure)
+    result.problems += _lacks(facts, source, imported, unsure)
     result.problems += path_warnings(order.packer, source)
     result.problems += setting_warnings(order.packer.start("", ".")[0], source, order.sent, facts.version)
     result.unchecked += sorted(unsure.difference(*(dag.sources for dag in facts.dags)))
@@ -108,7 +110,28 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
         result.problems += (Problem(file, dag.line, 1, dag.dag_id, text) for text in errors)
         result.problems += () if errors else _warnings(dag, file, producers)
         result.secrets.update(dag.secrets)
+    if imported.has_several_hosts and source.workspace is None:
+        result.problems += _unshared_files(order, facts, result)
     return result
+
+
+def _unshared_files(order: DagImport, facts: Facts, folder: DagFolder) -> Iterator[Problem]:
+    """Yield one warning if the local tasks of a run can land on several agents, and no file says that they may."""
+    with_several_tasks = {dag.dag_id for dag in facts.dags if len(dag.tasks) > 1}
+    for job, parents in folder.jobs:
+        if folder.dag_ids[job.path] not in with_several_tasks:
+            continue
+        if surroundings_of(order.source, order.sent, parents).executor not in ("", "process"):
+            continue
+        if "behavior.workspace" in parse_job(job.text, job.path, parents).positions:
+            continue
+        text = (
+            "the tasks of a run can use different agents, so a task can miss a file that another has left in /tmp, "
+            "or read an old one. Add `workspace: true` below `airflow` in optimus.yaml to keep each run on one agent, "
+            "or `workspace: false` if tasks pass no files"
+        )
+        yield Problem(order.source.dag_sources[0], 1, 1, "", text, Severity.WARNING)
+        return
 
 
 def _import_error(file: str, text: str, source: AirflowConfig, imported: Imported) -> Problem:
@@ -116,6 +139,7 @@ def _import_error(file: str, text: str, source: AirflowConfig, imported: Importe
     lines = re.findall(rf'File "{re.escape(file)}", line (\d+)', text)
     last = re.split(r"(?m)^(?:  .*|Traceback .*)\n", text.strip())[-1]
     cause = " ".join(last.split())
+    lacks_value = _NO_VARIABLE.search(cause) or _NO_CONNECTION.search(cause)
     for pattern, prefix in ((_NO_VARIABLE, VARIABLE), (_NO_CONNECTION, CONNECTION)):
         if key := pattern.search(cause):
             cause = "it reads {}, which the import lacks; {}".format(
@@ -124,6 +148,8 @@ def _import_error(file: str, text: str, source: AirflowConfig, imported: Importe
     if cause.startswith("ModuleNotFoundError"):
         place = "airflow.mounts and PYTHONPATH" if source.mounts else "airflow.files"
         cause += f"; add its package to the requirements, or its folder to {place}"
+    if source.upgraded_from and imported.facts is not None and not lacks_value:
+        cause += f". The project had Airflow {source.upgraded_from}, and may need a change for {imported.facts.version}"
     return Problem(file, int(lines[-1]) if lines else 1, 1, "", f"cannot be imported: {cause}")
 
 
@@ -143,18 +169,36 @@ def _lack(name: str, key: str, source: AirflowConfig, imported: Imported) -> tup
     return what, f"an apply uses the cluster's secrets. Here, use `job validate --secrets FILE`, or set {name}"
 
 
-def _lacks(facts: Facts, source: AirflowConfig, imported: Imported) -> Iterator[Problem]:
-    """Yield a warning for each value that the import has read, and that can be another one in tasks."""
+def _lacks(facts: Facts, source: AirflowConfig, imported: Imported, unsure: Collection[str]) -> Iterator[Problem]:
+    """Yield warnings for the values that the import has read, and that can be others in tasks.
+
+    The Variables that nobody has set share one warning. unsure: the files that are not checked.
+    """
+    unset: dict[str, Problem] = {}
     for name, files in facts.read.items():
-        if name in facts.lacking or (name in imported.withheld and name not in os.environ):
-            what, cure = _lack(name, facts.keys.get(name, name), source, imported)
-            text = f"reads {what}, which the import lacks, so a default shapes the DAG; {cure}"
-            places = (
-                files.items()
-                if name not in facts.keys
-                else [one for one in files.items() if one[0] not in facts.errors]
-            )
-            yield from (Problem(file, line, 1, "", text, Severity.WARNING) for file, line in places)
+        is_withheld = name in imported.withheld and name not in os.environ
+        if name not in facts.lacking and not is_withheld:
+            continue
+        key = facts.keys.get(name, name)
+        what, cure = _lack(name, key, source, imported)
+        text = f"reads {what}, which the import lacks, so a default shapes the DAG; {cure}"
+        for file, line in files.items():
+            has_refusal = name in facts.keys and file in facts.errors
+            if has_refusal or file in unsure:
+                continue
+            warning = Problem(file, line, 1, "", text, Severity.WARNING)
+            if name.startswith(VARIABLE) and not is_withheld:
+                unset.setdefault(key, warning)
+            else:
+                yield warning
+    if len(unset) <= 1:
+        yield from unset.values()
+        return
+    first = next(iter(unset.values()))
+    cure = _lack(f"{VARIABLE}NAME", "NAME", source, imported)[1]
+    names = listed(sorted(unset), VARIABLES_SHOWN)
+    text = f"the import lacks {len(unset)} Variables, so their defaults shape the DAGs: {names}; {cure}"
+    yield Problem(first.file, first.line, 1, "", text, Severity.WARNING)
 
 
 def _translation(

@@ -45,6 +45,7 @@ class Imported:
         denial: why it did not run on an agent although it had to.
         knows_secrets: the cluster was asked which secrets it has.
         is_mixed: it still has an agent of 0.23.0.
+        has_several_hosts: more than one of its agents runs local processes.
     """
 
     facts: Facts | None
@@ -52,6 +53,7 @@ class Imported:
     denial: str = ""
     knows_secrets: bool = False
     is_mixed: bool = False
+    has_several_hosts: bool = False
 
 
 @dataclass(frozen=True)

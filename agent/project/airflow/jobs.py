@@ -51,7 +51,8 @@ def defaults_of(dag: Dag, source: AirflowConfig, consumers: Mapping[str, Consume
     such a job.
     """
     has_sets = any(dag_id == dag.dag_id for one in consumers.values() for dag_id, _task_id in one.producers)
-    return f"behavior: {{{_LIMITS}}}\n" + ('requires_prime: "0.23"\n' if source.keep or has_sets else "")
+    behavior = f"{_LIMITS}, workspace: true" if source.workspace else _LIMITS
+    return f"behavior: {{{behavior}}}\n" + ('requires_prime: "0.23"\n' if source.keep or has_sets else "")
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -13,6 +13,11 @@ from tests.plugins.attempts import wheel, write
 
 pytestmark = pytest.mark.timeout(1800)
 UNSET = 'from shared import DAG, Variable  # for airflow\n\nVariable.get("my-setting")\n'
+FACTORY = {  # `made` is found in two files, and only `twice` is defined twice
+    "factory.py": "from shared import *  # airflow\n"
+    "def make(name):\n with DAG(name, schedule=None): empty('a')\nmake('made')",
+    **dict.fromkeys(("first.py", "second.py"), "from factory import make  # airflow DAG\nmake('twice')"),
+}
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -24,6 +29,7 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
         'from shared import *  # airflow DAG\nBaseHook.get_connection("my-lake")'
     )
     (project.root / "unsent.py").touch()
+    write(project.root / "dags", FACTORY)
     (project.root / "dags/paths.py").write_text(
         "from airflow import DAG\nfrom airflow.operators.bash import BashOperator\n"
         "with DAG('paths', schedule=None) as dag: BashOperator(task_id='a', bash_command='ls /opt/airflow/dags')\n"
@@ -31,6 +37,9 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     (project.root / "airflow.cfg").write_text("[core]\ndefault_timezone = Asia/Tokyo\n")
     report = json.loads(project.prime("job", "validate", "-o", "json", code=1))
     errors = {one["key"] or f"{one['file']}:{one['line']}": one["message"] for one in report["errors"]}
+    (duplicate,) = (place for place, message in errors.items() if "twice" in message)
+    del errors[duplicate]
+    report["airflow"]["refused"].remove(duplicate.partition(":")[0])
     assert errors.pop("seconds").startswith(("schedule.interval: ", "its schedule is not supported"))
     assert errors.pop("dags/missing.py:2").startswith(
         "cannot be imported: ModuleNotFoundError: No module named 'unsent'"
@@ -53,7 +62,7 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     assert (paths["file"], "AIRFLOW_HOME" in paths["message"]) == ("dags/paths.py", True)
     assert (unset["file"], "add zone to variables" in unset["message"]) == ("dags/refused.py", True)
     assert report["airflow"] == {
-        "run": ["basics"],
+        "run": ["basics", "made", "twice"],
         "run_with_warnings": ["lonely", "monthly", "paths", "warned"],
         "refused": [
             "alias",

@@ -56,6 +56,38 @@ class Reads:
             (self.lacking.discard if has_value else self.lacking.add)(name)  # the import can write a Variable
 
 
+def ignore_repeated_dags(bag_class: Any, dag_class: Any) -> None:
+    """Let a DagBag take a DAG once, although it finds it in its own file and in a file that imports that one.
+
+    Both copies come from the same line of top-level code. DAGs with one id from different lines stay an error.
+    """
+    real_add_task = dag_class.add_task
+    real_bag_dag = bag_class.bag_dag
+    origins: dict[str, set[tuple[str, int]]] = {}  # by the id of a DAG, the lines that have added a first task
+
+    def add_task(dag: Any, task: Any) -> Any:
+        if not dag.task_dict:
+            origins.setdefault(dag.dag_id, set()).add(_top_level_line())
+        return real_add_task(dag, task)
+
+    def bag_dag(bag: Any, dag: Any, *arguments: Any, **named: Any) -> None:
+        is_in_other_file = dag.dag_id in bag.dags and bag.dags[dag.dag_id].fileloc != dag.fileloc
+        has_one_origin = len(origins.get(dag.dag_id, ())) == 1
+        if not (is_in_other_file and has_one_origin):
+            real_bag_dag(bag, dag, *arguments, **named)
+
+    dag_class.add_task = add_task
+    bag_class.bag_dag = bag_dag
+
+
+def _top_level_line() -> tuple[str, int]:
+    """Return the file and the line of the innermost module that is being imported."""
+    for frame, line in traceback.walk_stack(inspect.currentframe()):
+        if frame.f_code.co_name == "<module>":
+            return os.path.realpath(frame.f_code.co_filename), line
+    return "", 0
+
+
 def redirect(local: Callable[[str], str]) -> None:
     """Let Python's own functions find the paths that could not be mounted.
 

@@ -24,7 +24,7 @@ from typing import Any, Final
 
 from prime._dag_contract import QUERY_IN_IMPORT
 
-from . import deferral, home, queries, variables
+from . import deferral, home, importing, queries, variables
 from .names import SKIP_KEY
 from .task_process import (
     BOOKKEEPING,
@@ -106,7 +106,7 @@ def _scratch_file() -> str:
 
 def load_folder(path: str, note: home.Note) -> Any:
     """Return the DagBag of a folder."""
-    from airflow.models import DagBag, Variable
+    from airflow.models import DAG, DagBag, Variable
 
     def note_query(*_arguments: object) -> None:
         asking.update(frame.f_code.co_filename for frame, _line in traceback.walk_stack(None))
@@ -116,6 +116,7 @@ def load_folder(path: str, note: home.Note) -> Any:
     home.find_secrets_by_name(note)
     variables.keep_in_process(note, Variable)
     queries.Queries({}, {}, note_query, note_query).listen()
+    importing.ignore_repeated_dags(DagBag, DAG)
     bag = DagBag(path, include_examples=False, safe_mode=True)
     for dag in bag.dags.values():
         setattr(dag, QUERY_IN_IMPORT, dag.fileloc in asking)

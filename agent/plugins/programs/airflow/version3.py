@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from prime._dag_runs import time_of
 
-from . import deferral, home, variables
+from . import deferral, home, importing, variables
 from .task_process import (
     BOOKKEEPING,
     Start,
@@ -37,8 +37,9 @@ def load_folder(folder: str, note: home.Note) -> Any:
 
     from airflow.dag_processing.dagbag import BundleDagBag
     from airflow.models.variable import Variable as Stored
-    from airflow.sdk import Variable
+    from airflow.sdk import DAG, Variable
 
+    importing.ignore_repeated_dags(BundleDagBag, DAG)
     home.find_secrets_by_name(note)
     variables.keep_in_process(note, Stored, Variable)
     return BundleDagBag(dag_folder=folder, bundle_path=Path(folder), bundle_name=home.BUNDLE)
