@@ -250,7 +250,11 @@ def test_a_project_with_the_official_compose_file(init: Init, tmp_path: Path) ->
         "pyarrow==16.0",
     ]
     same = {f"/opt/airflow/{name}": name for name in ("config", "data", "src", "rates", "models")}
-    assert (made.airflow.mounts, made.airflow.keep) == ({"/opt/airflow/dags": "pipelines", **same}, ("data", "models"))
+    assert (made.airflow.mounts, made.airflow.keep) == (
+        {"/opt/airflow/dags": "pipelines", **same},
+        ("data", "models", "src"),
+    )
+    assert (made.airflow.workspace, made.airflow.upgraded_from) == (True, "2.9.3")
     assert made.airflow.env == {
         "AIRFLOW__CORE__EXECUTOR": "CeleryExecutor",
         "PYTHONPATH": "/opt/airflow/src",
@@ -390,6 +394,18 @@ def test_the_output_of_pip_freeze_decides_all_packages(init: Init) -> None:
     made = init({"requirements.txt": "tiny==1.0\npytest", "had.txt": frozen, "dags/a.py": DAG}, "--freeze", "had.txt")
     assert made.requirements == ["apache-airflow==2.10.3", "tiny==1.5", "pandas==3.0.0"]
     assert ("had.txt:5" in made.notes, "python-ldap" in made.notes) == (True, True)
+
+
+def test_the_last_line_of_an_unread_install_has_a_command_that_starts_again(init: Init, tmp_path: Path) -> None:
+    files = {"Dockerfile": "FROM apache/airflow:2.10.5\nRUN pip install $(cat list)", "dags/a.py": DAG}
+    last = init(files).notes.splitlines()[-1]
+    assert last.startswith("warning:")
+    assert "Dockerfile:2" in last
+    removal, again = last.rpartition(": ")[2].split(" && ")
+    subprocess.run(removal.split(), cwd=tmp_path / "shop", check=True)
+    made = init({"freeze.txt": "apache-airflow==2.10.5\ntiny==1.5"}, *again.split()[2:])
+    assert made.requirements == ["apache-airflow==2.10.5", "tiny==1.5"]
+    assert "warning:" not in made.notes
 
 
 def test_a_second_requirements_file_gives_only_what_the_code_imports(init: Init) -> None:

@@ -43,30 +43,87 @@ def test_the_job_has_the_project_with_its_profile_and_local_packages_and_no_arti
         "MODELS": "true",
         "TABLE_STATS": "true",
         "DIR": "dbt",
-        "PACKAGES": DBT_POSTGRES,
+        "INCREMENTAL": "repair",
+        "PACKAGES": "dbt-core>=1.8,<1.12 dbt-postgres",
         "DBT_PROFILES_DIR": "../config",
         "DB_PASSWORD": "{{ .secret.DB_PASSWORD }}",
     }
     assert [word in notes for word in ("HOST;", "incremental", "OPTIONAL", "UNUSED")] == [True, True, False, False]
 
 
+def lock(**versions: str) -> str:
+    return "".join(f'[[package]]\nname = "{name}"\nversion = "{version}"\n' for name, version in versions.items())
+
+
 @pytest.mark.parametrize(
-    ("file", "text", "packages"),
+    ("files", "packages", "noted"),
     [
         (
-            "requirements.txt",
-            "dbt_postgres==1.9.1 # via dbt-core\r\ndbt-core == 1.9.4\r\n",
-            "==1.9.4 dbt-postgres==1.9.1",
+            {"requirements.txt": "dbt_postgres==1.9.1 # via dbt-core\r\ndbt-core == 1.9.4\r\npandas==2.2.3"},
+            "==1.9.4 dbt_postgres==1.9.1 pandas==2.2.3",
+            "1.9.4",
         ),
-        ("requirements.txt", "dbt-postgres~=1.8".encode("utf-16"), "<1.12 dbt-postgres~=1.8"),
-        ("pyproject.toml", 'dependencies = ["dbt-core>=1.10", "dbt-postgres"]', ">=1.10,<1.12 dbt-postgres"),
-        ("uv.lock", '{ name = "dbt-core" }\nname = "dbt-core"\nversion = "1.11.2"', "==1.11.2 dbt-postgres"),
-        ("requirements.txt", "dbt-core>=1.7.9,<1.8.0", DBT_POSTGRES.removeprefix("dbt-core")),
+        ({"requirements.txt": "dbt-postgres~=1.8".encode("utf-16")}, ">=1.8,<1.12 dbt-postgres~=1.8", "1.11"),
+        ({"requirements.txt": "flask", "requirements/dbt.txt": "dbt-core==1.12.1"}, "==1.12.1 dbt-postgres", "GitHub"),
+        ({"pyproject.toml": 'project.dependencies = ["dbt-core (>=1.10)"]'}, ">=1.10,<1.12 dbt-postgres", "1.11"),
+        ({"pyproject.toml": 'dependency-groups.dev = ["ruff", "dbt-core==1.9.4"]'}, "==1.9.4 dbt-postgres", "1.9.4"),
+        ({"pyproject.toml": '[tool.poetry.dependencies]\ndbt-core = "1.8.9"'}, "==1.8.9 dbt-postgres", "1.8.9"),
+        ({"Pipfile": '[packages]\ndbt-core = "==1.8.9"'}, "==1.8.9 dbt-postgres", "1.8.9"),
+        (
+            {"pyproject.toml": 'project.dependencies = ["dbt-postgres"]', "pdm.lock": lock(dbt_core="1.11.2")},
+            "==1.11.2 dbt-postgres",
+            "1.11.2",
+        ),
+        ({"requirements.txt": "dbt-core>=1.7.9,<1.8.0"}, ">=1.8,<1.12 dbt-postgres", "before 1.8"),
+        ({"requirements.txt": "dbt-postgres==1.5.0\nagate==1.6"}, ">=1.8,<1.12 dbt-postgres agate", "before 1.8"),
+        ({"requirements.txt": "dbt-core>=2.0.0rc1"}, ">=1.12,<1.13 dbt-postgres", "dbt 2"),
+        ({"requirements.txt": "dbt-oss"}, ">=1.12,<1.13 dbt-postgres", "dbt 2"),
+        ({"vars.yml": ""}, ">=1.12,<1.13 dbt-postgres", "1.12"),
+        ({"vars.yml": "", "requirements.txt": "dbt-core==1.9.4"}, "==1.9.4 dbt-postgres", "vars.yml"),
+        ({"dbt_project.yml": PROJECT + "require-dbt-version: '>=1.12.0'"}, ">=1.12.0,<1.13 dbt-postgres", "1.12"),
+        ({"dbt_project.yml": PROJECT + "require-dbt-version: [1.9.4]"}, "==1.9.4,<1.10 dbt-postgres", "1.9"),
+        ({"dbt_project.yml": PROJECT + "require-dbt-version: <1.6.0"}, ">=1.8,<1.12 dbt-postgres", "require-dbt"),
     ],
 )
-def test_the_versions_are_those_of_the_repository(tmp_path: Path, file: str, text: str | bytes, packages: str) -> None:
-    job, _notes = made(tmp_path, {"dbt_project.yml": PROJECT, "profiles.yml": PROFILE, file: text})
+def test_the_versions_are_those_of_the_repository(tmp_path: Path, files: Files, packages: str, noted: str) -> None:
+    job, notes = made(tmp_path, {"dbt_project.yml": PROJECT, "profiles.yml": PROFILE, **files})
     assert job["task"]["config"]["PACKAGES"] == f"dbt-core{packages}"
+    assert noted in notes
+
+
+@pytest.mark.parametrize("name", ["uv.lock", "poetry.lock"])
+def test_a_lock_file_also_decides_the_indirect_packages(tmp_path: Path, name: str) -> None:
+    files = {"dbt/dbt_project.yml": PROJECT, "dbt/profiles.yml": PROFILE}
+    files["pyproject.toml"] = 'project.dependencies = ["dbt-postgres"]'
+    files[name] = lock(dbt_core="1.9.4", dbt_postgres="1.9.1", agate="1.9.0")
+    job, _notes = made(tmp_path, files)
+    named = job["task"]["config"]["REQUIREMENTS"]
+    if name == "uv.lock":
+        assert (named, job["files"]) == ("uv.lock", ["dbt", "pyproject.toml", "uv.lock"])
+    else:
+        assert job["files"] == ["dbt", "jobs/shop/constraints.txt", named]
+        words = [word for file in job["files"][1:] for word in (tmp_path / file).read_text().split()]
+        assert words == ["agate==1.9.0", "dbt-core==1.9.4", "dbt-postgres==1.9.1", "--constraint", "constraints.txt"]
+
+
+def test_a_deep_project_gets_its_shared_folders_its_profile_and_the_owner_of_this_yaml(tmp_path: Path) -> None:
+    project = """name: shop\nprofile: "{{ env_var('P', 'warehouse') }}"\nmacro-paths: [../macros, ../../../outside]"""
+    files = {"data/dbt/dbt_project.yml": project, "data/dbt/profiles.yml": PROFILE, "data/macros/a.sql": ""}
+    job, notes = made(tmp_path, {**files, "this.yaml": "owner: sales"})
+    assert job["files"] == ["data/dbt", "data/macros"]
+    assert "DB_PASSWORD" in job["task"]["config"]
+    assert "owner" not in job
+    assert "../../../outside" in notes
+
+
+def test_a_missing_profile_is_written_beside_the_job_with_its_secret(tmp_path: Path) -> None:
+    job, notes = made(tmp_path, {"dbt_project.yml": PROJECT, "requirements.txt": "dbt-postgres"})
+    config = job["task"]["config"]
+    file = f"{config['DBT_PROFILES_DIR']}/profiles.yml"
+    assert job["files"] == ["dbt_project.yml", file]
+    assert yaml.safe_load((tmp_path / file).read_text())["warehouse"]["outputs"]["prod"]["type"] == "postgres"
+    assert config["DBT_ENV_SECRET_PASSWORD"] == "{{ .secret.DBT_ENV_SECRET_PASSWORD }}"
+    assert "DBT_HOST" in notes
 
 
 def test_a_project_at_the_top_sends_only_what_dbt_reads_and_a_new_part_gets_a_warning(tmp_path: Path) -> None:

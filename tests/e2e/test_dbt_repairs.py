@@ -16,7 +16,7 @@ from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import AgentProcess
 from tests.effort import effort
 from tests.plugins.attempts import write
-from tests.plugins.real_packages import CACHE
+from tests.plugins.real_packages import CACHE, DBT_DUCKDB
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -32,6 +32,7 @@ FILES = {
     "shop/dbt_project.yml": "{name: shop, profile: shop, vars: {fee: 1}, models: {+materialized: table}}",
     "shop/profiles.yml": """shop: {target: a, outputs: {a: {type: duckdb, path: ROOT/a.duckdb},
       oracle: {type: duckdb, path: ROOT/oracle.duckdb}}}""",
+    "shop/requirements.txt": DBT_DUCKDB.replace(" ", "\n"),
     "shop/seeds/rates.csv": "rate\n19\n",
     "shop/macros/cents.sql": "{% macro cents() %}100{% endmacro %}",
     "shop/models/all.yml": PROPERTIES,

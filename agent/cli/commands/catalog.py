@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final
@@ -276,11 +275,11 @@ def _read_export(text: str, file: str) -> tuple[dict[str, str], dict[str, str]]:
     """Return the secrets and keys of an export or a compose file. Exits with code 2 if an agent would refuse one."""
     from agent.jobspec.guarded_secrets import is_sensitive
     from agent.project.airflow.secrets import HasPools, read_export, variable_keys
-    from agent.project.airflow.setups import compose, compose_secrets
+    from agent.project.airflow.setups import compose_secrets, is_compose_file
     from agent.project.layout import find_folder
 
     path = Path(file).resolve()
-    is_compose = re.fullmatch(compose.NAME, path.name) and "services" in text
+    is_compose = is_compose_file(path.name, text)
     try:
         if is_compose:
             root = find_folder(path.parent) or path.parent

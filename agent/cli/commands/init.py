@@ -7,6 +7,7 @@ import posixpath
 import re
 import shlex
 import shutil
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -67,6 +68,15 @@ tests:
 """
 HELLO: Final = "jobs/hello/job.yaml"
 _NOT_IN_NAME: Final = re.compile(r"[^a-zA-Z0-9_\-.]+")
+
+
+@dataclass
+class _Start:
+    """The first files of a project, the notes on them, and the lines of its Airflow whose packages are not known."""
+
+    files: dict[str, str] = field(default_factory=dict)
+    notes: list[str] = field(default_factory=list)
+    unread: list[str] = field(default_factory=list)
 
 
 def _tasks(_context: click.Context, _option: click.Parameter, texts: tuple[str, ...]) -> list[str]:
@@ -135,6 +145,8 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
     Existing files stay as they are. DAG files of Airflow become jobs of the project, with the packages and settings
     of their Dockerfile, compose file or requirements. A folder with DAG files or jobs gets no example job.
     In any other, a dbt project becomes the first job.
+
+    Of several compose files, the variable COMPOSE_FILE chooses, as it does for Docker Compose.
     """
     from agent.project.layout import PROJECT_FILE, find_folder
 
@@ -143,14 +155,15 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
     if adds and folder == Path() and (root := find_folder(folder)) is not None:
         folder = Path(os.path.relpath(root))
     if adds and (folder / PROJECT_FILE).exists():
-        files: dict[str, str] = {}
+        start = _Start()
         name, jobs = _place_for(folder, tasks) if tasks else ("", "")
     elif os.path.lexists(folder / PROJECT_FILE):
         fail(f"{folder / PROJECT_FILE} exists already; choose another folder", USAGE)
     else:
         name = _NOT_IN_NAME.sub("-", folder.resolve().name).strip("-_.") or "first"
         jobs = "jobs"
-        files = _first_files(folder, name, owner, freeze, more=bool(tasks))
+        start = _first_files(folder, name, owner, freeze, more=bool(tasks))
+    files = start.files
     for task in tasks:
         own = job_files(task, name, owner)
         files |= {posixpath.normpath(f"{jobs}/{job_name(task)}/{path}"): text for path, text in own.items()}
@@ -163,7 +176,7 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
             else:
                 files[file] = text
     source = wheel or running_source()
-    files |= (deploying := _deploying_files(folder, files, ci, source.requirement, image=image))
+    files |= (deploying := _deploying_files(folder, files, ci, source, image=image))
     if existing := [file for file in files if os.path.lexists(folder / file)]:
         fail(f"{folder / existing[0]} exists already; choose another folder", USAGE)
     files = {file: first_line(file) + text for file, text in files.items()}
@@ -172,13 +185,30 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
     _create(folder, files | {file: text for file, text in editor_files().items() if not os.path.lexists(folder / file)})
     if deploying:
         _add_source(folder, source)
+    for note in start.notes:
+        formatting.note(f"note: {plain(note)}")
+    _print_next_command(folder, list(files), start.unread)
+
+
+def _print_next_command(folder: Path, created: list[str], unread: list[str]) -> None:
+    """Print the last line. If packages are not known, it is a warning with the command that starts again."""
     change = "" if folder.resolve() == Path.cwd() else f"cd {shlex.quote(str(folder))} && "
+    if not unread:
+        has_own_jobs = "optimus.yaml" in created and HELLO not in created
+        formatting.note(f"try: {change}prime {'job validate' if has_own_jobs else 'test'}")
+        return
+    from agent.cli.project.init_airflow import with_choice
+
+    command = f"{change}rm {shlex.join(created)} && {with_choice('prime init --freeze freeze.txt')}"
     formatting.note(
-        f"try: {change}prime {'job validate' if 'optimus.yaml' in files and HELLO not in files else 'test'}"
+        plain(
+            f"warning: tasks may lack packages, because prime cannot read {', '.join(unread)}. Save the output of "
+            f"`pip freeze` in a worker of your Airflow as freeze.txt, and run: {command}"
+        )
     )
 
 
-def _first_files(folder: Path, name: str, owner: str, freeze: Path | None, *, more: bool) -> dict[str, str]:
+def _first_files(folder: Path, name: str, owner: str, freeze: Path | None, *, more: bool) -> _Start:
     """Return the files of a new project. more: it gets further jobs, with their tests."""
     from agent.cli.project.init_airflow import Moved, move
     from agent.project.airflow.setups.repository import Unreadable
@@ -194,28 +224,26 @@ def _first_files(folder: Path, name: str, owner: str, freeze: Path | None, *, mo
     has_dags = bool(moved.namespace)
     project = PROJECT.format(name=name, settings=moved.project) + (JOB_PATH if more or has_jobs or not has_dags else "")
     files = {"optimus.yaml": project + moved.namespace, "environments.yaml": ENVIRONMENTS, **moved.files}
-    for note in moved.notes:
-        formatting.note(f"note: {plain(note)}")
-    if not (has_jobs or has_dags):
-        files |= _dbt_files(folder, owner) or {HELLO: JOB.format(owner=owner), "jobs/hello/job.test.yaml": TEST}
-    return files
+    if has_jobs or has_dags:
+        return _Start(files, moved.notes, moved.unread)
+    dbt = _dbt_files(folder, owner)
+    example = {HELLO: JOB.format(owner=owner), "jobs/hello/job.test.yaml": TEST}
+    return _Start(files | (dbt.files or example), dbt.notes)
 
 
-def _dbt_files(folder: Path, owner: str) -> dict[str, str]:
-    """Return the files for the dbt projects in a folder, and print the notes on them."""
+def _dbt_files(folder: Path, owner: str) -> _Start:
+    """Return the files for the dbt projects in a folder."""
     from agent.cli.project.init_dbt import dbt_jobs
 
     try:
         found = dbt_jobs(folder, owner)
     except ValueError as error:
         fail(f"nothing was created: {plain(str(error))}", USAGE)
-    for note in found.notes:
-        formatting.note(f"note: {plain(note)}")
-    return found.files
+    return _Start(found.files, found.notes)
 
 
-def _deploying_files(folder: Path, new: dict[str, str], ci: str, package: str, *, image: bool) -> dict[str, str]:
-    """Return the CI file and those of the image. new: the other files to create. package: the source of prime."""
+def _deploying_files(folder: Path, new: dict[str, str], ci: str, source: Source, *, image: bool) -> dict[str, str]:
+    """Return the CI file and those of the image. new: the other files to create. source: that of prime."""
     from agent.project.environments import read_environments
 
     has_tests = any(file.endswith(".test.yaml") for file in new) or any((folder / "jobs").rglob("*.test.yaml"))
@@ -232,13 +260,13 @@ def _deploying_files(folder: Path, new: dict[str, str], ci: str, package: str, *
         ci = ci if environment and not own else "none"
     else:
         return {}
-    files = image_files(package, environment, has_dags=has_dags) if image else {}
+    files = image_files(source, environment, has_dags=has_dags) if image else {}
     missing = {file: text for file, text in files.items() if not os.path.lexists(folder / file)}
-    return missing | ci_file(folder, ci, package, has_tests=has_tests, has_image=image)
+    return missing | ci_file(folder, ci, source, has_tests=has_tests, has_image=image)
 
 
 def _add_source(folder: Path, source: Source) -> None:
-    """Copy the wheel of prime into a project, if its source is one, and print the note about the source."""
+    """Copy the wheel of prime into a project, if its source is one."""
     copy = folder / source.requirement
     if source.wheel is not None and not os.path.lexists(copy):
         try:
@@ -247,7 +275,6 @@ def _add_source(folder: Path, source: Source) -> None:
         except OSError as error:
             fail(f"{source.wheel} cannot be copied to {copy}: {error.strerror}", USAGE)
         click.echo(f"created {copy}")
-    formatting.note(source.note)
 
 
 def _place_for(root: Path, tasks: list[str]) -> tuple[str, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import posixpath
 import re
 import shlex
@@ -15,6 +16,7 @@ from agent.cli.common import count
 from agent.jobspec.files.airflow import HOME, outermost
 from agent.project.airflow.secrets import pool_lines
 from agent.project.airflow.setups import read_setup
+from agent.project.airflow.setups.compose_files import CHOICE
 from agent.project.airflow.setups.declared import Declared, read_declared
 from agent.project.airflow.setups.environment import for_tasks, used_services
 from agent.project.airflow.setups.layout import Layout
@@ -37,12 +39,14 @@ class Moved:
         project, namespace: lines of optimus.yaml below these keys.
         files: further new files.
         notes: what was assumed, and what is left to do.
+        unread: the lines whose packages tasks can lack, and which `--freeze` would make up for.
     """
 
     project: str = ""
     namespace: str = ""
     files: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    unread: list[str] = field(default_factory=list)
 
 
 def move(root: Path, freeze: Path | None = None) -> Moved | None:
@@ -62,6 +66,8 @@ def move(root: Path, freeze: Path | None = None) -> Moved | None:
     declared = read_declared(setup)
     layout = Layout(setup, sent)
     declared.is_one_file &= all(map(sent.below, declared.files))
+    if any(is_below(file, folder) for file in declared.files for folder in layout.keep):
+        declared.is_one_file = False  # a kept folder cannot have the requirements
     mounted = [source for source in layout.mounts.values() if source not in layout.keep]
     settings = [repository.text(file) for file in _settings_files(setup, sent, [*mounted, *layout.seeds])]
     packages = choose_packages(setup, declared, layout.code, _connection_types(setup, settings), frozen)
@@ -79,10 +85,18 @@ def move(root: Path, freeze: Path | None = None) -> Moved | None:
         *repository.notes,
         *_about_image(setup, packages),
         *used_services(setup, [*map(repository.text, layout.code.files), *settings]),
+        _about_workspace(setup),
         *_about_files(setup, layout, sent, sources),
     )
     moved.notes = [LOGIN.sub("", note) for note in dict.fromkeys(notes)]
+    moved.unread = [] if freeze else list(dict.fromkeys(setup.unread))
     return moved
+
+
+def with_choice(command: str) -> str:
+    """Return a command that reads the same compose files as this one."""
+    chosen = os.environ.get(CHOICE)
+    return f"{CHOICE}={shlex.quote(chosen)} {command}" if chosen else command
 
 
 def _keys(setup: Setup, layout: Layout, packages: Packages, files: list[str]) -> Iterator[str]:
@@ -95,14 +109,21 @@ def _keys(setup: Setup, layout: Layout, packages: Packages, files: list[str]) ->
         "plugins": plugins if has_plugins and plugins != "plugins" else "",
         "requirements": packages.requirements,
         "python": packages.python,
+        "upgraded_from": packages.upgraded_from,
     }
     yield from _pairs({key: value for key, value in keys.items() if value})
     if _offers_image(setup):
         yield f"# image: REGISTRY/NAME:TAG      # runs the tasks in the image of {setup.dockerfile}"
     yield from _block("mounts", _pairs(dict(sorted(layout.mounts.items()))))
     yield f"keep: {_list(layout.keep)}".ljust(31) + " # folders whose files last between tasks"
+    if _gets_workspace(setup):
+        yield "workspace: true".ljust(31) + " # the tasks of a run stay on one agent, and share its /tmp"
     if files:
         yield f"files: {_list(files)}"
+
+
+def _gets_workspace(setup: Setup) -> bool:
+    return not setup.has_several_workers and "WORKSPACE" not in setup.env
 
 
 def _pools(setup: Setup) -> list[str]:
@@ -126,11 +147,22 @@ def _about_image(setup: Setup, packages: Packages) -> Iterator[str]:
     if setup.system:
         yield f"install the system packages that tasks need on the agents: {', '.join(dict.fromkeys(setup.system))}"
     if _offers_image(setup):
-        first = "change it to a supported Airflow, " if packages.is_replaced else ""
+        first = "change it to a supported Airflow, " if packages.upgraded_from else ""
         build = shlex.join(["docker", "build", "--file", setup.dockerfile, "--tag", "IMAGE", setup.context])
         yield f"or run the tasks in your own image: {first}run `{build}`, and set airflow.image in optimus.yaml"
     if setup.workdir not in ("", "/", setup.home):
         yield f"Airflow's working directory was {setup.workdir}; relative paths of tasks start at {setup.home}"
+
+
+def _about_workspace(setup: Setup) -> str:
+    if _gets_workspace(setup):
+        return (
+            "each run stays on one agent, so that its tasks share files such as those in /tmp. If that agent is lost, "
+            "the run fails. If tasks pass no files, set airflow.workspace to false"
+        )
+    if setup.has_several_workers:
+        return "your Airflow seems to have several workers, so the tasks of a run can use different agents"
+    return "to keep the tasks of a run on one agent, rename your variable WORKSPACE, and set airflow.workspace to true"
 
 
 def _about_files(setup: Setup, layout: Layout, sent: Sent, sources: Iterable[str]) -> Iterator[str]:
@@ -138,12 +170,17 @@ def _about_files(setup: Setup, layout: Layout, sent: Sent, sources: Iterable[str
     if others := [one for one in setup.repository.dag_folders if not any(is_below(file, one) for file in loaded)]:
         yield f"there seem to be more DAG files in {listed(others)}; to run them, mount them below {layout.dags}"
     if layout.keep:
-        yield f"assumed that tasks keep data in {listed(layout.keep)}; if they only read there, empty airflow.keep"
+        yield (
+            f"these folders were writable, so their files last: {listed(layout.keep)}. Without a shared disk, all "
+            "tasks then run on one agent; remove the folders that tasks only read from airflow.keep"
+        )
     files = {path: sent.below(path) or [path] for path in sorted(sources)}
     names = (path if below == [path] else f"{path} ({count(len(below), 'file')})" for path, below in files.items())
     yield f"an apply sends these, and every viewer can read them: {', '.join(names)}"
     if ignored := [file for below in files.values() for file in below if sent.git_ignores(file)]:
         yield f"Git ignores some of them, so check that they are not private: {listed(ignored)}"
+    if exposed := [file for below in files.values() for file in below if sent.shows_password(file)]:
+        yield f"some of them seem to have a password; replace it by a secret before you apply: {listed(exposed)}"
     if unsent := sorted(file for file in sent.ignored if file[0] != "."):
         yield f"these are not sent, because Git or Docker ignores them: {listed(unsent)}"
     if sent.private:
@@ -163,7 +200,7 @@ def _settings_files(setup: Setup, sent: Sent, sources: Iterable[str]) -> list[st
 
 def _connection_types(setup: Setup, settings: Iterable[str]) -> Iterator[str]:
     values = [value.full or value.text for name, value in setup.env.items() if name.startswith(CONNECTION)]
-    for text in (*values, *settings, setup.repository.text(setup.compose_file)):
+    for text in (*values, *settings, *map(setup.repository.text, setup.compose_read)):
         yield from re.findall(r"""conn[-_](?:type|uri)["']?[ :=]+["']?([a-z0-9]+)""", text)
     yield from (re.split(r"\W", text)[0] for text in values)
 
@@ -172,6 +209,8 @@ def _python_path(setup: Setup, layout: Layout, declared: Declared) -> Iterator[s
     """Yield the image's PYTHONPATH, and the folders of a package that the project installs from itself."""
     if own := setup.env.get("PYTHONPATH"):
         yield from (setup.in_image(path) for path in own.text.split(":") if path and "$" not in path)
+    if setup.own_code:
+        yield setup.own_code
     if setup.is_astro or not layout.has_image:
         yield setup.home
     source_folder = "" if layout.has_image else setup.beside("src")
@@ -189,9 +228,11 @@ def _environment(setup: Setup) -> tuple[dict[str, str], dict[str, str]]:
     commands: dict[str, list[str]] = {}
     for name, one in secrets.items():
         file = setup.compose_file or (one.file if "env" in posixpath.basename(one.file) else "")
-        commands.setdefault(f"import {file}" if file and one.full else "set NAME", []).append(name)
+        commands.setdefault(
+            with_choice(f"prime secret import {file}") if file and one.full else "prime secret set NAME", []
+        ).append(name)
     for command, names in commands.items():
-        setup.note(f"set these secrets with `prime secret {command}`: {', '.join(names)}")
+        setup.note(f"set these secrets with `{command}`: {', '.join(names)}")
     return {name: text for name, text in env.items() if not name.startswith((VARIABLE, CONNECTION))}, variables
 
 

@@ -1,6 +1,7 @@
 """The CI files of `prime init`. They test each change, plan it with a viewer's token, and deploy the main branch.
 
-Their lines that begin with `+` are only for a project with an image. `@PACKAGE@` stands for the source of prime.
+Their lines that begin with `+` are only for a project with an image. `@PACKAGE@` stands for the source of prime,
+and `@NOTE@` for what the user must know about it.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.cli.project.init_image import DOCKERFILE
+from agent.cli.project.init_source import Source
 from agent.cli.terminal import formatting
 
 ENVIRONMENTS: Final = """\
@@ -17,7 +19,7 @@ production:                           # `--environment production`, as in the CI
   # host: https://prime.example.com   # its cluster
   variables: {}                       # override those of optimus.yaml, name by name
 """
-_PACKAGE: Final = 'PRIME_PACKAGE: "@PACKAGE@"  # change it to upgrade prime'
+_PACKAGE: Final = '@NOTE@\n  PRIME_PACKAGE: "@PACKAGE@"  # change it to upgrade prime'
 _INSTALL: Final = 'pip install "$PRIME_PACKAGE"'
 _BUILD: Final = f"docker build --file {DOCKERFILE} --build-arg PRIME_PACKAGE"
 _NAME_IMAGE: Final = 'echo "PRIME_TASK_IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}/tasks:$GITHUB_SHA" >> "$GITHUB_ENV"'
@@ -168,8 +170,8 @@ deploy:
 CI: Final = {"github": (".github/workflows/prime.yaml", _GITHUB), "gitlab": (".gitlab-ci.yml", _GITLAB)}
 
 
-def ci_file(folder: Path, ci: str, package: str, *, has_tests: bool, has_image: bool) -> dict[str, str]:
-    """Return the CI file of a project, if it gets one. package: the requirement that installs prime."""
+def ci_file(folder: Path, ci: str, source: Source, *, has_tests: bool, has_image: bool) -> dict[str, str]:
+    """Return the CI file of a project, if it gets one."""
     if ci not in CI:
         return {}
     if (repository := _repository_above(folder)) is not None:
@@ -179,7 +181,8 @@ def ci_file(folder: Path, ci: str, package: str, *, has_tests: bool, has_image: 
     text = re.sub(r"(?m)^\+(.*\n)", r"\1" if has_image else "", text)
     if not has_tests:  # `prime test` would fail
         text = re.sub(r"- (run: )?prime test.*", r"# \g<0>  # once the project has tests", text)
-    return {file: text.replace("@PACKAGE@", package)}
+    text = text.replace("  @NOTE@", source.comment("  "))
+    return {file: text.replace("@PACKAGE@", source.requirement)}
 
 
 def _repository_above(folder: Path) -> Path | None:

@@ -1,4 +1,4 @@
-"""The job that `prime init` writes for each dbt project in a folder or one level below it."""
+"""The job that `prime init` writes for each dbt project of a repository."""
 
 from __future__ import annotations
 
@@ -13,23 +13,26 @@ from typing import Any, Final
 import yaml
 from pathspec import GitIgnoreSpec
 
+from agent.cli.project.init_dbt_packages import DbtPackages
 from agent.jobspec.render.config_names import COMPUTED
+from agent.project.airflow.setups.packages import LOGIN
+from agent.project.airflow.setups.repository import Repository
 from agent.project.dbt_parts import PROJECT_FILE, parts_of
+from agent.project.layout import PARENT_FILE
 from agent.project.sent_files import IGNORE_FILE, NEVER_SENT, Packer
 from agent.util.text import listed
 
 PROFILES: Final = "profiles.yml"
-TESTED: Final = {"dbt-core": "==1.10.23", "dbt-duckdb": "==1.12.0", "dbt-postgres": "==1.11.0"}
 JOB: Final = """\
 version: 3
 name: {name}
-owner: {owner}
+{owner}
 schedule:
   start_date: "2026-01-01"
   interval: 0 3 * * *                 # every night at 3, in UTC
 files: {files}
 behavior:
-  needs_ticks: latest                 # each run builds all data; write `all` if it builds only its own day
+  needs_ticks: latest                 # one build serves all days
   max_active_runs: 1                  # two runs must not build the same model at once
 task:
   name: dbt                           # runs `dbt build`
@@ -37,9 +40,17 @@ task:
   config:
     MODELS: "true"                    # each model is a table of prime
     TABLE_STATS: "true"               # reads their columns, and counts the rows of tables
+    INCREMENTAL: repair               # microbatch models get the days that were loaded late
 {config}"""
-_REQUIREMENTS: Final = ("uv.lock", "poetry.lock", "requirements*.txt", "requirements/*.txt", "pyproject.toml")
-_VERSIONS: Final = r"(?:\s*,?\s*[<>=~!]=?\s*\d[\w.*]*)*"
+_LOGIN: Final = {"user": "DBT_USER", "password": "DBT_ENV_SECRET_PASSWORD", "schema": "DBT_SCHEMA"}
+_SERVER: Final = {"host": "DBT_HOST", "dbname": "DBT_DATABASE", **_LOGIN}
+_NEW_PROFILES: Final = {
+    "postgres": ({"port": 5432}, _SERVER),
+    "redshift": ({"port": 5439}, _SERVER),
+    "snowflake": ({}, {"account": "DBT_ACCOUNT", "warehouse": "DBT_WAREHOUSE", "database": "DBT_DATABASE", **_LOGIN}),
+}
+"""For a repository without a profile: the fixed keys of each adapter, and those that come from a variable."""
+_WITH_DEFAULT: Final = re.compile(r"""\{\{\s*env_var\s*\([^,)]*,\s*['"]([^'"]*)['"]\s*\)[^}]*\}\}""")
 _VARIABLE: Final = re.compile(r"""env_var\s*\([\s\\'"]+(\w+)[\s\\'"]+\)""")  # without a default
 _PATH_START: Final = re.compile(r"""(?<![\w./-])(?:\./)?([\w.-]+(?=[/'"])|[\w-]+\.[\w.]+)""")
 _INCREMENTAL: Final = re.compile(r"""materialized['"]?\s*[=:]\s*['"]?incremental""")
@@ -60,22 +71,29 @@ class DbtJobs:
 def dbt_jobs(root: Path, owner: str) -> DbtJobs:
     """Return the jobs for the dbt projects of a repository. Raises ValueError for a file that cannot be read."""
     root = root.resolve()
-    found = DbtJobs()
-    files = [root / PROJECT_FILE] if (root / PROJECT_FILE).is_file() else sorted(root.glob(f"*/{PROJECT_FILE}"))
-    projects = [_Project(root, file.parent, found) for file in files]
+    repository = Repository(root)
+    found = DbtJobs(notes=repository.notes)
+    files = [Path(file) for file in repository.files if Path(file).name == PROJECT_FILE]
+    depth = min((len(file.parts) for file in files), default=0)
+    projects = [_Project(repository, root / file.parent, found) for file in files if len(file.parts) == depth]
     packages = {folder for project in projects for folder in project.local_packages()}
     for project in projects:
         if project.folder not in packages:
             project.add_job(owner)
+    covered = packages | {project.folder for project in projects}
+    if deeper := [file.parent.as_posix() for file in files if covered.isdisjoint((root / file).parents)]:
+        found.notes.append(f"these dbt projects got no job; to run one, copy a job and change it: {listed(deeper)}")
+    found.notes = [LOGIN.sub("", note) for note in dict.fromkeys(found.notes)]
     return found
 
 
 class _Project:
     """One dbt project in a repository."""
 
-    def __init__(self, root: Path, folder: Path, found: DbtJobs) -> None:
+    def __init__(self, repository: Repository, folder: Path, found: DbtJobs) -> None:
         self.folder = folder
-        self._root = root
+        self._repository = repository
+        self._root = repository.root
         self._files = found.files
         self._note = found.notes.append
         self._settings = _mapping(folder / PROJECT_FILE)
@@ -96,25 +114,50 @@ class _Project:
         name = re.sub(r"[^\w.-]+", "-", str(self._settings.get("name")), flags=re.ASCII)
         if not self._settings.get("name") or (job := f"jobs/{name}/job.yaml") in self._files:
             raise ValueError(f"{self._shown(self.folder / PROJECT_FILE)}: expected a `name` that no other project has")
-        profiles, target = self._target(job)
-        config = {"DIR": self._shown(self.folder), "PACKAGES": self._packages(str(target.get("type", "")), job)}
+        profiles, target = self._target()
+        folder = self._shown(self.folder)
+        packages = DbtPackages(self._repository, folder, job, _with_defaults(target.get("type", "")))
+        installation = packages.installation(self._settings.get("require-dbt-version"))
+        self._files.update(installation.files)
+        if not target:
+            profiles, target = self._new_profile(job, packages.adapter)
+        config = {"DIR": folder, **installation.config}
         if profiles.parent != self.folder:
             config["DBT_PROFILES_DIR"] = Path(os.path.relpath(profiles.parent, self.folder)).as_posix()
         texts = [*self._sources(), *map(str, target.values())]
         lines = [f"{key}: {json.dumps(value)}" for key, value in config.items()] + self._variables(texts, job)
         named = {*self._own_paths(job, texts, self._leave_out(profiles)), *self.local_packages(), profiles}
+        named.update(self._shared_folders(job), (self._root / path for path in installation.sent))
         sent = sorted(path for path in named if named.isdisjoint(path.parents))
         self._files[job] = JOB.format(
             name=json.dumps(name),
-            owner=owner,
+            owner=self._owner_line(owner),
             files=json.dumps([*map(self._shown, sent)]),
             config="".join(f"    {line}\n" for line in lines),
         )
         if any(map(_INCREMENTAL.search, texts)):
             self._note(
-                f"{name} has incremental models. One that only appends newer rows misses a day that is repaired later; "
-                "let it replace the rows from DSTART to DEND, and write `needs_ticks: all`"
+                f"{name} has incremental models. If a day is loaded late, microbatch models get it in the next build. "
+                "`prime problems` names the other models that may lack it, with the command for a full refresh"
             )
+
+    def _owner_line(self, owner: str) -> str:
+        """Return the job's key `owner`, or a comment if that would override the owner in a this.yaml."""
+        for file in (f"jobs/{PARENT_FILE}", PARENT_FILE):
+            if _mapping(self._root / file).get("owner"):
+                return f"# The owner is that of {file}."
+        return f"owner: {owner}".ljust(37) + f" # remove it to take the owner of a {PARENT_FILE}"
+
+    def _shared_folders(self, job: str) -> Iterator[Path]:
+        """Yield the folders outside the project that dbt reads, such as `../shared_macros`."""
+        for part in parts_of(self._settings):
+            path = Path(os.path.normpath(self.folder / part))
+            if path.is_relative_to(self.folder):
+                continue
+            if part.startswith("/") or not path.is_relative_to(self._root):
+                self._note(f"the job does not send {part}, which is outside this folder; run `prime init` above both")
+            elif Packer(self._root).has_files(job, self._shown(path)):
+                yield path
 
     def _own_paths(self, job: str, texts: list[str], left_out: list[str]) -> list[Path]:
         """Return the project's folder. If other jobs share it, return dbt's parts and the data that its texts name."""
@@ -128,18 +171,36 @@ class _Project:
         packer = Packer(self._root)
         return [self.folder / part for part in parts if packer.has_files(job, part)]
 
-    def _target(self, job: str) -> tuple[Path, Mapping[str, Any]]:
+    def _target(self) -> tuple[Path, Mapping[str, Any]]:
         """Return the repository's file with the profile, and its default target. That of the home folder stays out."""
-        wanted = str(self._settings.get("profile"))
+        wanted = _with_defaults(self._settings.get("profile"))
         places = (self.folder, self._root)
         files = [
             file for pattern in (PROFILES, f"*/{PROFILES}") for one in places for file in sorted(one.glob(pattern))
         ]
         for file in (one for one in files if one.resolve().parent != (Path.home() / ".dbt").resolve()):
-            if outputs := _inner((profile := _inner(_mapping(file).get(wanted))).get("outputs")):
+            profile = _profile_in(file, wanted)
+            if outputs := _inner(profile.get("outputs")):
                 named = [word for word in re.findall(r"[\w-]+", str(profile.get("target"))) if word in outputs]
                 self._note_on_target(file, target := _inner(outputs[(named or [*outputs])[-1]]))
                 return file, target
+        return self.folder / PROFILES, {}
+
+    def _new_profile(self, job: str, adapter: str) -> tuple[Path, Mapping[str, Any]]:
+        """Write a profile whose values come from the job's config, or else ask for one. Return as `_target`.
+
+        It is beside the job: in the project's folder it would hide ~/.dbt from the user's own dbt.
+        """
+        wanted = _with_defaults(self._settings.get("profile"))
+        if adapter in _NEW_PROFILES and "{{" not in wanted:
+            fixed, variables = _NEW_PROFILES[adapter]
+            target: dict[str, object] = {"type": adapter, "threads": 4, **fixed}
+            target |= {key: f'{{{{ env_var("{name}") }}}}' for key, name in variables.items()}
+            file = (self._root / job).with_name(PROFILES)
+            profile = {"target": "prod", "outputs": {"prod": target}}
+            self._files[self._shown(file)] = yaml.safe_dump({wanted: profile}, sort_keys=False)
+            self._note(f"the repository has no profile {wanted!r}; {self._shown(file)} has one with the target prod")
+            return file, target
         self._note(
             f"the repository has no profile {wanted!r}, and prime never copies ~/.dbt/{PROFILES}. Write it into "
             f"{self._shown(self.folder / PROFILES)}, with password: \"{{{{ env_var('DBT_ENV_SECRET_PASSWORD') }}}}\". "
@@ -156,26 +217,6 @@ class _Project:
         targets = (one for each in _mapping(file).values() for one in _inner(_inner(each).get("outputs")).values())
         if plain := [key for one in targets for key, value in _inner(one).items() if _is_plain_secret(str(key), value)]:
             self._note(f"viewers of the job can read the {plain[0]} in {self._shown(file)}; use env_var() and a secret")
-
-    def _packages(self, adapter: str, job: str) -> str:
-        """Return dbt and its adapter, in the repository's versions if prime supports them."""
-        files = (file for one in (self.folder, self._root) for name in _REQUIREMENTS for file in sorted(one.glob(name)))
-        texts = [re.sub(r'"\r?\nversion = "', "==", re.sub("#.*", "", _text(file))) for file in files]  # of lock files
-        if not re.fullmatch(r"\w+", adapter):
-            known = "duckdb|postgres|snowflake|bigquery|redshift|databricks|spark|trino|athena|clickhouse|sqlserver"
-            adapter = next(iter(re.findall(rf"\bdbt-({known})\b", " ".join(texts))), "")
-            self._note(f"check that PACKAGES in {job} has the adapter of your warehouse, such as dbt-postgres")
-        names = ["dbt-core", *([f"dbt-{adapter}"] if adapter else [])]
-        texts.sort(key=lambda text: names[-1] not in text)
-        own = {name: _version(name, " ".join(texts)) for name in names}
-        if any(re.search(r"(==|~=|<=)(0|1\.[0-7])\b|<1\.[0-8](\.0)?(,|$)", version) for version in own.values()):
-            self._note(f"the repository asks for a dbt before 1.8, which prime cannot run; {job} has a newer one")
-            own = {}
-        if not any(own.values()):
-            own = {name: TESTED.get(name, "") for name in names} if names[-1] in TESTED else dict.fromkeys(names, "")
-        if not re.search("==|<", own["dbt-core"]):  # else it gets dbt 2, or 1.12, which needs more than a package index
-            own["dbt-core"] = ",".join(filter(None, (own["dbt-core"], "<2" if "1.12" in own["dbt-core"] else "<1.12")))
-        return " ".join(map("".join, own.items()))
 
     def _sources(self) -> Iterator[str]:
         yield _text(self.folder / PROJECT_FILE)
@@ -232,10 +273,17 @@ def _is_plain_secret(key: str, value: object) -> bool:
     return bool(_SECRET.search(key) and value) and "{{" not in str(value)
 
 
-def _version(package: str, text: str) -> str:
-    """Return the first extras and versions that requirements have for a package, such as `>=1.8,<1.9`."""
-    found = re.findall(rf"(?i)(?<![\w-]){package.replace('-', '[-_]')}((?:\[[\w,-]+\])?{_VERSIONS})", text)
-    return "".join(next(filter(None, found), "").split())
+def _with_defaults(value: object) -> str:
+    """Return a setting with the default of each `env_var()` in it, which is what the job's dbt gets."""
+    return _WITH_DEFAULT.sub(r"\1", str(value))
+
+
+def _profile_in(file: Path, name: str) -> Mapping[str, Any]:
+    """Return a profile of a file. If a variable decides its name, return the first."""
+    profiles = _mapping(file)
+    if "{{" not in name:
+        return _inner(profiles.get(name))
+    return next((profile for profile in map(_inner, profiles.values()) if "outputs" in profile), {})
 
 
 def _text(file: Path) -> str:

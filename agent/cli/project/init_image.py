@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from agent.cli.project.init_source import Source
+
 DOCKERFILE: Final = "prime.Dockerfile"  # many projects have a `Dockerfile` for another purpose
 _TEXT: Final = """\
 # An image with the packages of this project's tasks, so that a container need not install them. It has no code of
@@ -20,6 +22,7 @@ FROM base AS build
 RUN command -v git || {{ apt-get update && apt-get install --yes --no-install-recommends git; }}
 WORKDIR /project
 COPY . .
+{note}
 ARG PRIME_PACKAGE="{package}"
 RUN uv venv --no-config --no-project --python python3 /opt/prime \\
  && uv pip install --no-config --python /opt/prime "$PRIME_PACKAGE"
@@ -41,10 +44,12 @@ _IGNORED: Final = f"""\
 """
 
 
-def image_files(package: str, environment: str, *, has_dags: bool) -> dict[str, str]:
+def image_files(source: Source, environment: str, *, has_dags: bool) -> dict[str, str]:
     """Return the Dockerfile and its list of ignored files. The base is the image that the tasks have without it."""
     from agent.plugins import shipped
 
     base = shipped()["airflow" if has_dags else "python"].image()
-    text = _TEXT.format(name=DOCKERFILE, base=base, package=package, environment=environment or '""')
+    text = _TEXT.format(
+        name=DOCKERFILE, base=base, note=source.comment(), package=source.requirement, environment=environment or '""'
+    )
     return {DOCKERFILE: text, f"{DOCKERFILE}.dockerignore": _IGNORED}

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+import textwrap
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -37,6 +38,11 @@ class Source:
     requirement: str
     note: str
     wheel: Path | None = None
+
+    def comment(self, indent: str = "") -> str:
+        """Return the note as lines of a CI file or a Dockerfile."""
+        lines = textwrap.wrap(f"{self.note}.", 110, break_long_words=False, break_on_hyphens=False)
+        return "\n".join(f"{indent}# {line}" for line in lines)
 
 
 def running_source() -> Source:
@@ -86,7 +92,7 @@ def _asked_for(reason: str) -> Source:
 
 
 def _of_url(url: str) -> Source:
-    otherwise = f"if that needs a login, {_BUILD}, and set PRIME_PACKAGE in the new files to {VENDOR}/{WHEEL}"
+    otherwise = f"if that needs a login, {_BUILD}, and set PRIME_PACKAGE to {VENDOR}/{WHEEL}"
     return Source(f"{NAME} @ {url}", f"CI installs prime from {url}; {otherwise}")
 
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import Any
+
+import yaml
 
 from agent.jobspec.yaml_document import Node, Problems, Scalar, Sequence, compose, is_null
 
@@ -15,18 +18,52 @@ class Text(str):
     is_plain = False
 
 
-def read_yaml(text: str) -> tuple[Any, list[tuple[int, str]]]:
-    """Return the value of a document, None if it cannot be read, and each error with its line."""
+class _Keys(dict[str, Any]):
+    """A mapping that knows which of its keys had one of Compose's tags."""
+
+    def __init__(self) -> None:
+        self.replaced: list[str] = []
+
+
+def read_yaml(text: str, *, is_compose: bool = False) -> tuple[Any, list[tuple[int, str]]]:
+    """Return the value of a document, None if it cannot be read, and each error with its line.
+
+    is_compose: it may have the tags `!override` and `!reset`. A key with the latter is left out.
+    """
     problems = Problems()
     root = compose(text, "", problems)
-    return None if root is None else _value(root), [(one.line, one.message) for one in problems.listed()]
+    tags = _compose_tags(text) if is_compose and root is not None else {}
+    errors = [(one.line, one.message) for one in problems.listed() if (one.line, one.column) not in tags]
+    return None if root is None else _value(root, tags), errors
 
 
-def _value(node: Node) -> Any:
+def replaced_keys(value: object) -> list[str]:
+    """Return the keys of a compose file's mapping for which the values of earlier files do not count."""
+    return value.replaced if isinstance(value, _Keys) else []
+
+
+def _compose_tags(text: str) -> dict[tuple[int, int], str]:
+    """Return the tags of Compose in a valid document, by line and column."""
+    tags = {}
+    for event in yaml.parse(text, Loader=yaml.CSafeLoader):
+        tag = getattr(event, "tag", "")
+        if tag in ("!reset", "!override") and event.start_mark is not None:
+            tags[event.start_mark.line + 1, event.start_mark.column + 1] = tag
+    return tags
+
+
+def _value(node: Node, tags: Mapping[tuple[int, int], str]) -> Any:
     if isinstance(node, Sequence):
-        return list(map(_value, node.items))
+        return [_value(item, tags) for item in node.items]
     if not isinstance(node, Scalar):
-        return {key: _value(entry.value) for key, entry in node.entries.items()}
+        keys = _Keys()
+        for key, entry in node.entries.items():
+            tag = tags.get((entry.value.position.line, entry.value.position.column))
+            if tag is not None:
+                keys.replaced.append(key)
+            if tag != "!reset":
+                keys[key] = _value(entry.value, tags)
+        return keys
     text = Text(node.text)
     text.line = node.position.line
     text.is_plain = node.plain

@@ -5,13 +5,16 @@ Nothing here writes a file of the repository or runs its code. What is not under
 
 from __future__ import annotations
 
+import os
 import posixpath
 import re
+import shlex
 from pathlib import Path
 
 from agent.project.airflow.secrets import checked
 from agent.project.airflow.settings import is_for_tasks
 from agent.project.airflow.setups import compose, managed
+from agent.project.airflow.setups.compose_files import CHOICE, chosen_files
 from agent.project.airflow.setups.dockerfile import read_dockerfile
 from agent.project.airflow.setups.environment import for_tasks
 from agent.project.airflow.setups.repository import Repository, Unreadable, is_below, joined
@@ -19,7 +22,7 @@ from agent.project.airflow.setups.scripts import read_start
 from agent.project.airflow.setups.setup import IMAGE, Mount, Setup
 from agent.project.airflow.setups.words import read_variables
 
-__all__ = ["Mount", "compose_secrets", "joined", "mounts_of", "read_setup"]
+__all__ = ["Mount", "compose_secrets", "is_compose_file", "joined", "mounts_of", "read_setup"]
 
 
 def read_setup(repository: Repository, dags: str, compose_file: str = "") -> Setup:
@@ -47,6 +50,13 @@ def read_setup(repository: Repository, dags: str, compose_file: str = "") -> Set
     return setup
 
 
+def is_compose_file(name: str, text: str) -> bool:
+    """Return whether a file is for Compose, and no export of Airflow. COMPOSE_FILE can name any file."""
+    if re.fullmatch(compose.NAME, name):
+        return "services" in text or "include" in text
+    return bool(re.search(r"(?m)^services:", text) and re.search(r"\b(image|build|extends):", text))
+
+
 def compose_secrets(root: Path, file: str) -> tuple[dict[str, str], list[str], list[str]]:
     """Return the secrets that `prime init` names for a compose file below a folder, the errors, and notes."""
     repository = Repository(root)
@@ -71,9 +81,41 @@ def mounts_of(root: Path, dags: str) -> list[Mount]:
 
 
 def _service(setup: Setup) -> compose.Compose | None:
-    """Return the nearest compose file that runs Airflow. Astronomer's projects have only an override file."""
-    files = sorted(setup.nearest(compose.NAME), key=lambda file: "override" in file)
-    return next((found for file in files if (found := compose.Compose(setup.repository, file)).parts), None)
+    """Return the compose file that the user has chosen, or else the nearest that runs Airflow. Raises Unreadable."""
+    repository = setup.repository
+    files = sorted(setup.nearest(compose.NAME), key=lambda file: "override" in file)  # Astronomer has only that one
+    folders = dict.fromkeys((".", *map(posixpath.dirname, files[:1])))
+    chosen = [file for folder in folders for file in chosen_files(repository, folder)[:1]]
+    for file in (*chosen, *files):
+        found = compose.Compose(repository, file)
+        setup.compose_parts |= found.files
+        if found.parts:
+            _note_other_files(setup, found, files)
+            return found
+        if os.environ.get(CHOICE):
+            raise Unreadable(f"{file} has no service of Airflow; correct the variable {CHOICE}")
+    return None
+
+
+def _note_other_files(setup: Setup, taken: compose.Compose, files: list[str]) -> None:
+    """Name each further compose file for Airflow, with the command that reads it. One of them can be production's."""
+    seen = set(taken.files)
+    for file in files:
+        if file in seen:
+            continue
+        try:
+            other = compose.Compose(setup.repository, file)
+        except Unreadable as error:
+            setup.note(f"another compose file for Airflow cannot be read: {error}")
+            continue
+        seen |= other.files
+        if other.parts or other.changes(taken):
+            choice = other.merged if other.is_whole else [taken.file, file]
+            setup.note(
+                f"the settings are those of {' and '.join(taken.merged)}, and {file} is left out. To take it, delete "
+                f"the created files and run `{CHOICE}={shlex.quote(os.pathsep.join(choice))} prime init`"
+            )
+    setup.compose_parts |= seen
 
 
 def _read_nearest_dockerfile(setup: Setup) -> None:

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 import configparser
-import json
 import posixpath
 import re
+import sys
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from agent.project.airflow.setups import pip
+from agent.project.airflow.setups.locks import LOCKS, Locked, read_lock, versions_for
 from agent.project.airflow.setups.repository import is_below, joined
 from agent.project.airflow.setups.scripts import index_options
 from agent.project.airflow.setups.setup import Line, Setup
 from agent.project.airflow.versions import AIRFLOW, is_airflow, package_name, pins_in, requirement_of
 from agent.project.airflow.yaml_texts import mapping, sequence
 
-_LOCKS: Final = ("Pipfile.lock", "pdm.lock", "pylock.toml", "poetry.lock", "uv.lock")
 _NO_INDEX: Final = frozenset({"git", "path", "url", "file", "workspace"})  # keys of the source of a package
 _PATH_OF_IMAGE: Final = re.compile(r"(?m)^[^#\n]*(?<![^\s=\"])/\w")  # an absolute one, outside comments
 _FILES: Final = r"(?!requirements-prime)[\w.-]*requirements[\w.-]*\.txt"
@@ -31,7 +31,8 @@ class Declared:
         files: the file to install, and then those that it needs.
         is_one_file: uv can install them from that file as it is.
         options: the lines that name indexes, and constraints with a URL.
-        locked: the versions in lock and constraint files.
+        entries: those of lock and constraint files.
+        locked: their versions. Until `lock_for` is called, a package with several has the last one.
         paths: the wheels and folders of the repository that are installed.
         importable: the folders of the project's own package.
         sourced: the packages that a pyproject.toml takes from Git or a path. An index could have another one.
@@ -42,18 +43,28 @@ class Declared:
     is_one_file: bool = True
     requirements: list[str] = field(default_factory=list)
     options: list[str] = field(default_factory=list)
+    entries: list[Locked] = field(default_factory=list)
     locked: dict[str, str] = field(default_factory=dict)
     paths: list[str] = field(default_factory=list)
     importable: list[str] = field(default_factory=list)
     sourced: list[str] = field(default_factory=list)
     left_out: dict[str, list[str]] = field(default_factory=dict)
 
+    def add_lock(self, entries: list[Locked]) -> None:
+        """Add the entries of a file."""
+        self.entries += entries
+        self.locked |= {entry.name: entry.version for entry in entries}
+
+    def lock_for(self, python: str) -> None:
+        """Keep the locked versions for a Python such as `3.11`; "" = that of prime."""
+        self.locked = versions_for(self.entries, python or f"3.{sys.version_info.minor}")
+
 
 def read_declared(setup: Setup) -> Declared:
     """Return what the set-up installs. If it names no file, the usual one beside the DAGs counts too."""
     found = Declared()
-    for file in filter(None, (*map(setup.beside, ("constraints.txt", *_LOCKS)), *setup.nearest(r"constraints-3.*txt"))):
-        found.locked |= _locked(setup, file)
+    for file in filter(None, (*map(setup.beside, ("constraints.txt", *LOCKS)), *setup.nearest(r"constraints-3.*txt"))):
+        found.add_lock(read_lock(setup, file))
     pip.read_command(setup, ["install", *index_options(setup.env), *_configured(setup)], "the settings of pip", ".")
     installs = list(setup.installs)
     names_file = any(line.option == "--requirement" for lines in installs for line in lines)
@@ -108,7 +119,7 @@ def _usual_file(setup: Setup, found: Declared) -> str:
     others = (file for file in others if AIRFLOW in setup.repository.text(file) or is_below(file, setup.dags))
     file = setup.beside("requirements.txt", "requirements/requirements.txt") or next(others, "")
     project = setup.beside("Pipfile", "pyproject.toml")
-    locks_airflow = AIRFLOW in found.locked and setup.beside(*_LOCKS)
+    locks_airflow = AIRFLOW in found.locked and setup.beside(*LOCKS)
     return (project or file) if locks_airflow else (file or project)
 
 
@@ -118,11 +129,12 @@ def _add(setup: Setup, lines: Iterable[Line], found: Declared) -> None:
         is_project_itself = bool(path) and is_below(setup.dags, path)
         if is_project_itself and not option:  # its code changes with each apply
             found.is_one_file = False
+            setup.extras.update(re.findall(r"[\w.-]+", value.partition("[")[2]))
             _add_file(setup, joined(path, "pyproject.toml"), found)
         elif option == "--requirement" and "://" not in value:
             _add_file(setup, value, found)
         elif option == "--constraint" and "://" not in value:
-            found.locked |= _locked(setup, value)
+            found.add_lock(read_lock(setup, value))
             found.files.append(value)
         else:
             (found.options if option else found.requirements).append(f"{option} {value}".strip())
@@ -156,12 +168,8 @@ def _add_project(setup: Setup, file: str, tables: Mapping[str, Any], found: Decl
     lines = [*map(str, sequence(project.get("dependencies"))), *_of_table(named, found.locked)]
     needs_other_tool = any((named, poetry.get("source"), pdm.get("source")))  # uv does not read these tables
     found.is_one_file &= not needs_other_tool
-    if not any(map(is_airflow, lines)):  # it is in a group, because the image has it
-        groups = mapping(project.get("optional-dependencies")) | mapping(tables.get("dependency-groups"))
-        others = [str(line) for group in groups.values() for line in sequence(group)]
-        for group in mapping(poetry.get("group")).values():
-            others += _of_table(mapping(mapping(group).get("dependencies")), found.locked)
-        lines += (line for line in others if line.startswith(AIRFLOW))
+    if of_groups := _of_groups(setup, tables, lines, found.locked):
+        lines += of_groups
         found.is_one_file = False
     indexes = [one for table in (poetry, pdm, tables) for one in sequence(table.get("source"))]
     indexes += (one for key in ("index", "index-url", "extra-index-url") for one in sequence(uv.get(key)))
@@ -175,6 +183,39 @@ def _add_project(setup: Setup, file: str, tables: Mapping[str, Any], found: Decl
             found.requirements.append(line)
         else:
             setup.note(f"{file}: {line!r} is left out, because it is no requirement")
+
+
+def _of_groups(setup: Setup, tables: Mapping[str, Any], main: list[str], locked: Mapping[str, str]) -> list[str]:
+    """Return the requirements of the chosen extras and groups, and the tool itself if only a group names it."""
+    poetry = mapping(mapping(tables.get("tool")).get("poetry"))
+    extras = mapping(poetry.get("extras")) | mapping(mapping(tables.get("project")).get("optional-dependencies"))
+    groups = dict(mapping(tables.get("dependency-groups")))
+    for name, group in mapping(poetry.get("group")).items():
+        groups[name] = list(_of_table(mapping(mapping(group).get("dependencies")), locked))
+    lines = _chosen(extras, extras if "--all-extras" in setup.extras else setup.extras)
+    lines += _chosen(groups, groups if "--all-groups" in setup.extras else setup.extras)
+
+    def is_of_tool(line: str) -> bool:
+        return package_name(line).startswith(setup.tool)
+
+    names_tool = is_airflow if setup.tool == AIRFLOW else is_of_tool  # a provider does not decide Airflow's version
+    if not any(map(names_tool, (*main, *lines))):
+        lines += filter(is_of_tool, (*_chosen(extras, extras), *_chosen(groups, groups)))
+    return lines
+
+
+def _chosen(groups: Mapping[str, Any], names: Iterable[str]) -> list[str]:
+    """Return the requirements of some groups, and of the groups that these include."""
+    by_name = {package_name(name): entries for name, entries in groups.items()}
+    pending = sorted(names)
+    lines = []
+    while pending:
+        for entry in sequence(by_name.pop(package_name(pending.pop(0)), None)):
+            if isinstance(entry, dict):
+                pending.append(str(entry.get("include-group")))
+            else:
+                lines.append(str(entry))
+    return lines
 
 
 def _of_table(named: Mapping[str, Any], locked: Mapping[str, str]) -> Iterator[str]:
@@ -192,19 +233,3 @@ def _bounds(text: str) -> str:
     if found := re.fullmatch(r"\^\s*((?:0\.)*\d+).*|~\s*(\d+(?:\.\d+)?).*", text):
         return f">={text[1:]},=={found[1] or found[2]}.*"
     return f"=={text}" if text[:1].isdigit() else "" if text == "*" else text
-
-
-def _locked(setup: Setup, file: str) -> dict[str, str]:
-    """Return the versions in a lock file or a constraints file."""
-    if not file.endswith(_LOCKS):
-        return pins_in(line.value for line in pip.read_file(setup, file))
-    if file.endswith("Pipfile.lock"):
-        try:
-            entries = mapping(mapping(json.loads(setup.repository.text(file))).get("default"))
-        except (ValueError, RecursionError) as error:
-            setup.note(f"{file} is left out, because it is not JSON: {error}")
-            return {}
-        return pins_in(f"{name}{mapping(one).get('version', '')}" for name, one in entries.items())
-    tables = setup.repository.toml(file)
-    packages = map(mapping, sequence(tables.get("package") or tables.get("packages")))
-    return pins_in(f"{one.get('name')}=={one.get('version')}" for one in packages)

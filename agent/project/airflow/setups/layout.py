@@ -8,17 +8,17 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from agent.jobspec.files.airflow import outermost
+from agent.jobspec.files.kept_folders import FOLDERS_MAX
 from agent.jobspec.limits import ARCHIVE_BYTES_MAX
 from agent.project.airflow.setups import managed
 from agent.project.airflow.setups.code import read_code
 from agent.project.airflow.setups.repository import is_below, joined
 from agent.project.airflow.setups.sent import CODE, Sent
-from agent.project.airflow.setups.setup import COMPOSER_HOME, OFFICIAL_HOME, Mount, Setup
+from agent.project.airflow.setups.setup import COMPOSER_HOME, OFFICIAL_HOME, Mount, Setup, targets_in
 from agent.util.mount_paths import target_problem
 
 ENTRIES_MAX: Final = 60  # of a project's top folder that are mounted one by one
-_TEXTS: Final = (*CODE, ".md", ".txt", ".yml", ".yaml", ".toml", ".ini", ".conf")
-_FOR_DATA: Final = ("data", "files", "output", "outputs", "reports", "temp", "tmp")  # inside a volume with code
+_OF_AIRFLOW: Final = ("dags", "plugins", "logs", "config")  # the folders that are never kept
 
 
 class Layout:
@@ -41,7 +41,6 @@ class Layout:
         self.mounts: dict[str, str] = {}
         self.keep: list[str] = []
         self._given = self._of_setup()
-        whole = [one for one in self._given if self._is_whole(one)]
         table = self._table()
         sources = (one.source for one in table if one.source and one.target != self._logs)
         files = sorted({file for source in sources for file in sent.below(source)})
@@ -49,8 +48,6 @@ class Layout:
         self.code = read_code(setup.repository, first, files)
         for one in table:
             self._add(one)
-        for one in whole:
-            self._keep_inside(one)
         self.keep = list(outermost(self.keep))
         self.seeds = [path for path in self.keep if self._is_seed(path)]
 
@@ -65,7 +62,7 @@ class Layout:
 
     def targets_of(self, path: str) -> Iterator[str]:
         """Yield where the set-up shows a path of the repository."""
-        return _targets(path, self._given)
+        return targets_in(path, self._given)
 
     def _of_setup(self) -> list[Mount]:
         """Return all mounts, of which a later one lies over an earlier one."""
@@ -82,7 +79,7 @@ class Layout:
         sources = (setup.source_of(self.dags), *(one.source for one in found if is_below(one.target, self.dags)))
         if any(map(setup.repository.has_python, sources)):
             return found
-        if elsewhere := next(_targets(setup.dags, found), ""):
+        if elsewhere := next(targets_in(setup.dags, found), ""):
             self.dags = elsewhere
             return found
         self.has_image = False
@@ -138,14 +135,24 @@ class Layout:
         if not self.has_image and self._sent.tracked:
             files = [file for file in files if file in self._sent.tracked]
         names = {posixpath.relpath(file, folder.source).partition("/")[0] for file in files}
+        writable = self._writable_in(folder)
         names = {name for name in names if name[0] != "." or name in (".airflowignore", ".dbt", ".dlt")}
-        found = (Mount(joined(folder.source, name), joined(folder.target, name)) for name in sorted(names))
-        return [one._replace(is_writable=folder.is_writable and self._is_dbt(one.source)) for one in found]
+        return [
+            Mount(joined(folder.source, name), joined(folder.target, name), is_writable=name in writable)
+            for name in sorted(names | writable)
+        ]
+
+    def _writable_in(self, folder: Mount) -> set[str]:
+        """Return the folders in a writable mount of the whole project, also empty ones and those that Git ignores."""
+        if not folder.is_writable:
+            return set()
+        paths = (path for path in (self._root / folder.source).glob("[!._]*") if path.is_dir())
+        return {path.name for path in paths if not (path / "pyvenv.cfg").exists()}.difference(_OF_AIRFLOW)
 
     def _is_loaded(self, file: str, table: Iterable[Mount]) -> bool:
         """Return whether Airflow itself can import a file."""
         folders = (self.dags, self.plugins, f"{self._setup.home}/config")
-        return any(is_below(target, folder) for target in _targets(file, table) for folder in folders)
+        return any(is_below(target, folder) for target in targets_in(file, table) for folder in folders)
 
     def _is_named(self, path: str) -> bool:
         """Return whether the code or a variable has a path."""
@@ -161,23 +168,34 @@ class Layout:
             return
         if problem := target_problem(target) or self._inside_kept(source, target):
             setup.note(f"the mount of {one.source or 'a volume'} at {target} is left out: {problem}")
-        elif one.is_writable and self._is_data(one, source):
-            is_taken = not one.source and setup.repository.has(source)
-            self.mounts[target] = source = f"volumes/{source}" if is_taken else source
-            self.keep.append(source)
+        elif self._is_kept(one, source):
+            self._keep(one, source)
         elif one not in self._given and self._is_large_data(source):
             setup.note(f"{source} is not sent, because it is large; if tasks read it, add it to mounts and to keep")
         elif one.source and sent.below(source):
             self.mounts[target] = source
-            self._keep_inside(one)
         elif posixpath.splitext(source)[1] and not setup.repository.has(source):
             setup.note(f"{source} is missing; if tasks read it, create it and add `{target}: {source}` to mounts")
 
+    def _keep(self, one: Mount, source: str) -> None:
+        if len(self.keep) == FOLDERS_MAX:
+            self._setup.note(f"{source} is not kept, because airflow.keep has at most {FOLDERS_MAX} folders")
+            if self._sent.below(source):
+                self.mounts[one.target] = source
+            return
+        is_taken = not one.source and self._setup.repository.has(source)
+        if is_taken or source.startswith("."):  # a kept folder cannot have a leading dot
+            source = f"volumes/{source.lstrip('.')}"
+        self.mounts[one.target] = source
+        self.keep.append(source)
+
     def _is_unused(self, one: Mount, source: str) -> bool:
-        """Return whether a mount serves only the build of the image or Airflow's logs, and no code names it."""
+        """Return whether a mount has Airflow's logs, or serves only the build of the image."""
+        if one.target == self._logs:
+            return True
         is_loose = (self._root / source).is_file() and not is_below(one.target, self._setup.home)
         is_for_build = is_loose and (one in self._setup.copies or source.endswith(".sh"))
-        return (is_for_build or one.target == self._logs) and not self._is_named(one.target)
+        return is_for_build and not self._is_named(one.target)
 
     def _is_large_data(self, path: str) -> bool:
         return self._sent.size(path) > ARCHIVE_BYTES_MAX and not self._setup.repository.has_python(path)
@@ -190,51 +208,25 @@ class Layout:
                 return f"it is inside the kept folder {kept}; move it there"
         return ""
 
-    def _is_data(self, one: Mount, source: str) -> bool:
-        """Return whether a writable mount is a folder for data. dbt's project is one, because dbt writes into it."""
+    def _is_kept(self, one: Mount, source: str) -> bool:
+        """Return whether a mount is a writable folder that has none of Airflow's own folders."""
         setup = self._setup
         path = self._root / source
-        if any(is_below(folder, one.target) for folder in (self.dags, self.plugins, f"{setup.home}/config")):
+        is_folder = path.is_dir() if one.source and path.exists() else not path.suffix
+        if not (one.is_writable and is_folder):
             return False
-        if source.startswith(".") or is_below(setup.dags, source):
+        if source.startswith(".") and self._sent.below(source):  # only a plain mount can send its files
             return False
-        if not (one.source and path.exists()):
-            return not path.suffix
-        names = [name for name in map(posixpath.basename, self._sent.below(source)) if name[0] != "."]
-        if is_below(one.target, self.dags) and any(name.endswith(".py") for name in names):
+        own = (self.dags, self.plugins, self._logs, f"{setup.home}/config")
+        if any(is_below(folder, one.target) for folder in own):
             return False
-        if not names and any(is_below(file, source) for file in self._sent.private):
+        if any(is_below(folder, source) for folder in (setup.dags, *map(setup.source_of, own))):
             return False
-        is_code = any(name.endswith(CODE) for name in names) and all(name.endswith(_TEXTS) for name in names)
-        is_astro_include = setup.is_astro and path.name == "include"
-        holds_data = not is_code or is_astro_include or self._is_dbt(source)
-        return path.is_dir() and holds_data
-
-    def _is_dbt(self, folder: str) -> bool:
-        return any(file.endswith("/dbt_project.yml") for file in self._sent.below(folder))
-
-    def _keep_inside(self, one: Mount) -> None:
-        """Keep the folders for data in a writable volume with code, such as `dags/data`."""
-        if not one.is_writable:
-            return
-        for name in _FOR_DATA:
-            source = joined(one.source, name)
-            target = joined(one.target, name)
-            is_used = self._is_named(name if (self._root / source).is_dir() else target)
-            is_free = self.mounts.get(target, source) == source and not source.startswith(".")
-            if is_used and is_free and not self._setup.repository.has_python(source):
-                self.mounts[target] = source
-                self.keep.append(source)
+        is_loaded = is_below(one.target, self.dags) or is_below(one.target, self.plugins)
+        return not (is_loaded and setup.repository.has_python(source))  # then it is a part of these folders
 
     def _is_seed(self, path: str) -> bool:
-        if self.mounts.get(self._logs) == path:
-            return False
         if self._is_large_data(path):
             self._setup.note(f"the files in {path} are not sent, because they are large; tasks begin without them")
             return False
         return bool(self._sent.below(path))
-
-
-def _targets(path: str, mounts: Iterable[Mount]) -> Iterator[str]:
-    shown = (one for one in mounts if one.source and is_below(path, one.source))
-    return (joined(one.target, posixpath.relpath(path, one.source)) for one in shown)

@@ -26,7 +26,9 @@ from agent.project.children import ChildFailed
 from agent.util.text import listed
 
 OWN_FILE: Final = "requirements-prime.txt"
-LOGIN: Final = re.compile(r"(?:(?<=https://)|(?<=http://))(?!(?:\$\{\w+\}:?)+@)[^/\s]*@")
+LOGIN: Final = re.compile(  # of HTTP, where a user alone can be a token, or with a password in any scheme
+    r"(?:(?<=https://)|(?<=http://)|(?<=://)(?=[^/\s@]*:))(?!(?:\$\{\w+\}:?)+@)[^/\s]*@"
+)
 
 
 @dataclass(frozen=True)
@@ -36,14 +38,14 @@ class Packages:
     Attributes:
         requirements, python: the keys of optimus.yaml.
         files: what the requirements refer to.
-        is_replaced: prime does not support the Airflow that the project had.
+        upgraded_from: the Airflow that the project had, if prime does not support that; else "".
         text: of OWN_FILE; "" = the repository's own file is complete.
     """
 
     requirements: str
     python: str
     files: list[str]
-    is_replaced: bool = False
+    upgraded_from: str = ""
     text: str = ""
 
 
@@ -60,6 +62,7 @@ def choose_packages(setup: Setup, declared: Declared, code: Code, types: Iterabl
     """Return the packages for a set-up. types: those of its Connections. frozen: the lines of `pip freeze`."""
     had, version = choose_airflow(setup, declared, code, pins_in(frozen).get(AIRFLOW, ""))
     python = choose_python(setup, declared, version)
+    declared.lock_for(python)
     own = pins_in(declared.requirements).get(AIRFLOW) or declared.locked.get(AIRFLOW)
     has_image = setup.image is not None or setup.home != OFFICIAL_HOME or not own
     added = _missing(declared, code, needed_packages(code, types, has_image=has_image), version)
@@ -97,7 +100,8 @@ def choose_packages(setup: Setup, declared: Declared, code: Code, types: Iterabl
         if is_complete and pins.items() <= pins_in(lines).items():
             return as_it_is
     is_replaced = had.split(".")[:2] != version.split(".")[:2]
-    return Packages(OWN_FILE, python, declared.paths, is_replaced, _text(setup, declared, lines, pins))
+    upgraded_from = had if is_replaced else ""
+    return Packages(OWN_FILE, python, declared.paths, upgraded_from, _text(setup, declared, lines, pins))
 
 
 def _has_versions_of_airflow(declared: Declared, options: Iterable[str]) -> bool:

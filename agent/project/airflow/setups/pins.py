@@ -68,7 +68,7 @@ def find_versions(setup: Setup, wanted: Wanted) -> dict[str, str]:
             if attempt is last:
                 raise
     if attempt[1] is not None:
-        setup.note(f"packages without a pin have versions of {attempt[1]:%Y-%m-%d} or before, as the project had")
+        setup.note(_about_date(attempt[1], setup.repository.last_commit, wanted.airflow))
     elif date is not None:
         setup.note(f"no versions of {date:%Y-%m-%d} fit, or an index has no dates; some packages are today's")
     if not {*uv.constraints} <= {*attempt[0]}:
@@ -77,6 +77,16 @@ def find_versions(setup: Setup, wanted: Wanted) -> dict[str, str]:
     if texts := [f"{name} {own[name]} to {versions[name]}" for name in changed if not is_airflow(name)]:
         setup.note(f"changed versions that do not fit {wanted.airflow} or each other: {listed(texts)}")
     return versions
+
+
+def _about_date(date: datetime, commit: datetime | None, airflow: str) -> str:
+    """Return the note on the age of the versions. Their date is that of Airflow's release if the commit is older."""
+    if commit is None or commit >= date:
+        return f"packages without a pin have versions of {date:%Y-%m-%d} or before, the day of the last commit"
+    return (
+        f"the last commit is of {commit:%Y-%m-%d}, and {airflow} is newer, "
+        f"so packages without a pin can have versions up to {date:%Y-%m-%d}"
+    )
 
 
 def _attempts(lines: list[str], uv: _Uv, date: datetime | None) -> Iterator[tuple[tuple[str, ...], datetime | None]]:

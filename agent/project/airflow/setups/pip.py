@@ -11,6 +11,7 @@ from functools import cache
 from itertools import pairwise
 from typing import Final, NoReturn
 
+from agent.project.airflow.setups.own_wheel import take_own_wheel
 from agent.project.airflow.setups.repository import joined
 from agent.project.airflow.setups.setup import Line, Setup
 from agent.project.airflow.versions import requirement_of
@@ -79,7 +80,7 @@ def read_command(setup: Setup, words: Sequence[str], place: str, folder: str) ->
         lines = [line for option in options for line in _located(setup, option, place, folder)]
     except ValueError as error:
         setup.has_unread_install = True
-        setup.note(f"{place}: no package of this `pip install` was taken, because {error}; add them yourself")
+        setup.note_unread(place, f"no package of this `pip install` was taken, because {error}")
         return
     if lines := [
         line for line in lines if getattr(requirement_of(line.value), "name", "") not in _TOOLS or line.option
@@ -101,7 +102,7 @@ def read_file(setup: Setup, file: str) -> list[Line]:
             for line in (*options, *(Line("", word) for word in (requirement, *words) if word)):
                 found += _located(setup, line, place, posixpath.dirname(file), is_in_file=True)
         except ValueError as error:
-            setup.note(f"{place}: the {'line' if requirement else 'whole file'} is left out, because {error}")
+            setup.note_unread(place, f"the {'line' if requirement else 'whole file'} is left out, because {error}")
             if not requirement:
                 return []
     return found
@@ -130,6 +131,9 @@ def _located(setup: Setup, line: Line, place: str, folder: str, *, is_in_file: b
         if source := next(filter(setup.repository.has, filter(None, places)), ""):
             yield Line(option, source if is_file else f"./{source}{bracket}{extras}")
         elif is_file:
-            setup.note(f"{place}: {posixpath.basename(path)} is left out, because it is not in the repository")
+            setup.note_unread(place, f"{posixpath.basename(path)} is left out, because it is not in the repository")
+        elif project := take_own_wheel(setup, path):
+            setup.extras.update(re.findall(r"[\w.-]+", extras))
+            yield Line("--requirement", project)
         else:
             raise ValueError(f"{path!r} is neither a requirement nor a path in the repository")

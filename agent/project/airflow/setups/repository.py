@@ -57,9 +57,9 @@ class Repository:
         encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
         return data.decode(encoding, errors="replace").replace("\r\n", "\n")
 
-    def yaml(self, file: str) -> dict[str, Any]:
+    def yaml(self, file: str, *, is_compose: bool = False) -> dict[str, Any]:
         """Return the mapping in a YAML file. Raises Unreadable if a broken file mentions Airflow."""
-        value, errors = read_yaml(text := self.text(file))
+        value, errors = read_yaml(text := self.text(file), is_compose=is_compose)
         notes = [f"{file}:{line}: {message}" for line, message in errors]
         if notes and value is None and "airflow" in text.lower():
             raise Unreadable(notes[-1])

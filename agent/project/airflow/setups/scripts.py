@@ -9,7 +9,7 @@ from typing import Final
 
 from agent.project.airflow.settings import is_for_tasks
 from agent.project.airflow.setups import pip
-from agent.project.airflow.setups.setup import Setup
+from agent.project.airflow.setups.setup import Line, Setup
 from agent.project.airflow.setups.words import Known, Value, commands_of, literal, unquoted
 
 DEPTH_MAX: Final = 3  # of scripts that call scripts
@@ -20,6 +20,7 @@ INDEX_VARIABLES: Final = {
     "PIP_CONSTRAINT": "--constraint",
 }
 _PIP: Final = re.compile(r"(.*/|-m)?pip[\d.]*|\$\{PIP\w*\}")
+_FROM_PROJECT: Final = (("uv", "sync"), ("uv", "export"), ("poetry", "install"), ("poetry", "export"))
 _SYSTEM: Final = ("apt-get", "apt", "yum", "dnf", "microdnf", "apk", "conda", "npm", "pipx", "playwright")
 
 
@@ -74,15 +75,27 @@ class Script:
             self._setup.system += packages if action in ("install", "add") else ()
         elif (at := next((at for at, word in enumerate(words) if _PIP.fullmatch(word)), None)) is not None:
             self._pip(words, at, f"{self._file}:{line}")
+        elif (names[0], *words[1:2]) in _FROM_PROJECT:
+            self._choose_extras(" ".join(words))
         elif self._depth < DEPTH_MAX:
             self._follow(words, line)
+
+    def _choose_extras(self, command: str) -> None:
+        """Add the extras and groups of a command such as `uv sync --extra aws --group etl`."""
+        chosen = re.findall(r"--all-(?:extras|groups)", command)
+        for names in re.findall(r" (?:--extras?|-E|--(?:only-)?group|--with|--only)((?:[ =,]\w[\w.-]*)+)", command):
+            chosen += re.split("[ =,]", names[1:])
+        project = self._setup.source_of("pyproject.toml") or self._setup.beside("pyproject.toml")
+        if chosen and project:
+            self._setup.extras.update(chosen)
+            self._setup.installs.append([Line("--requirement", project)])
 
     def _pip(self, words: Sequence[str], at: int, place: str) -> None:
         has_own_python = any(re.search(r"env[^/]*/bin/|/opt/dbt[^/]*/bin/", word) for word in words)
         if self._setup.image is not None and (has_own_python or self._in_other_environment):
             self._setup.system.append(f"the virtual environment of {place}")
         elif "xargs" in words[:at]:
-            self._setup.note(f"{place}: no package of this `pip install` was taken, because xargs names them")
+            self._setup.note_unread(place, "no package of this `pip install` was taken, because xargs names them")
         else:
             pip.read_command(self._setup, [*words[at + 1 :], *index_options(self._known)], place, self._folder)
 

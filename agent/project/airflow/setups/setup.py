@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import posixpath
 import re
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
 from agent.project.airflow.setups.repository import Repository, is_below, joined
-from agent.project.airflow.setups.words import Value
+from agent.project.airflow.setups.words import Value, literal
+from agent.project.airflow.versions import AIRFLOW
 
 IMAGE: Final = re.compile(r"airflow|astro-runtime|astrocrpublic|astronomer|mwaa")
 OFFICIAL_HOME: Final = "/opt/airflow"
@@ -25,6 +27,13 @@ class Mount(NamedTuple):
     is_writable: bool = False
 
 
+def targets_in(path: str, mounts: Iterable[Mount]) -> Iterator[str]:
+    """Yield where some mounts show a path of the repository."""
+    for mount in mounts:
+        if mount.source and is_below(path, mount.source):
+            yield joined(mount.target, posixpath.relpath(path, mount.source))
+
+
 class Line(NamedTuple):
     """A requirement or an option of pip, in its long form. Its paths start at the top of the repository."""
 
@@ -34,15 +43,23 @@ class Line(NamedTuple):
 
 @dataclass
 class Setup:
-    """The surroundings of a folder of DAG files.
+    """The surroundings of a folder of DAG files. Those of a dbt project have only packages.
 
     Attributes:
-        dags: the folder in the repository.
+        dags: the folder in the repository; for dbt, its project file.
+        tool: begins the names of the packages that run the project.
+        compose_file: the first of the compose files that were read.
+        compose_read: all of them, with those that they include.
+        compose_parts: also the files of Compose that were left out.
+        workers: the number of containers of the compose file that take tasks from a queue.
         dockerfile, context: from which the project builds its image.
         usual_home: AIRFLOW_HOME, unless `env` has it.
         env: the variables of Airflow's processes.
         installs: the arguments of each `pip install`, in their order.
         has_unread_install: one of them was not understood, so packages can be in an index that is not known.
+        unread: file and line of each `pip install` or requirement whose packages tasks can lack.
+        extras: the extras and groups of pyproject.toml that are installed. `--all-extras` and `--all-groups` count.
+        own_code: the folder in which tasks find the code of the project's own wheel.
         copies, volumes: what the image contains, and what is mounted over it.
         start: file, line and words of the entrypoint and of the command.
         system: what else the image installs, such as packages of the operating system.
@@ -52,7 +69,11 @@ class Setup:
     repository: Repository
     dags: str
     image: Value | None = None
+    tool: str = AIRFLOW
     compose_file: str = ""
+    compose_parts: set[str] = field(default_factory=set)
+    compose_read: set[str] = field(default_factory=set)
+    workers: int = 0
     dockerfile: str = ""
     context: str = "."
     usual_home: str = OFFICIAL_HOME
@@ -60,6 +81,9 @@ class Setup:
     env: dict[str, Value] = field(default_factory=dict)
     installs: list[list[Line]] = field(default_factory=list)
     has_unread_install: bool = False
+    unread: list[str] = field(default_factory=list)
+    extras: set[str] = field(default_factory=set)
+    own_code: str = ""
     copies: list[Mount] = field(default_factory=list)
     volumes: list[Mount] = field(default_factory=list)
     start: list[tuple[str, int, list[str]]] = field(default_factory=list)
@@ -70,6 +94,17 @@ class Setup:
     def is_astro(self) -> bool:
         """Whether it is a project of Astronomer, whose image gets the whole folder."""
         return self.image is not None and "astro" in self.image.text
+
+    @property
+    def has_several_workers(self) -> bool:
+        """Whether the tasks of a run could land on different hosts, so that they cannot rely on local files."""
+        executor = self.env.get("AIRFLOW__CORE__EXECUTOR", literal("")).text
+        if executor.startswith("Kubernetes"):  # each task has a pod
+            return True
+        if self.workers:
+            return self.workers > 1
+        is_managed = "mwaa" in self.image.text if self.image else self.usual_home != OFFICIAL_HOME
+        return is_managed or "Celery" in executor
 
     @property
     def home(self) -> str:
@@ -85,6 +120,11 @@ class Setup:
     def note(self, text: str) -> None:
         """Add a sentence for the user."""
         self.repository.notes.append(text)
+
+    def note_unread(self, place: str, text: str) -> None:
+        """Note that the packages of a line were not taken."""
+        self.unread.append(place)
+        self.note(f"{place}: {text}")
 
     def start_from(self, image: Value) -> None:
         """Set the image of Airflow, and the home that it has."""
