@@ -1,4 +1,4 @@
-"""Where a command with a cluster imports DAG files: here, or in a one-off run on an agent (docs/design/mounts.md)."""
+"""Where a command with a cluster imports DAG files: here, or in a one-off run on an agent (docs/design/dags.md)."""
 
 from __future__ import annotations
 

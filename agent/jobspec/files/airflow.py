@@ -1,4 +1,4 @@
-"""The reader of the key `airflow` of a namespace (docs/design/mounts.md)."""
+"""The reader of the key `airflow` of a namespace (docs/design/dags.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The import of a namespace's DAG files: in a child process, or as a job for an agent (docs/design/mounts.md)."""
+"""The import of a namespace's DAG files: in a child process, or as a job for an agent (docs/design/dags.md)."""
 
 from __future__ import annotations
 

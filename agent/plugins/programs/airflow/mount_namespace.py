@@ -1,4 +1,4 @@
-"""A mount namespace that shows folders at paths which the host lacks (docs/design/mounts.md).
+"""A mount namespace that shows folders at paths which the host lacks (docs/design/dags.md).
 
 As a program, it prints those of the paths in the variable PATHS that this host cannot show.
 """

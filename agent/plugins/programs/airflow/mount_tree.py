@@ -1,4 +1,4 @@
-"""The tree of `airflow.mounts`: the files of a job, arranged as its table says (docs/design/mounts.md)."""
+"""The tree of `airflow.mounts`: the files of a job, arranged as its table says (docs/design/dags.md)."""
 
 from __future__ import annotations
 

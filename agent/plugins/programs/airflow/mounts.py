@@ -1,6 +1,6 @@
 """Where a process finds the files of its job: at the paths of `airflow.mounts`, or else in a folder of its own.
 
-`view_of` chooses among the ways of docs/design/mounts.md.
+`view_of` chooses among the ways of docs/design/dags.md.
 """
 
 from __future__ import annotations
