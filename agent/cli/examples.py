@@ -66,12 +66,12 @@ EXAMPLES: Final = {
     ),
     "backfill": (
         "prime backfill --from 2026-11-01 --to 2026-11-30 --wait",
-        "prime backfill 'ingest.*' --downstream --from 2026-11-17 --to 2026-11-17 --again",
+        "prime backfill orders --day 2026-11-17 --again --downstream",
         "prime backfill list",
     ),
     "repair": (
         "prime repair --dry-run",
-        "prime repair load --from 2026-01-04 --to 2026-01-04 --wait",
+        "prime repair load --day 2026-01-04 --wait",
         "prime repair --stale --older --except mail --yes",
     ),
     "replay create": (

@@ -61,16 +61,16 @@ class Command(click.Command):
 
 
 class CommandOrGroup(Command):
-    """A command that is a group if its first word names a command of that group, and it gets no required option."""
+    """A command that is a group if its first word names a command of that group, and it gets none of `own_options`."""
 
-    def __init__(self, *args: Any, group: click.Group, **kwargs: Any) -> None:
+    def __init__(self, *args: Any, group: click.Group, own_options: Sequence[str], **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self.group = group
+        self._own_options = own_options
 
     def chosen(self, args: Sequence[str]) -> click.Command:
         """Return the command or the group that takes some arguments."""
-        required = {flag for param in self.params if param.required for flag in param.opts}
-        is_own = any(word.partition("=")[0] in required for word in args)
+        is_own = any(word.partition("=")[0] in self._own_options for word in args)
         return self.group if not is_own and self.group.commands.keys() & words_of(args)[:1] else self
 
     def make_context(self, info_name: str | None, args: list[str], *more: Any, **extra: Any) -> click.Context:

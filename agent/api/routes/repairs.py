@@ -23,7 +23,7 @@ from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Replay, ReplayState
 from agent.service.data_days import DaySpan
 from agent.service.jobs.job_choice import JobChoice
-from agent.service.repair.plan import INCLUDED_BY, Hold, LeftOut, PlannedTick, RepairPlan
+from agent.service.repair.plan import INCLUDED_BY, Hold, Including, PlannedTick, RepairPlan
 from agent.service.repair.request import Backfill, NamedTick, RepairRequest, TickRange
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
@@ -88,15 +88,20 @@ def _repaired(plan: RepairPlan, tick: PlannedTick) -> r.RepairedTickView:
 
 
 def _left_out(plan: RepairPlan, tick: PlannedTick) -> r.LeftOutTickView:
-    assert tick.left is not None
+    exclusion = tick.exclusion
+    assert exclusion is not None
     return r.LeftOutTickView(
         project=tick.key[0],
         job=tick.key[1],
         scheduled_at=moment(tick.tick_ms),
         state=tick.state,
-        reason=tick.left,
-        why=tick.why,
-        include=INCLUDED_BY.get(tick.left),
+        reason=exclusion.reason,
+        why=exclusion.why,
+        cause=exclusion.cause,
+        advice=exclusion.advice,
+        topic=exclusion.topic or exclusion.cause,
+        options=list(exclusion.options),
+        include=INCLUDED_BY.get(exclusion.reason),
         run=tick.run_id or None,
         ends_run=tick.hold is Hold.END_RUN,
         under_way=tick.under_way,
@@ -121,8 +126,8 @@ async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
         left_out_total=len(left_out),
         open_total=sum(tick.is_open for tick in left_out),
         under_way_total=sum(tick.under_way for tick in left_out),
-        older_total=sum(LeftOut.OLDER in tick.cured_by for tick in left_out),
-        stale_total=sum(LeftOut.STALE in tick.cured_by for tick in left_out),
+        older_total=sum(Including.OLDER in tick.cured_by for tick in left_out),
+        stale_total=sum(Including.STALE in tick.cured_by for tick in left_out),
         done_total=plan.done,
         jobs=len({tick.key for tick in ticks}),
         ticks=[_repaired(plan, tick) async for tick in in_slices(ticks[: r.LISTED_MAX])],

@@ -11,7 +11,7 @@ from agent.api.schemas.replay_schema import BackfillView
 from agent.api.schemas.schema import MetaView, Moment, Name, Request, View, Words
 from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState
-from agent.service.repair.plan import LeftOut, RepairAction
+from agent.service.repair.plan import Including, LeftOut, RepairAction
 from agent.service.repair.request import PARALLEL
 
 LISTED_MAX: Final = 10_000  # entries of each list in a request or a plan
@@ -131,6 +131,9 @@ class RepairedTickView(View, frozen=True):
 class LeftOutTickView(View, frozen=True):
     """A tick that a repair leaves out. `state`, `run` and the days are as in `RepairedTickView`.
 
+    - `why`: its `cause`, followed by the `advice` for the command line, which can be empty.
+    - `topic`: equal for ticks whose causes differ only in the day of an input.
+    - `options`: all that the request must add to include it. `name` is an entry in `ticks`, or `again` in a backfill.
     - `include`: what includes it: `stale`, `older`, or `name` for an entry in `ticks`. Null if nothing does.
     - `ends_run`: its waiting run is ended as `upstream_failed`, because the repair would let it begin.
     - `under_way`: it is neither missing nor stale, and other work runs it.
@@ -142,6 +145,10 @@ class LeftOutTickView(View, frozen=True):
     state: str
     reason: LeftOut
     why: str
+    cause: str
+    advice: str
+    topic: str
+    options: list[Including]
     include: str | None
     run: str | None
     ends_run: bool

@@ -39,6 +39,23 @@ def period_options(command: F) -> F:
     return option_of_a_day("--from", "first", text="Only ticks with data from this day on: 2026-11-01.")(command)
 
 
+def one_day_option(command: F) -> F:
+    """Add `--day`, in place of `--from` and `--to`."""
+    return option_of_a_day("--day", text="One day of data: the same as --from DAY --to DAY.")(command)
+
+
+def take_period(options: dict[str, Any]) -> Any:
+    """Remove --day, --from and --to from a command's options, and return them as `period_of_days` does."""
+    day = options.pop("day")
+    first = options.pop("first")
+    last = options.pop("last")
+    if day is None:
+        return period_of_days(first, last)
+    if first or last:
+        fail("expected either --day, or --from and --to", USAGE)
+    return period_of_days(day, day)
+
+
 def period_of_days(first: date | None, last: date | None) -> Any:
     """Return the keys `from` and `to` of a request, as far as they are given."""
     if first is not None and last is not None and first > last:

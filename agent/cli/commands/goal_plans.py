@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from itertools import groupby
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
@@ -21,21 +21,39 @@ ROWS_MAX: Final = 100  # of each table; beyond that, a row has all ticks of a jo
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(T[\d:.]+Z| \d\d:\d\d)?")
 
 
+class _Line(NamedTuple):
+    """A tick with its explanation. Successive ticks of a job that have one topic share a row."""
+
+    tick: Tick
+    text: str
+    topic: str
+
+    @property
+    def job(self) -> str:
+        """Its job, with the project."""
+        return f"{self.tick['project']}/{self.tick['job']}"
+
+    @property
+    def days(self) -> list[str]:
+        """Its day, or its first and its last day. Without a window, its time."""
+        return (formatting.day(self.tick) or self.tick["scheduled_at"]).split("..")
+
+
 def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     """Print a plan. It shows the days of the data, and the times of ticks that have none."""
     ticks = [*plan["ticks"]]
     left_out = [tick for tick in all_left_out(plan) if not tick["under_way"]]
     for more in plan.get("more_ticks", ()):
         ticks += [*[more["first"]] * (more["count"] - 1), more["last"]]
-    _table("JOB", "WHAT", ticks, list(map(_what, ticks)))
+    _table("JOB", "WHAT", [_Line(tick, _what(tick), topic=_what(tick)) for tick in ticks])
     if plan["ticks"] and left_out:
         click.echo()
-    _table("LEFT OUT", "WHY", left_out, [tick["why"] for tick in left_out])
+    _table("LEFT OUT", "WHY", [_Line(tick, tick["why"], _topic(tick)) for tick in left_out])
     formatting.note(_summary(plan, kind))
     if plan.get("done_total"):
-        formatting.note(f"loaded already: {count(plan['done_total'], 'tick')}; --again runs these too")
+        formatting.note(f"loaded already: {count(plan['done_total'], 'run')}; --again repeats them")
     if plan["under_way_total"]:
-        formatting.note(f"not missing, and under way without a {kind}: {count(plan['under_way_total'], 'tick')}")
+        formatting.note(f"not missing, and under way without a {kind}: {count(plan['under_way_total'], 'run')}")
     show_applied(plan)
 
 
@@ -53,13 +71,13 @@ def excluded(plan: api.RepairPlanView) -> int:
 
 
 def _summary(plan: api.RepairPlanView, kind: str) -> str:
-    left_out = count(excluded(plan), "tick")
+    left_out = count(excluded(plan), "run")
     if plan["total"]:
         left = f"; {excluded(plan)} left out" if excluded(plan) else ""
-        return f"{count(plan['total'], 'tick')} of {count(plan['jobs'], 'job')} to run{left}"
+        return f"{count(plan['total'], 'run')} of {count(plan['jobs'], 'job')} planned{left}"
     if plan["open_total"] or (kind == "backfill" and excluded(plan)):
         return f"nothing to run: the plan leaves out {left_out}"
-    return "nothing to run" if kind == "backfill" else "nothing to repair: no selected tick is missing"
+    return "nothing to run" if kind == "backfill" else "nothing to repair: no selected day is missing"
 
 
 def _what(tick: api.RepairedTickView) -> str:
@@ -69,25 +87,35 @@ def _what(tick: api.RepairedTickView) -> str:
     return f"{action}{keeps}: {tick['why']}{'; the job has changed since' if tick['changed'] else ''}"
 
 
-def _table(first: str, last: str, ticks: Sequence[Tick], texts: Sequence[str]) -> None:
-    if rows := list(_rows(ticks, texts)):
-        start = "DATA FROM" if any(map(formatting.day, ticks)) else "FROM"
-        formatting.table([first, "TICKS", start, "TO", last], rows)
+def _topic(tick: api.LeftOutTickView) -> str:
+    """Return why a tick is left out, apart from any day. Agents before 0.25.0 send only the whole sentence."""
+    return tick.get("topic") or _TIME.sub("", tick["why"])
 
 
-def _rows(ticks: Sequence[Tick], texts: Sequence[str]) -> Iterator[tuple[object, ...]]:
-    """Yield one row for successive ticks of a job whose texts differ only in times. It has the first text."""
-    periods = ((formatting.day(tick) or tick["scheduled_at"]).split("..") for tick in ticks)
-    rows = (
-        (f"{tick['project']}/{tick['job']}", period[0], period[-1], text)
-        for tick, period, text in zip(ticks, periods, texts, strict=True)
-    )
-    groups = [(kind, [*group]) for kind, group in groupby(rows, key=lambda row: (row[0], _TIME.sub("", row[3])))]
-    if len(groups) > ROWS_MAX:
-        merged: dict[tuple[str, str], list[tuple[str, str, str, str]]] = {}
-        for kind, group in groups:
-            merged.setdefault(kind, []).extend(group)
-        groups = [*merged.items()]
-    for _kind, group in groups:
-        jobs, firsts, lasts, whys = zip(*group, strict=True)
-        yield jobs[0], len(jobs), firsts[0], lasts[-1], whys[0] + (" (for the first tick)" if len({*whys}) > 1 else "")
+def _table(first: str, last: str, lines: Sequence[_Line]) -> None:
+    """Print ticks as a table with these titles of its first and last column."""
+    if not lines:
+        return
+    has_days = any(formatting.day(line.tick) for line in lines)
+    titles = [first, "RUNS", "DATA FROM" if has_days else "FROM", "TO", last]
+    formatting.table(titles, [_row(group) for group in _groups(lines)])
+
+
+def _groups(lines: Sequence[_Line]) -> list[list[_Line]]:
+    """Return the successive ticks of each job and topic. If that gives too many rows, they need not be successive."""
+    groups = [list(group) for _kind, group in groupby(lines, key=lambda line: (line.job, line.topic))]
+    if len(groups) <= ROWS_MAX:
+        return groups
+    merged: dict[tuple[str, str], list[_Line]] = {}
+    for line in lines:
+        merged.setdefault((line.job, line.topic), []).append(line)
+    return list(merged.values())
+
+
+def _row(group: Sequence[_Line]) -> tuple[object, ...]:
+    """Return the row for some ticks of a job. It has the explanation of the first."""
+    first = group[0]
+    text = first.text
+    if any(line.text != text for line in group):
+        text += " (likewise for the others)"
+    return first.job, len(group), first.days[0], group[-1].days[-1], text

@@ -23,13 +23,13 @@ if TYPE_CHECKING:
 PLAN_S: Final = 900.0  # for the largest plan on a busy agent
 _QUESTIONS: Final[dict[Literal["older", "stale"], str]] = {
     "older": (
-        "Left out: {ticks} of {jobs}, because a later tick has run. If the task replaces all its data, old data would "
-        "replace new data. If it writes only its own window, they are safe to run: write `needs_ticks: all` under "
+        "Left out: {runs} of {jobs}, because a later day has run. If the task replaces all its data, old data would "
+        "replace new data. If it writes only its own day, they are safe to run: write `needs_ticks: all` under "
         "`behavior` in the job, and prime does not ask again."
     ),
     "stale": (
-        "Left out: {ticks} of {jobs}, whose task has succeeded before. If the task appends rows, a second run doubles "
-        "them. A task that first deletes the rows of its window is always safe to run again."
+        "Left out: {runs} of {jobs}, whose task has succeeded before. If the task appends rows, a second run doubles "
+        "them. A task that first deletes the rows of its day is always safe to run again."
     ),
 }
 
@@ -38,15 +38,15 @@ def goal_options(command: F) -> F:
     """Add the options that say how a repair or backfill runs."""
     options = (
         click.option(
-            "--stale", is_flag=True, help="Also run stale ticks, which have succeeded. Appended rows may double."
+            "--stale", is_flag=True, help="Also run stale days, which have succeeded. Appended rows may double."
         ),
-        click.option("--older", is_flag=True, help="Also run ticks that are older than a success of their job."),
+        click.option("--older", is_flag=True, help="Also run days that are older than a success of their job."),
         click.option(
             "--parallel", default=10, show_default=True, type=click.IntRange(1, 100), help="Number of runs at once."
         ),
         click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing."),
         click.option("-y", "--yes", is_flag=True, help="Start without asking."),
-        click.option("--wait", is_flag=True, help="Wait for the end. Exit with 1 if a tick fails or ends blocked."),
+        click.option("--wait", is_flag=True, help="Wait for the end. Exit with 1 if a run fails or cannot start."),
         click.option("--request-id", help="A repeated request with the same id starts nothing new.", metavar="ID"),
         reason_option,
         format_option,
@@ -121,13 +121,19 @@ def _with_answers(client: api.Client, body: api.RepairBody, planned: api.RepairP
     unasked = dict(_QUESTIONS)
     while flag := next((flag for flag in unasked if _left_out(planned["plan"], flag)), None):
         plan = planned["plan"]
-        jobs = dict.fromkeys(tick["job"] for tick in all_left_out(plan) if f"--{flag}" in tick["why"])
-        text = unasked.pop(flag).format(ticks=count(_left_out(plan, flag), "tick"), jobs=listed(list(jobs)))
+        jobs = dict.fromkeys(tick["job"] for tick in all_left_out(plan) if _is_included_by(tick, flag))
+        text = unasked.pop(flag).format(runs=count(_left_out(plan, flag), "run"), jobs=listed(list(jobs)))
         formatting.note(click.wrap_text(text, 100))
         if click.confirm(f"Include them (--{flag})?", err=True):
             body[flag] = True
             planned = _plan(client, body)
     return planned
+
+
+def _is_included_by(tick: api.LeftOutTickView, flag: str) -> bool:
+    """Return whether a left-out tick needs an option. Agents before 0.25.0 list all options only in their sentence."""
+    options = tick.get("options")
+    return f"--{flag}" in tick["why"] if options is None else flag in options
 
 
 def _left_out(plan: api.RepairPlanView, flag: str) -> int:
@@ -141,7 +147,7 @@ def _confirmed(plan: api.RepairPlanView, kind: str) -> api.RepairPlanView:
     show_plan(plan, kind)
     if not sys.stdin.isatty():
         fail("nothing was started: add --yes, as there is no terminal to ask on", USAGE)
-    if not click.confirm(f"Run {count(plan['total'], 'tick')}?", err=True):
+    if not click.confirm(f"Start {count(plan['total'], 'run')}?", err=True):
         fail("nothing was started", RUN_FAILED)
     return plan
 
@@ -159,17 +165,17 @@ def _show(response: api.StartedRepairAnswer) -> None:
     click.echo(_result(started))
     if excluded(response["plan"]) and not response["duplicate"]:
         rest = "the plan above says why" if started.get("backfill") else "`prime problems` shows what is still missing"
-        formatting.note(f"the plan leaves out {count(excluded(response['plan']), 'tick')}; {rest}")
+        formatting.note(f"the plan leaves out {count(excluded(response['plan']), 'run')}; {rest}")
 
 
 def _result(ended: api.RepairView | api.ReplayView) -> str:
     """Return the last line of a repair, backfill or replay."""
     state = formatting.coloured(ended["state"], formatting.COLOURS.get(ended["state"]))
-    ticks = count(ended["ticks"], "tick")
+    runs = count(ended["ticks"], "run")
     if ended["state"] == "success":
-        outcome = f"{sum(ended['counts'].values()) + ended['passed']} of {ticks} done"
+        outcome = f"{sum(ended['counts'].values()) + ended['passed']} of {runs} done"
     else:
-        outcome = f"{ended['counts'].get('success', 0)} of {ticks} succeeded"
+        outcome = f"{ended['counts'].get('success', 0)} of {runs} succeeded"
     return f"{replay.kind_of(ended)} {ended['id']}  {state}  {outcome}; {completed(ended['why'])}"
 
 
@@ -178,11 +184,11 @@ def _wait_for_others(client: api.Client, plan: api.RepairPlanView | None) -> Non
     results = []
     if plan is not None:
         for other in plan["others"]:
-            formatting.note(f"waiting for {other}, which has some of these ticks")
+            formatting.note(f"waiting for {other}, which runs some of these days")
             ended = replay.until_ended(client, replay.whole_of(client, client.get(("replays", other))["replay"]))
             click.echo(_result(ended), err=formatting.wants_document())
             results.append(ended["state"])
     if plan is not None and results and any(tick["reason"] == "below" for tick in all_left_out(plan)):
-        formatting.note("the plan has left out ticks that wait for others; repair again to see if they can run now")
+        formatting.note("the plan has left out days that wait for others; repair again to see if they can run now")
     if set(results) - {"success"}:
         raise SystemExit(RUN_FAILED)

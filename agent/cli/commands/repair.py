@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import date
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from agent.cli.commands import goals
-from agent.cli.commands.days import note_period, period_of_days, period_options
+from agent.cli.commands.days import note_period, one_day_option, period_options, take_period
 from agent.cli.commands.job_choice import choice_options, jobs_argument, take_choice, within
-from agent.cli.common import USAGE, fail, job_of, moment, online, period_of_ticks
+from agent.cli.common import USAGE, fail, job_of, moment, online, period_of_ticks, project_name
 from agent.cli.lazy import Command
 
 if TYPE_CHECKING:
@@ -19,37 +20,41 @@ if TYPE_CHECKING:
 
 @click.command(cls=Command)
 @jobs_argument
+@one_day_option
 @period_options
 @click.option("--since", help="Only ticks due from this time on: RFC 3339, a date, or an age (2d).", metavar="TIME")
 @click.option("--until", help="Only ticks due up to this time. A date includes that day.", metavar="TIME")
 @click.option("-p", "--project", help="Only jobs of this project. Default: from optimus.yaml, else all.")
 @choice_options
 @click.option("--match", default="", help="Only problems with this text in their cause.", metavar="TEXT")
-@click.option("--problem", multiple=True, help="The ticks of this problem. Can be repeated.", metavar="ID")
+@click.option("--problem", multiple=True, help="The days of this problem. Can be repeated.", metavar="ID")
 @click.option(
-    "--tick",
+    "--include",
     multiple=True,
-    help="This tick, also if it was cancelled, dismissed, late or lost. Can be repeated.",
-    metavar="JOB@TIME",
+    help="This day of a job, also if it was cancelled, dismissed, late or lost. Can be repeated.",
+    metavar="JOB@DAY",
 )
+@click.option("--tick", multiple=True, help="As --include, by the scheduled time of the run.", metavar="JOB@TIME")
 @goals.goal_options
 @online
 def repair(
     client: api.Client, project: str | None, problem: Sequence[str], tick: Sequence[str], **options: Any
 ) -> None:
-    """Run missing ticks again, and the missing ticks downstream of them, with the jobs as they are applied now.
+    """Run missing days again, and what is missing downstream of them, with the jobs as they are applied now.
 
-    JOB is a name or a pattern such as 'ingest.*'. Without JOB, --problem and --tick it selects all missing ticks. It
-    shows its plan and asks. The plan also lists the ticks that it leaves out because their runs could damage data, each
-    with the option that includes it.
+    JOB is a name or a pattern such as 'ingest.*'. Without JOB, --problem, --include and --tick it selects all that is
+    missing. It shows its plan and asks. The plan also lists the days that it leaves out because their runs could damage
+    data, each with the option that includes it.
     """
     here = project or job_of("")[0]
-    is_named = options["jobs"] or problem or tick  # these can be of other projects
+    ticks = [_named(here, text) for text in tick]
+    ticks += [_named_by_day(client, here, text) for text in options.pop("include")]
+    is_named = options["jobs"] or problem or ticks  # these can be of other projects
     body: api.RepairBody = take_choice(options, here) | period_of_ticks(options.pop("since"), options.pop("until"))
-    body |= period_of_days(options.pop("first"), options.pop("last"))
+    body |= take_period(options)
     body |= {
         "project": project or (None if is_named else here or None),
-        "ticks": [_named(here, text) for text in tick],
+        "ticks": ticks,
         "problems": problem,
         "match": options.pop("match"),
     }
@@ -63,3 +68,23 @@ def _named(here: str, text: str) -> api.RepairTickBody:
         fail(f"--tick {text!r}: expected JOB@TIME, such as orders@2026-03-08T02:00:00Z", USAGE)
     project, _, name = within(here, [job])[0].rpartition("/")
     return {"project": project or None, "job": name, "scheduled_at": moment(at, "--tick")}
+
+
+def _named_by_day(client: api.Client, here: str, text: str) -> api.RepairTickBody:
+    """Return the tick that `--include JOB@DAY` means. Exits unless exactly one tick has the data of that day."""
+    job, _, written = text.rpartition("@")
+    try:
+        day = date.fromisoformat(written)
+    except ValueError:
+        day = None
+    if not job or day is None:
+        fail(f"--include {text!r}: expected JOB@DAY, such as orders@2026-03-08", USAGE)
+    project, _, name = within(here, [job])[0].rpartition("/")
+    project = project_name(project or None)
+    ticks = client.get(("projects", project, "jobs", name, "ticks"), day=day.isoformat(), limit=1, next=0)["of_day"]
+    if not ticks:
+        fail(f"--include {text!r}: the schedule of {name} has no run with the data of {day}", USAGE)
+    if len(ticks) > 1:
+        example = f"--tick {job}@{ticks[0]['scheduled_at']}"
+        fail(f"--include {text!r}: {len(ticks)} runs have data of that day; name one, as in {example}", USAGE)
+    return {"project": project, "job": name, "scheduled_at": ticks[0]["scheduled_at"]}

@@ -302,7 +302,7 @@ def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool,
 
 @replay.command(epilog=IDS)
 @replay_argument
-@click.option("--failed", is_flag=True, help="Run failed ticks again too.")
+@click.option("--failed", is_flag=True, help="Repeat its failed runs too.")
 @click.option(
     "--latest", is_flag=True, help="Use the jobs as they are applied now. Default: as they were at its start."
 )
@@ -311,7 +311,7 @@ def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool,
 @format_option
 @online
 def resume(client: api.Client, replay_id: str, reason: str, *, failed: bool, latest: bool, wait: bool) -> None:
-    """Resume it after its end: run its remaining and cancelled ticks.
+    """Resume it after its end: start its remaining and cancelled runs.
 
     If its jobs have changed since it began, the command says so. In a terminal it asks which version to use.
     """
@@ -399,6 +399,41 @@ def _show(replay: api.ReplayView) -> None:
     if replay["repair"]:  # its first job is only one of many
         subject = " ".join(filter(None, (", ".join(sorted({job["project"] for job in replay["jobs"]})), _days(replay))))
     click.echo(f"{kind_of(replay)} {replay['id']}  {subject}  {state}")
+    if replay["repair"]:
+        _show_jobs_of_repair(replay)
+    else:
+        _show_jobs_of_replay(replay)
+    asking = replay.get("asking", [])  # older agents do not send it
+    running = ", ".join(run_id for run_id in replay["runs"] if run_id not in asking) or "none"
+    waiting = f"; {formatting.ASKING}: {', '.join(asking)}" if asking else ""
+    click.echo(f"ended: {_counted(replay) or 'none yet'}; running: {running}{waiting}")
+    until = (
+        f", until {formatting.cell(replay['until'])} at most"
+        if replay["until"] and replay["finished_at"] is None
+        else ""
+    )
+    formatting.advice(f"{replay['why']}{until}")
+    if replay["repair"] and (replay["repair"] != replay["id"] or len(replay["jobs"]) >= PART_JOBS):
+        click.echo(f"this is one part of the {kind_of(replay)} {replay['repair']}; cancel and resume act on all parts")
+    formatting.show_audit(
+        {**one, "what": re.sub(r"^repair\b", kind_of(replay), one["what"])} for one in replay["audit"]
+    )
+
+
+def _show_jobs_of_repair(repair: api.ReplayView) -> None:
+    """Print the progress of each job of a repair or backfill, with its days. A job without a window has times."""
+    rows = []
+    for job in repair["jobs"]:
+        name = f"{job['project']}/{job['job']}"
+        times = "..".join(dict.fromkeys((job["start"], job["end"])))
+        days = formatting.day(job) or times
+        rows.append((name, days, job["ticks"], job["made"], job["passed"], _counted(job) or None))
+    formatting.table(["JOB", "DATA", "PLANNED", "RUNS", "SKIPPED", "ENDED"], rows)
+    click.echo(f"{repair['parallel']} at once; by {repair['requested_by']}")
+
+
+def _show_jobs_of_replay(replay: api.ReplayView) -> None:
+    """Print the progress of each job of a plain replay, and the options of its request."""
     options = [
         f"{replay['parallel']} at once",
         *(["the last first"] if replay["reverse"] else []),
@@ -423,18 +458,3 @@ def _show(replay: api.ReplayView) -> None:
         ],
     )
     click.echo(f"{', '.join(options)}; by {replay['requested_by']}")
-    asking = replay.get("asking", [])  # older agents do not send it
-    running = ", ".join(run_id for run_id in replay["runs"] if run_id not in asking) or "none"
-    waiting = f"; {formatting.ASKING}: {', '.join(asking)}" if asking else ""
-    click.echo(f"ended: {_counted(replay) or 'none yet'}; running: {running}{waiting}")
-    until = (
-        f", until {formatting.cell(replay['until'])} at most"
-        if replay["until"] and replay["finished_at"] is None
-        else ""
-    )
-    formatting.advice(f"{replay['why']}{until}")
-    if replay["repair"] and (replay["repair"] != replay["id"] or len(replay["jobs"]) >= PART_JOBS):
-        click.echo(f"this is one part of the {kind_of(replay)} {replay['repair']}; cancel and resume act on all parts")
-    formatting.show_audit(
-        {**one, "what": re.sub(r"^repair\b", kind_of(replay), one["what"])} for one in replay["audit"]
-    )

@@ -106,7 +106,7 @@ class TickProgress:
             self._terminal.erase_line()
             self._terminal.write(line[: shutil.get_terminal_size().columns - 1])
             self._terminal.flush()
-        elif (line := f"{ended} of {self._total} ticks have ended; {why}") != self._line:
+        elif (line := f"{ended} of {self._total} runs have ended; {why}") != self._line:
             self._line = line
             sys.stderr.write(f"{line}\n")
 
@@ -116,9 +116,9 @@ class TickProgress:
 
 
 def bar(ended: int, total: int, failed: int, left_s: float | None) -> str:
-    """Return a line such as `[#####---------------] 25 of 100 ticks, 2 failed, about 3 min left`."""
+    """Return a line such as `[#####---------------] 25 of 100 runs, 2 failed, about 3 min left`."""
     filled = BAR * ended // max(total, 1)
-    parts = [f"[{'#' * filled:-<{BAR}}] {ended} of {total} ticks", *([f"{failed} failed"] if failed else [])]
+    parts = [f"[{'#' * filled:-<{BAR}}] {ended} of {total} runs", *([f"{failed} failed"] if failed else [])]
     if left_s is not None:
         size_s, unit = next((each for each in ((3600, "h"), (60, "min")) if left_s >= 2 * each[0]), (1, "s"))
         parts.append(f"about {max(1, round(left_s / size_s))} {unit} left")

@@ -2,14 +2,14 @@
 import { get, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, listed, period, sentence, when, withCode, withCommands } from "./format.js";
+import { count, listed, period, sentence, withCode, withCommands } from "./format.js";
 import { may } from "./rights.js";
 import { session } from "./session.js";
 import { fullName, projectMark } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RepairPlanAnswer"]["plan"]} Plan */
-/** @typedef {Tick & {state: string, why: string, include?: string | null}} LeftOut */
+/** @typedef {Tick & {state: string, cause: string, topic: string, options: string[]}} LeftOut */
 /** @typedef {{project: string, job: string, scheduled_at: string, data?: import("./format.js").Data | null}} Tick */
 
 const LISTED = 200; // jobs in the plan
@@ -43,38 +43,36 @@ function spanOf(ticks) {
     data: ends.length ? { label: [...new Set([ends[0], ends.at(-1)])].join("..") } : null,
   });
 }
-const TIME = /\d{4}-\d\d-\d\dT[\d:.]+Z/g;
-/** A reason with its times as the console shows them. @param {string} why */
-const local = (why) => why.replace(TIME, (at) => when(Date.parse(at)));
-/** Why a tick is left out, without the options of the command line. @param {LeftOut} tick */
-const whyOf = (tick) => tick.why.replace(/; [a-z ]+ --.*$/, "");
 /** Why the first of some ticks is left out. @param {LeftOut[]} ticks */
-const whyOfFirst = (ticks) =>
-  local(whyOf(ticks[0])) + (ticks.some((tick) => whyOf(tick) !== whyOf(ticks[0])) ? " (for the first tick)" : "");
-/** The option that includes a tick. Named ticks have one for each state and reason. @param {LeftOut} tick */
-const optionOf = (tick) =>
-  tick.include === "name" ? `name ${tick.state} ${tick.why.split(/[:;]/)[0]}` : (tick.include ?? "");
+function whyOfFirst(ticks) {
+  const { cause } = ticks[0];
+  return ticks.every((tick) => tick.cause === cause) ? cause : `${cause} (likewise for the others)`;
+}
 /** The options that a request has a key for: their ticks, the risk and the cure. @type {Record<string, string[]>} */
 const OPTIONS = {
   stale: [
     "whose task has succeeded",
     "If the task appends rows, a second run doubles them. " +
-      "A task that first deletes the rows of its window is always safe to run again.",
+      "A task that first deletes the rows of its day is always safe to run again.",
   ],
   older: [
     "from before a later run",
-    "If the task replaces all its data, old data would replace new data. If it writes only its own window, they are " +
-      "safe to run: write `needs_ticks: all` under `behavior` in the job, and prime does not ask again.",
+    "If the task replaces all its data, old data would replace new data.",
   ],
 };
-/** The options that include a tick. It can need both `stale` and `older`. @param {LeftOut} tick */
-const optionsOf = (tick) =>
-  tick.include === "stale" && tick.why.includes("--older") ? ["stale", "older"] : [optionOf(tick)];
-const ASKED = /needs_ticks: all/; // a note that the question about older ticks already has
+/**
+ * The checkboxes that include a tick, or [""] if none does. Ticks that must be named have one for each reason.
+ * @param {LeftOut} tick
+ */
+function optionsOf(tick) {
+  if (tick.options.includes("name")) return [`name ${tick.state} ${tick.topic}`];
+  const switches = tick.options.filter((name) => name in OPTIONS);
+  return switches.length ? switches : [""];
+}
 const CLOSED = "closed"; // the option for closed roots and dismissed inputs, which a plan has only if they are named
 
 /** Whether a repair may need closed ticks of a problem. @param {{command: string}} one a problem or a root cause */
-export const reopens = ({ command }) => /^prime (repair( .*)? --tick|replay) /.test(command);
+export const reopens = ({ command }) => /^prime (repair( .*)? --(tick|include)|replay) /.test(command);
 /**
  * Return the closed roots and dismissed inputs of a problem that the user may run.
  * @param {string} problem @returns {Promise<LeftOut[]>}
@@ -84,7 +82,8 @@ async function closedRoots(problem) {
   const answer = await get("/problems", { problem }).catch((error) =>
     error.status === 404 ? null : Promise.reject(error),
   );
-  const told = { state: "dismissed or closed", why: "other ticks need the missing data" };
+  const cause = "other jobs need the missing data";
+  const told = { state: "dismissed or closed", cause, topic: cause, options: ["name"] };
   const all = answer?.problems.flatMap((one) => [...one.roots, ...(one.dismissed_inputs ?? [])]) ?? [];
   const roots = all.filter((one) => one.closed && may("operator", one));
   const found = [];
@@ -126,7 +125,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
       NAMED,
     );
   /** The options that offer a tick. A backfill cannot name ticks, and has `again` for that. @param {LeftOut} tick */
-  const offers = (tick) => (selection.backfill && tick.include === "name" ? [""] : optionsOf(tick));
+  const offers = (tick) => (selection.backfill && tick.options.includes("name") ? [""] : optionsOf(tick));
   /** What each option includes, as the plans have told it. @type {Map<string, LeftOut[]>} */
   const options = new Map();
   const chosen = new Set(selection.stale ? ["stale"] : []);
@@ -170,7 +169,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
         el(
           "b",
           {},
-          `Include ${count(ticks.length, "tick")} ${OPTIONS[name]?.[0] ?? `(${ticks[0].state.replaceAll("_", " ")})`}?`,
+          `Include ${count(ticks.length, "run")} ${OPTIONS[name]?.[0] ?? `(${ticks[0].state.replaceAll("_", " ")})`}?`,
         ),
         [
           named(ticks),
@@ -188,7 +187,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
       ticks.some((tick) => tick.action === "take_over") && "takes over a waiting run",
       kept.length > 0 && `keeps ${listed(kept, 3)}`,
     ].filter(Boolean);
-    const reasons = groups(ticks, (tick) => local(tick.why).replace(/^it is named/, "it is included"));
+    const reasons = groups(ticks, (tick) => tick.why);
     return el(
       "li",
       { key: `${ticks[0].project}/${ticks[0].job}` },
@@ -200,12 +199,12 @@ export function repair(title, selection, closed = [], replay = undefined) {
         " ",
         el("span", { class: "quiet" }, notes.join(", ")),
       ),
-      el("span", {}, ticks.length > 1 && `${count(ticks.length, "tick")}, `, spanOf(ticks)),
+      el("span", {}, ticks.length > 1 && `${count(ticks.length, "run")}, `, spanOf(ticks)),
       [...reasons].map(([why, some]) =>
         el(
           "p",
           { class: `wide small ${some[0].ends_stale ? "is-stale" : "quiet"}` },
-          reasons.size > 1 ? `${count(some.length, "tick")}, ${spanOf(some)}: ${why}.` : sentence(why),
+          reasons.size > 1 ? `${count(some.length, "run")}, ${spanOf(some)}: ${why}.` : sentence(why),
         ),
       ),
     );
@@ -235,7 +234,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
           { class: "row" },
           check({ name: "upstream" }, "Also upstream jobs"),
           check({ name: "downstream" }, "Also downstream jobs"),
-          check({ name: "again" }, "Run successful and dismissed ticks again"),
+          check({ name: "again" }, "Run successful and dismissed days again"),
         ),
       el(
         "label",
@@ -265,33 +264,33 @@ export function repair(title, selection, closed = [], replay = undefined) {
       for (const [name, ticks] of left) if (name && !chosen.has(name)) options.set(name, ticks);
       const excluded = plan.left_out_total - plan.under_way_total;
       const unwell = (left.get("") ?? []).filter((tick) => !tick.under_way);
-      const fixed = [...groups(unwell, (tick) => whyOf(tick).replace(TIME, "")).values()];
+      const fixed = [...groups(unwell, (tick) => tick.topic).values()];
       const ended = plan.left_out.filter((tick) => tick.ends_run);
       const jobs = byJob(plan.ticks);
       const stale = plan.ticks.filter((tick) => tick.ends_stale).length;
-      const idle = options.size ? "Runs nothing, unless you include ticks below." : "Runs nothing.";
-      const nothing = plan.open_total || selection.backfill ? idle : "No tick needs a repair.";
+      const idle = options.size ? "Runs nothing, unless you include runs below." : "Runs nothing.";
+      const nothing = plan.open_total || selection.backfill ? idle : "Nothing needs a repair.";
       const told = [
         el(
           "p",
           {},
           plan.total
             ? [
-                el("b", {}, `Runs ${count(plan.total, "tick")} of ${count(plan.jobs, "job")}`),
+                el("b", {}, `Starts ${count(plan.total, "run")} of ${count(plan.jobs, "job")}`),
                 " as applied now, in the order of their dependencies.",
               ]
             : el("b", {}, nothing),
         ),
-        plan.done_total > 0 && el("p", {}, `Loaded already: ${count(plan.done_total, "tick")}.`),
+        plan.done_total > 0 && el("p", {}, `Loaded already: ${count(plan.done_total, "run")}.`),
         stale > 0 &&
-          el("p", { class: "is-stale" }, `${count(stale, "tick")} will be stale, because an input stays stale.`),
+          el("p", { class: "is-stale" }, `${count(stale, "run")} will be stale, because an input stays stale.`),
         plan.total > 0 &&
           el("ul", { class: "list pairs choices", tabindex: 0, "aria-label": "Plan" }, jobs.slice(0, LISTED).map(line)),
         plan.jobs > LISTED && el("p", {}, `And ${count(plan.jobs - LISTED, "more job")}.`),
         selection.stale &&
           plan.total > 0 &&
           el("p", {}, "Their tasks have succeeded before. A load that appends would double its rows."),
-        excluded > 0 && el("p", { key: "left" }, el("b", {}, `Leaves out ${count(excluded, "tick")}.`)),
+        excluded > 0 && el("p", { key: "left" }, el("b", {}, `Leaves out ${count(excluded, "run")}.`)),
         el(
           "ul",
           { class: "left", "aria-label": "Left out" },
@@ -301,7 +300,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
           el(
             "details",
             { open: fixed.length <= NAMED },
-            el("summary", {}, options.size ? "Why other ticks are left out" : "Why they are left out"),
+            el("summary", {}, options.size ? "Why others are left out" : "Why they are left out"),
             el(
               "ul",
               { class: "left choices" },
@@ -314,11 +313,11 @@ export function repair(title, selection, closed = [], replay = undefined) {
           el(
             "p",
             { class: "quiet" },
-            `Not missing, and under way without a ${kind.toLowerCase()}: ${count(plan.under_way_total, "tick")}.`,
+            `Not missing, and under way without a ${kind.toLowerCase()}: ${count(plan.under_way_total, "run")}.`,
           ),
         ended.length > 0 &&
           el("p", {}, `Ends the waiting runs of ${named(ended)} as upstream failed, so that they do not begin.`),
-        plan.notes.filter((note) => !ASKED.test(note)).map((note) => el("p", {}, withCode(sentence(note)))),
+        plan.notes.map((note) => el("p", {}, withCode(sentence(note)))),
       ];
       return { told, possible: plan.total > 0 };
     },
@@ -326,7 +325,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
       const answer = await postOnce("/repairs", sent(form));
       if (answer.repair) return void session.go(`/ui/replays/${answer.repair.id}`);
       session.refresh();
-      return "Nothing was started: the ticks have succeeded meanwhile, or another repair or backfill has them.";
+      return "Nothing was started: these days have succeeded meanwhile, or another repair or backfill has them.";
     },
   });
 }

@@ -72,11 +72,11 @@ def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> Repl
             return ReplayExplanation(why, ended_ms)
         failed = sum(part.count(*RUN_UNSUCCESSFUL) for part in parts)
         blocked = sum(part.blocked for part in parts)
-        unrun = "of its ticks could not run, as an input is missing or a later tick ran first"
+        unrun = "could not start, because an input is missing or a later day ran first"
         told = (failed, "of its runs did not succeed"), (blocked, unrun)
         why = f"{', and '.join(f'{number} {what}' for number, what in told if number)}; see `prime problems`"
         why += _rest_of_backfill(parts[0]) if blocked else ""
-        return ReplayExplanation(why if failed or blocked else "none of its ticks needs a run any more", ended_ms)
+        return ReplayExplanation(why if failed or blocked else "nothing is left to run", ended_ms)
     runs = [run for part in parts for run in unfinished(table, part)]
     if not runs:
         return ReplayExplanation(_FULL if _is_full(table) else "creates its next run when its upstream work has ended")

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass, field
+from typing import Final
 
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.needed_ticks import needed_ticks
-from agent.jobspec.state import why_not_repeated
 from agent.runtable.indexes.dependencies import JobKey
 from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
 from agent.service.repair.request import Backfill, RepairRequest, Selection, Times
 from agent.util.pacing import in_slices
 from agent.util.text import listed
+
+_HAS_STATE: Final = (
+    "left out, as a job with state has no days; to go back, use `prime job state JOB --set JSON --reason TEXT`"
+)
 
 
 async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, reach: Reach) -> Selection:
@@ -33,7 +37,7 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
         has_schedule = "/".join(key) in table.rows.records
         if not has_schedule:
             if choice.jobs:
-                ticks.note(key, "these jobs have no schedule; run them with `prime job run`")
+                ticks.note(key, "no schedule, so no days to load; use `prime job run`")
             continue
         try:
             windows = DataWindows.of(await catalog.timing(*key))
@@ -57,7 +61,7 @@ class _DayTicks:
         """Return the due ticks with data of the days. Of a job that needs only its latest tick, return that one."""
         bundle = windows.bundle
         if bundle.job.state:
-            self.note(key, f"a job with state is left out, because {why_not_repeated('JOB')}")
+            self.note(key, _HAS_STATE)
             return []
         if windows.latest and not needed_ticks(bundle.job, bundle.preset).dated:
             return self._newest_due(key, windows)
@@ -77,14 +81,14 @@ class _DayTicks:
         for reason, keys in self.lacking.items():
             names = [key[1] for key in keys if key not in excepted]
             if names:
-                notes.append(f"{reason}: {listed(names)}")
+                notes.append(f"{listed(names)}: {reason}")
         return notes
 
     def _newest_due(self, key: JobKey, windows: DataWindows) -> Times:
         """Return the newest due tick of a job as a period, whichever days it has."""
         tick_ms = windows.timeline.latest_ms(self.now_ms)
         if tick_ms is None:
-            self.note(key, "no tick is due yet")
+            self.note(key, "the first run is not due yet")
             return []
         return [(tick_ms, tick_ms)]
 
@@ -100,7 +104,7 @@ class _DayTicks:
         else:
             begins_later = first_day > self.days.first
         if begins_later:
-            self.note(key, f"the days before {first_day} have no ticks; set an earlier schedule.start_date")
+            self.note(key, f"the data begins on {first_day}; for earlier days, set an earlier schedule.start_date")
 
     def _note_late_days(self, key: JobKey, windows: DataWindows, end_ms: int) -> None:
         """Note if the backfill ends after a job's data: it asks for today, which is due tomorrow or never."""
@@ -109,11 +113,11 @@ class _DayTicks:
             data_start_ms, _data_end_ms = windows.at(next_ms)
             if data_start_ms < end_ms:
                 next_day, _last_day = windows.days(next_ms)
-                self.note(key, f"the ticks with the data from {next_day} on are not due yet")
+                self.note(key, f"the days from {next_day} on are not due yet")
             return
         last_ms = windows.timeline.latest_ms(self.now_ms)
         if last_ms is None:
             return
         _first_day, last_day = windows.days(last_ms)
         if last_day < self.days.last:
-            self.note(key, f"the days after {last_day} have no ticks, as the schedule ends")
+            self.note(key, f"the schedule ends with the data of {last_day}")

@@ -11,24 +11,22 @@ from agent.runtable.rows.model import NEVER, Run
 from agent.runtable.rows.tick_rows import UNDER_WAY, TickState
 from agent.runtable.ticks.awaited_ticks import is_under_way
 from agent.runtable.ticks.tick_data import has_newer_data
-from agent.service.repair.advice import tick_option
-from agent.service.repair.plan import LeftOut, PlannedJob
-from agent.service.repair.planning import Candidate, Planning, Reason
+from agent.service.repair.plan import Exclusion, LeftOut, PlannedJob
+from agent.service.repair.planning import Candidate, Planning
 
 ONLY_NAMED: Final = {
-    TickState.CANCELLED: "it was cancelled, perhaps on purpose",
-    TickState.CANCELLED_AFTER_TASK: "it was cancelled, perhaps on purpose",
+    TickState.CANCELLED: "it was cancelled",
+    TickState.CANCELLED_AFTER_TASK: "it was cancelled",
     TickState.OVERLAP_CANCELLED: "a later run has cancelled it (behavior.overlap), perhaps halfway",
     TickState.RESTORED: "it may have run before the cluster was restored",
     TickState.LATE: "its job forbids a late start (behavior.start_within)",
     TickState.STARTED_LATE: "its job forbids a late start (behavior.start_within)",
     TickState.FAILED_ELSEWHERE: "another scheduler ran it, and may run it again",
-    TickState.LOST: "its work was lost, and may have ended or may still run",
+    TickState.LOST: "its run was lost, and may have finished or may still be at work",
 }
 """The states in which a tick runs only if the request names it, each with the reason."""
 
-_REPEATS: Final = "its task or a step has succeeded and would run again, so a load that appends would double its rows"
-_OLDER: Final = "a later tick has run or begun, so old data might replace new data"
+_OLDER: Final = "a later day has run, and old data might replace its data"
 _UNDECIDED: Final = UNDER_WAY | {TickState.NONE}
 
 
@@ -62,19 +60,19 @@ class Dangers:
         self._waiting_ticks = cache(self._find_waiting_ticks)
         self._last_replayed = cache(self._find_last_replayed)
 
-    def superseded(self, case: Candidate) -> Reason | None:
+    def superseded(self, case: Candidate) -> Exclusion | None:
         """Return why a tick must not run, if its job needs only its latest tick and a later one takes that place."""
         if not case.job.latest:
             return None
         if self.is_overtaken(case):
-            return LeftOut.SUPERSEDED, "a later tick has run or is next, and the job needs only its latest one"
+            return Exclusion(LeftOut.SUPERSEDED, "a later run covers it")
         replayed_ms, replay_id = self._last_replayed(case.job.key)
         if case.tick.tick_ms >= replayed_ms:
             return None
         replay = self._table.rows.replays.get(replay_id)
         command = replay.command if replay else "prime replay"
         advice = f"to run this one first, use `{command} cancel {replay_id}`"
-        return LeftOut.SUPERSEDED, f"the job needs only its latest tick, and other work has a later one; {advice}"
+        return Exclusion(LeftOut.SUPERSEDED, f"a later run in {replay_id} covers it", advice)
 
     def risks(self, case: Candidate, *, repeats: bool) -> list[Risk]:
         """Return the risks of a run that the request has not accepted. repeats: a successful task would run again."""
@@ -82,10 +80,10 @@ class Dangers:
         risks = []
         doubt = self._why_only_if_named(case)
         if doubt and not self._planning.is_named(tick):
-            option = "--again" if self._rules.is_backfill else tick_option(*tick.key, tick.tick_ms)
+            option = "--again" if self._rules.is_backfill else self._planning.plan.option_for(tick.key, tick.tick_ms)
             risks.append(Risk(LeftOut.NAMED, doubt, option))
         if repeats and not self._may_repeat(case.job):
-            risks.append(Risk(LeftOut.STALE, _REPEATS, "--stale"))
+            risks.append(Risk(LeftOut.STALE, _why_repeated(tick.state), "--stale"))
         if self.is_overtaken(case):
             risks.append(Risk(LeftOut.OLDER, _OLDER, "--older"))
         return risks
@@ -149,3 +147,12 @@ class Dangers:
         index = self._table.concurrency
         run_ids = (*index.active(key), *index.held(key), *index.behind(key))
         return [self._table.rows.runs[run_id] for run_id in run_ids]
+
+
+def _why_repeated(state: TickState) -> str:
+    """Return what has happened to a tick whose successful work would run again."""
+    if state is TickState.STALE:
+        return "it is out of date"
+    if state is TickState.MARKED_FAILED:
+        return "it was marked as failed, and may have written data"
+    return "a part of it has succeeded, and would run again"

@@ -16,12 +16,12 @@ from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_data import awaited
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.problems.tick_ranges import job_of, one_tick
-from agent.service.repair.advice import advice_on_input, name_of_input, tick_option
+from agent.service.repair.advice import below_input, name_of_input
 from agent.service.repair.dangers import Dangers
 from agent.service.repair.missing_inputs import MissingInputs
 from agent.service.repair.other_work import OtherWork
-from agent.service.repair.plan import ELSEWHERE, INCLUDED_BY, Hold, LeftOut, PlannedTick, Unread
-from agent.service.repair.planning import Candidate, Planning, Reason, Tick
+from agent.service.repair.plan import ELSEWHERE, INCLUDED_BY, Exclusion, Hold, Including, LeftOut, PlannedTick, Unread
+from agent.service.repair.planning import Candidate, Planning, Tick
 
 
 class Exclusions:
@@ -49,7 +49,7 @@ class Exclusions:
         if repeats and not request_allows_repeats and tick.unread is Unread.RUNS:
             tick.unread = Unread.NEEDS_STALE  # a build, which repeats its success only if one of its readers runs
 
-    def _first_reason(self, case: Candidate, missing: Tick | None, *, repeats: bool) -> Reason | None:
+    def _first_reason(self, case: Candidate, missing: Tick | None, *, repeats: bool) -> Exclusion | None:
         """Return the weightiest reason to leave a tick out, or None. missing: an input of it that nothing runs."""
         tick = case.tick
         if reason := self._taken_by_other_work(case):
@@ -63,12 +63,12 @@ class Exclusions:
         if reason := self._too_risky(case, repeats=repeats):
             return reason
         if missing is not None:
-            return LeftOut.BELOW, f"its input would not arrive: {advice_on_input(self._planning, tick, missing)}"
+            return below_input(self._planning, tick, missing, "it needs")
         return self._would_read_stale_data(tick)
 
     # -- the reasons ---------------------------------------------------------------------------------------------------
 
-    def _taken_by_other_work(self, case: Candidate) -> Reason | None:
+    def _taken_by_other_work(self, case: Candidate) -> Exclusion | None:
         """Return a reason if another replay or repair has a tick, or its run is at work. The plan lists that replay."""
         tick = case.tick
         replay = next(self._other_work.replays_with(case), None)
@@ -77,31 +77,33 @@ class Exclusions:
             needs_run = tick.is_open or self._planning.runs_input_of(tick)
             if needs_run and self._planning.caller_may_run(tick.key):
                 self._plan.others[replay_id] = None
-            return LeftOut.IN_REPAIR, f"the {replay.kind} {replay_id} has it"
+            return Exclusion(LeftOut.IN_REPAIR, f"the {replay.kind} {replay_id} runs it")
         run = case.unfinished_run
         if run is None or run.only_waits:
             return None
         if has_failed(run):
-            return LeftOut.RUNNING, f"its run {run.id} cannot succeed any more; repair again when it has ended"
-        return LeftOut.RUNNING, "it is running"
+            return Exclusion(
+                LeftOut.RUNNING, f"its run {run.id} cannot succeed any more; repair again when it has ended"
+            )
+        return Exclusion(LeftOut.RUNNING, "it is running")
 
-    def _needs_no_repair(self, case: Candidate) -> Reason | None:
+    def _needs_no_repair(self, case: Candidate) -> Exclusion | None:
         """Return a reason if a tick whose inputs will arrive can be left to its waiting run or to its schedule."""
         tick = case.tick
         if self._rules.is_retry and self._follows_retry(case):
-            return LeftOut.RUNNING, "it follows the retry by itself"
+            return Exclusion(LeftOut.RUNNING, "it follows the retry by itself")
         if self._planning.runs_input_of(tick):
             return None
         run = case.unfinished_run
         if run is not None:
             new_run_would_differ = tick.changed or _awaits_other_ticks(run, case.above.gates)
             if not new_run_would_differ:
-                return LeftOut.RUNNING, "its run waits, and a repair would not help it"
+                return Exclusion(LeftOut.RUNNING, "its run waits, and a repair would not help it")
         is_asked_for = self._rules.is_backfill or self._planning.is_named(tick)
         if is_asked_for or tick.only_for_readers:
             return None
         if self._other_work.is_left_to_schedule(tick):
-            return self._behind_stopped_catch_up(tick) or (LeftOut.RUNNING, "its schedule will run it")
+            return self._behind_stopped_catch_up(tick) or Exclusion(LeftOut.RUNNING, "its schedule will run it")
         return None
 
     def _follows_retry(self, case: Candidate) -> bool:
@@ -119,7 +121,7 @@ class Exclusions:
         followed = self._plan.find(*followed_job, tick.tick_ms)
         return followed is None or not followed.runs  # a run that a repair creates starts no follower
 
-    def _behind_stopped_catch_up(self, tick: PlannedTick) -> Reason | None:
+    def _behind_stopped_catch_up(self, tick: PlannedTick) -> Exclusion | None:
         """Return a reason if a schedule cannot reach a tick, because it waits at an earlier one that nothing runs."""
         stopped_at = self._planning.finder.stopped_before(one_tick(tick.path, tick.tick_ms, tick.state))
         if stopped_at is None:
@@ -127,32 +129,33 @@ class Exclusions:
         obstacle = (*job_of(stopped_at.key), stopped_at.last_ms)
         if self._other_work.may_succeed(*obstacle):
             return None
-        return LeftOut.BELOW, f"its catch-up is held up: {advice_on_input(self._planning, tick, obstacle)}"
+        return below_input(self._planning, tick, obstacle, "its catch-up waits at")
 
-    def _excepted(self, tick: PlannedTick) -> Reason | None:
+    def _excepted(self, tick: PlannedTick) -> Exclusion | None:
         """Return a reason if a tick's job may not run: because of its state, `--except`, or the caller's rights."""
         schedule = self._table.rows.schedules.get(tick.path)
         if schedule is not None and schedule.terms.has_state:
             has_succeeded = state_of(self._table, *tick.key, tick.tick_ms) is TickState.SUCCESS
             if has_succeeded or self._rules.is_backfill:
-                return LeftOut.EXCEPTED, why_not_repeated(tick.key[1])
+                return Exclusion(LeftOut.EXCEPTED, why_not_repeated(tick.key[1]))
         if tick.key in self._planning.selection.excepted or not self._planning.caller_may_run(tick.key):
-            return LeftOut.EXCEPTED, "its job is excepted"
+            return Exclusion(LeftOut.EXCEPTED, "its job is excepted")
         return None
 
-    def _too_risky(self, case: Candidate, *, repeats: bool) -> Reason | None:
+    def _too_risky(self, case: Candidate, *, repeats: bool) -> Exclusion | None:
         """Return a reason if a run could damage data. It names all options that the operator must add to run anyway."""
         risks = self._dangers.risks(case, repeats=repeats)
         if not risks:
             return None
-        reasons = tuple(risk.reason for risk in risks)
-        if LeftOut.NAMED not in reasons:
-            case.tick.cured_by = reasons
-        whys = "; ".join(risk.why for risk in risks)
-        options = " ".join(risk.option for risk in risks)
-        return reasons[0], f"{whys}; include it with {options}"
+        flags = " ".join(risk.option for risk in risks)
+        return Exclusion(
+            risks[0].reason,
+            cause="; ".join(risk.why for risk in risks),
+            advice=f"add {flags} to run it",
+            options=tuple(INCLUDED_BY[risk.reason] for risk in risks),
+        )
 
-    def _would_read_stale_data(self, tick: PlannedTick) -> Reason | None:
+    def _would_read_stale_data(self, tick: PlannedTick) -> Exclusion | None:
         """Return a reason if an input of a tick stays stale, so that its run would be wasted.
 
         A tick that has no data yet usually runs all the same, because stale data is better than none.
@@ -161,12 +164,17 @@ class Exclusions:
         if stale_input is None:
             return None
         if tick.state is TickState.STALE:
-            return LeftOut.BELOW, f"it would be stale again: {advice_on_input(self._planning, tick, stale_input)}"
+            return below_input(self._planning, tick, stale_input, "it would read stale data of")
         if self._accepts_stale_input(tick, stale_input):
             return None
-        what = name_of_input(self._plan, tick, stale_input)
-        why = f"it would need a second run: it would read stale data from {what}"
-        return LeftOut.NAMED, f"{why}; include it with {tick_option(*tick.key, tick.tick_ms)}"
+        project, job, _tick_ms = stale_input
+        return Exclusion(
+            LeftOut.NAMED,
+            cause=f"it would read stale data of {name_of_input(self._plan, tick, stale_input)}",
+            advice=f"add {self._plan.option_for(tick.key, tick.tick_ms)} to run it anyway",
+            options=(Including.NAME,),
+            topic=f"it would read stale data of {project}/{job}",
+        )
 
     def _accepts_stale_input(self, tick: PlannedTick, stale_input: Tick) -> bool:
         """Return whether a tick without data may run on an input that stays stale.
@@ -186,12 +194,12 @@ class Exclusions:
 
     # -- what becomes of a left-out tick -------------------------------------------------------------------------------
 
-    def _leave_out(self, case: Candidate, reason: Reason, *, lacks_input: bool) -> None:
+    def _leave_out(self, case: Candidate, reason: Exclusion, *, lacks_input: bool) -> None:
         """Leave a tick out, and note whether it will start without the repair. lacks_input: it would wait in vain."""
         tick = case.tick
-        tick.leave(*reason)
+        tick.exclusion = reason
         if lacks_input and tick.left in INCLUDED_BY:
-            tick.why += " once its upstream ticks have fresh data"
+            tick.add_to_cause("its input must run first")
         if tick.left in ELSEWHERE:
             tick.stalled = self._other_work.is_stalled(case, lacks_input=lacks_input)
         elif self._planning.runs_input_of(tick):
@@ -212,9 +220,9 @@ class Exclusions:
         waits_for_input = any(gate.waits for gate in run.gates)
         if may_hold and waits_for_input and self._would_write_old_data(case):
             tick.hold = Hold.END_RUN
-            tick.why += "; its waiting run is ended, as it would start otherwise"
+            tick.add_to_cause("its waiting run is ended")
         elif not lacks_input:
-            tick.why += "; its waiting run goes on by itself, with the spec that it has"
+            tick.add_to_cause("its waiting run goes on by itself, with the job as it was")
 
     def _would_write_old_data(self, case: Candidate) -> bool:
         """Return whether a waiting run would start after a later tick, or with an old spec and stale input."""

@@ -7,10 +7,12 @@ from typing import Final
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import TickState
-from agent.service.repair.plan import Hold, LeftOut, PlannedJob, Unread
+from agent.service.repair.plan import Exclusion, Hold, Including, LeftOut, PlannedJob, Unread
 from agent.service.repair.planning import Planning
 
-_UNREAD: Final = "it has succeeded, and no tick that runs needs another build; include it with --stale"
+_UNREAD: Final = Exclusion(
+    LeftOut.STALE, "it is out of date, and no planned run reads it", "add --stale to run it", (Including.STALE,)
+)
 
 
 def spare_needless_ticks(planning: Planning) -> None:
@@ -42,8 +44,7 @@ def _spare_unread_build(job: PlannedJob) -> None:
         if tick.unread is Unread.DROPPED:
             del job.ticks[tick.tick_ms]
         elif tick.unread is Unread.NEEDS_STALE:
-            tick.leave(LeftOut.STALE, _UNREAD)
-            tick.cured_by = (LeftOut.STALE,)
+            tick.exclusion = _UNREAD
 
 
 def _spare_older_ticks(planning: Planning, job: PlannedJob, awaited_ms: set[int]) -> None:
@@ -60,7 +61,7 @@ def _spare_older_ticks(planning: Planning, job: PlannedJob, awaited_ms: set[int]
         has_waiting_run = tick.state is TickState.RUNNING
         if has_waiting_run and not may_end_runs:
             continue
-        tick.leave(LeftOut.SUPERSEDED, "the job needs only its latest tick, whose success closes this one")
+        tick.exclusion = Exclusion(LeftOut.SUPERSEDED, "a later run in this plan covers it")
         if has_waiting_run:
             tick.hold = Hold.END_RUN
         elif planning.starts_as_follower(tick):

@@ -10,7 +10,7 @@ from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
 from agent.service.auth.reach import stopped_at
 from agent.service.problems.open_ticks import OpenTickFinder
-from agent.service.repair.plan import ELSEWHERE, LeftOut, PlannedJob, RepairPlan
+from agent.service.repair.plan import ELSEWHERE, Including, LeftOut, PlannedJob, RepairPlan
 from agent.service.repair.planning import Planning
 from agent.util.text import listed
 
@@ -21,14 +21,13 @@ _HARMLESS: Final = ELSEWHERE | {LeftOut.SUPERSEDED}  # a tick that is left out s
 def notes_on(planning: Planning) -> Iterator[str]:
     """Yield the notes on a plan whose ticks are all decided."""
     plan = planning.plan
-    need_older = dict.fromkeys(tick.key[1] for tick in plan.left_out if LeftOut.OLDER in tick.cured_by)
+    need_older = dict.fromkeys(tick.key[1] for tick in plan.left_out if Including.OLDER in tick.cured_by)
     if need_older:
-        cure = "write `needs_ticks: all` under `behavior`, and its older ticks need no --older"
-        yield f"if a task writes only its own window, {cure}: {listed(need_older)}"
+        cure = "write `needs_ticks: all` under `behavior`, and its older days are no longer left out"
+        yield f"{listed(need_older)}: if each run writes only its own day, {cure}"
     yield from _notes_on_new_ticks(plan, planning.finder)
     if plan.up_to_date:
-        why = "these jobs run for no past day, because they need only their latest tick, and that has succeeded"
-        yield f"{why}: {listed(plan.up_to_date)}"
+        yield f"up to date, because their latest run covers all days: {listed(plan.up_to_date)}"
 
 
 def notes_on_approvals(plan: RepairPlan) -> Iterator[str]:
@@ -54,14 +53,14 @@ def _notes_on_new_ticks(plan: RepairPlan, finder: OpenTickFinder) -> Iterator[st
     jobs = plan.jobs.values()
     waiting = [job.path for job in jobs if job.awaited]
     if waiting:
-        risk = "after a cancel they go first, and no repair can run the older ones"
-        yield f"new ticks of {listed(waiting)} wait until the older ones are repaired; {risk}"
+        risk = "if you cancel the repair, these days can no longer run"
+        yield f"scheduled runs of {listed(waiting)} wait until the older days are repaired; {risk}"
     overtaken = [job.path for job in jobs if _is_soon_overtaken(job, finder)]
     if overtaken:
-        yield f"once a new tick of {listed(overtaken)} has begun, older ones run only with --older"
+        yield f"{listed(overtaken)} will soon run by schedule; what is not repaired by then needs --older"
     skipping = [job.path for job in jobs if _may_skip_new_ticks(job, finder)]
     if skipping:
-        yield f"`overlap: skip` may skip new ticks of {listed(skipping)} during the repair"
+        yield f"`overlap: skip` may skip scheduled runs of {listed(skipping)} during the repair"
 
 
 def _is_soon_overtaken(job: PlannedJob, finder: OpenTickFinder) -> bool:

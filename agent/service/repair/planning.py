@@ -14,12 +14,11 @@ from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
 from agent.runtable.ticks.tick_data import awaited
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.problems.open_ticks import OpenTickFinder
-from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairPlan
+from agent.service.repair.plan import PlannedJob, PlannedTick, RepairPlan
 from agent.service.repair.request import Rules, Selection
 from agent.service.schedules.undecided_ticks import stopped
 
 Tick = tuple[str, str, int]  # project, job and scheduled time
-Reason = tuple[LeftOut, str]  # why a tick is left out, as a code and as a sentence
 
 
 @dataclass(frozen=True, slots=True)

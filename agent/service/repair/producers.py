@@ -29,7 +29,7 @@ from agent.util.text import listed
 from agent.util.value_file import Held
 
 REASON: Final = "its value is gone, and a repair runs it again"
-DISPLACED: Final = "it must make room in values-max for the earlier ticks of this plan"
+DISPLACED: Final = "it must make room in values-max for the earlier days of this plan"
 
 MakePlan = Callable[[], Awaitable[RepairPlan]]
 
@@ -215,7 +215,7 @@ class Producers:
             if not self._marked:
                 raise
             jobs = listed(sorted({tick.job for tick in self._marked}))
-            marked = f"ticks of {jobs} whose values are gone are marked as failed; repair these jobs too"
+            marked = f"runs of {jobs} whose values are gone are marked as failed; repair these jobs too"
             text = f"{refusal.message}; {marked}"
             raise Refusal(refusal.code, text, refusal.status, retry_after_s=refusal.retry_after_s) from refusal
 

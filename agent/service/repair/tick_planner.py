@@ -36,7 +36,7 @@ AT_ONCE: Final = 100  # ticks whose runs are read from the history together
 _NO_OWN_FAILURE: Final = frozenset({TickState.UPSTREAM_FAILED, TickState.BLOCKED, TickState.SUCCESS})
 _WHY_IT_RUNS: Final = {
     TickState.RUNNING: "its run waits",
-    TickState.STALE: "its input has changed, or runs again",
+    TickState.STALE: "it gets new input",
     TickState.MARKED_FAILED: "it was marked as failed",
     TickState.UPSTREAM_FAILED: "it could not start",
     TickState.BLOCKED: "it could not start",
@@ -45,7 +45,7 @@ _WHY_IT_RUNS: Final = {
     TickState.SKIPPED: "it was skipped",
     TickState.OVERLAP_SKIPPED: "it was skipped",
     TickState.INPUT_SKIPPED: "it was skipped",
-    **{state: f"it is named, although {doubt}" for state, doubt in ONLY_NAMED.items()},
+    **ONLY_NAMED,
 }
 
 
@@ -192,7 +192,7 @@ class TickPlanner:
             await self._describe_run(case, kept)
             return
         if edits and tick.left is LeftOut.STALE:
-            tick.why = f"{edits}: {tick.why}"
+            tick.add_to_cause(edits)
         if stays_fresh:
             tick.state = TickState.SUCCESS
 
@@ -257,13 +257,13 @@ class TickPlanner:
             tick.action = RepairAction.CONTINUE
 
         if case.job.latest and (self._rules.is_backfill or tick.only_for_readers):
-            tick.why += "; the job needs only its latest tick, so this run serves all days"
+            tick.why += "; one run covers all days"
         tick.why += await self._words_on_models(case, kept)
         if tick.ends_stale:
-            tick.why += "; it will be stale, as its input is"
+            tick.why += "; it will be stale, because it reads stale data"
         tick.relies_on = self._input_left_to_other_work(case)
         if tick.relies_on is not None:
-            tick.why += f"; its result depends on other work on {relative_name(tick.key[0], tick.relies_on)}"
+            tick.why += f"; it waits for a run of {relative_name(tick.key[0], tick.relies_on)} outside this plan"
 
     def _input_left_to_other_work(self, case: Candidate) -> JobKey | None:
         """Return the job of a tick's first input that another run, replay or schedule has yet to deliver."""
@@ -290,7 +290,7 @@ class TickPlanner:
             return "an input runs again"
         earlier_ticks = islice(reversed(case.job.ticks.values()), 1, AT_ONCE)  # the last one is this tick
         if any(tick.runs for tick in earlier_ticks):
-            return "another tick runs before it"
+            return "an earlier day runs first"
         return ""
 
 

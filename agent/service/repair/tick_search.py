@@ -174,7 +174,7 @@ class TickSearch:
         for tick_ms in ticks:
             self._count += 1
             if self._count > TICKS_MAX:
-                text = f"a repair or backfill can have at most {TICKS_MAX} ticks"
+                text = f"a repair or backfill can have at most {TICKS_MAX} runs"
                 raise Refusal("too_many_ticks", f"{text}; choose fewer jobs, or a shorter period", 422)
             yield tick_ms
 
