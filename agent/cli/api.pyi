@@ -570,6 +570,8 @@ class HandOverView(TypedDict, closed=True):
     waits: list[str]
     warnings: list[str]
 
+Including: TypeAlias = Literal["name", "older", "stale"]
+
 class InputsAnswer(TypedDict, closed=True):
     files: dict[str, str]
     values: list[SourceView]
@@ -755,6 +757,10 @@ class LeftOutTickView(TypedDict, closed=True):
     state: str
     reason: LeftOut
     why: str
+    cause: str
+    advice: str
+    topic: str
+    options: list[Including]
     include: str | None
     run: str | None
     ends_run: bool
@@ -1290,6 +1296,7 @@ class RepairPlanView(TypedDict, closed=True):
     under_way_total: int
     older_total: int
     stale_total: int
+    unloaded_total: int
     done_total: int
     jobs: int
     ticks: list[RepairedTickView]

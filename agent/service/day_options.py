@@ -14,6 +14,12 @@ def day_words(windows: DataWindows | None, tick_ms: int) -> str:
     return f"{moment(tick_ms):%Y-%m-%d %H:%M} UTC" if data is None else data.label
 
 
+def run_words(windows: DataWindows | None, tick_ms: int) -> str:
+    """Return when a scheduled run starts, with its data: `2026-03-03T02:00:00Z (data of 2026-03-02)`."""
+    data = data_of(windows, tick_ms)
+    return timestamp(tick_ms) if data is None else f"{timestamp(tick_ms)} (data of {data.label})"
+
+
 def days_option(windows: DataWindows | None, first_ms: int, last_ms: int) -> str | None:
     """Return `--day`, or `--from` and `--to`, for exactly the ticks from one to another. None: no days select these."""
     days = _exact_days(windows, first_ms, last_ms)

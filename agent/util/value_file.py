@@ -135,7 +135,7 @@ def cure_of_gone(*, of_tick: bool, for_tick: bool) -> str:
         return "start a new run with `prime job run`"
     if for_tick:
         return "`prime repair --stale` runs its producer again"
-    return "run its producer again with `prime backfill JOB --from DAY --to DAY --again`"
+    return "run its producer again with `prime backfill JOB --day DAY --again`"
 
 
 def size_of(header: Header, blob: bytes) -> int:

@@ -45,7 +45,7 @@ def test_a_terminal_is_asked_about_older_ticks_and_sees_the_progress(
         os.write(ours, b"y\ny\n")
         while piece := os.read(ours, 4096):
             shown += piece.decode()
-            if "1 of 2 ticks" in shown:
+            if "1 of 2 runs" in shown:
                 gate.touch()
     os.close(ours)
     assert (command.returncode, shown.count("(--older)?"), "[##########----------]" in shown) == (0, 1, True), shown
@@ -59,7 +59,7 @@ def test_a_failed_tick_gives_the_exit_code_1_and_other_commands_choose_its_job_a
     windowed(folder, "in.b", "true")
     windowed(folder, "sum", "true", "dependencies: [{job: in.a}, {job: in.b}]\n")
     assert applied("job", "apply").code == 0
-    days = ("--from", "2024-01-03", "--to", "2024-01-03")
+    days = ("--day", "2024-01-03")
     ended = applied("backfill", "sum", "--upstream", *days, "--yes", "--wait")
     assert (ended.code, ended.out.splitlines()[-1].split()[::2][:2]) == (1, ["backfill", "failed"])
     listed = applied("job", "list", "in.*", "--downstream", "--except", "in.b", "-o", "json").json()
@@ -69,6 +69,25 @@ def test_a_failed_tick_gives_the_exit_code_1_and_other_commands_choose_its_job_a
     assert applied("problems", "--job", "in.*", "--except", "in.a", *project).code == 0
     assert applied("repair", "sum", "--upstream", "--dry-run", "-o", "json").json()["plan"]["ticks"][0]["job"] == "in.a"
     assert applied("backfill", "--from", "2024-01-04", "--to", "2024-01-03").code == 2
+    assert applied("backfill", *days, "--to", "2024-01-04").code == 2
+    assert applied("backfill", "--from", "2024-01-04").code == 2
+    assert applied("repair", "--day", "2024-01-04", "--dry-run", "-o", "json").json()["plan"]["total"] == 0
+    named = applied("repair", "--include", "in.b@2024-01-09", "--dry-run", "-o", "json").json()["plan"]
+    assert named["ticks"][0]["scheduled_at"] == "2024-01-10T02:00:00Z"
+    assert [applied("repair", "--include", text).code for text in ("in.b", "in.b@2020-01-01")] == [2, 2]
+
+
+def test_a_backfill_fails_if_it_runs_nothing_for_lack_of_a_load_behind_a_build(applied: Prime, folder: Path) -> None:
+    windowed(folder, "load", "true")
+    windowed(folder, "build", "true", "dependencies: [{job: load}]\nbehavior: {needs_ticks: latest}\n")
+    windowed(folder, "report", f"echo $DSTART >> {folder / 'days'}", "dependencies: [{job: build}]\n")
+    assert applied("job", "apply").code == 0
+    assert applied("backfill", "build", "--day", "2024-01-03", "--yes", "--wait").code == 0
+    words = ("backfill", "report", "--day", "2024-01-03")
+    assert [applied(*words, *more).code for more in (["--dry-run"], [], ["--yes"])] == [0, 1, 1]
+    advised = applied(*words).err.split("`")[1].split()
+    assert applied(*advised[1:], "--wait").code == 0
+    assert (folder / "days").read_text() == "2024-01-03T00:00:00Z\n"
 
 
 @pytest.mark.parametrize(

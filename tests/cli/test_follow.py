@@ -168,6 +168,6 @@ def test_who_waits_for_a_replay_is_told_how_far_it_is_whenever_that_changes(caps
     with serving(*(says({"replay": one}) for one in (replay, replay, further, ended))) as server:
         assert until_ended(Client([server.url]), replay) == ended
     assert capsys.readouterr().err.splitlines() == [
-        "0 of 3 ticks have ended; waits for run a to end",
-        "1 of 3 ticks have ended; waits for run b to end",
+        "0 of 3 runs have ended; waits for run a to end",
+        "1 of 3 runs have ended; waits for run b to end",
     ]

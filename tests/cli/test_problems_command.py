@@ -99,11 +99,11 @@ def test_a_plan_counts_ticks_under_way_apart_and_has_one_row_for_like_reasons(
     show_plan(plan | {"left_out": [*left, busy], "left_out_total": 4, "open_total": 3}, "repair")
     out, err = capsys.readouterr()
     (row,) = out.splitlines()[1:]
-    assert row.split(maxsplit=4) == ["p/b", "3", days[0], days[2], f"a {days[0]} is left out (for the first tick)"]
-    assert "leaves out 3 ticks" in err
+    assert row.split(maxsplit=4) == ["p/b", "3", days[0], days[2], f"a {days[0]} is left out (likewise for the others)"]
+    assert "leaves out 3 runs" in err
     show_plan(plan | {"left_out": [busy], "left_out_total": 1, "open_total": 0}, "repair")
     out, err = capsys.readouterr()
-    assert (out, err.splitlines()[0]) == ("", "nothing to repair: no selected tick is missing")
+    assert (out, err.splitlines()[0]) == ("", "nothing to repair: no selected day is missing")
 
 
 def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.CaptureFixture[str]) -> None:
@@ -145,7 +145,7 @@ def test_a_failed_repair_ends_with_its_successes_also_for_one_that_only_waits(ap
     assert applied("job", "apply").code == 0
     assert [applied("replay", "create", name, TICK, "--wait").code for name in ("left", "right")] == [1, 1]
     failed = applied("repair", "--yes", "--wait")
-    assert (failed.code, "0 of 2 ticks succeeded" in failed.out) == (1, True)
+    assert (failed.code, "0 of 2 runs succeeded" in failed.out) == (1, True)
     assert "downstream" not in applied("replay", "list", "-p", folder.parent.name).out
 
     gate.unlink()

@@ -20,7 +20,7 @@ def test_schedules_are_seen_disabled_and_enabled(applied: Prime, folder: Path) -
     shell_job(folder, "one-job", "true", DAILY)
     shell_job(folder, "two-job", "true", DAILY)
     shell_job(folder, "plain", "true")
-    first = next(line for line in applied("job", "apply").err.splitlines() if "first ticks" in line)
+    first = next(line for line in applied("job", "apply").err.splitlines() if "first runs" in line)
     assert first.endswith("T00:00:00Z one-job, two-job"), "greet is not new"
     columns = [line.split() for line in applied("job", "list").out.splitlines()]
     assert [line[4] for line in columns] == ["STATE", "enabled", "enabled", "-", "enabled"]

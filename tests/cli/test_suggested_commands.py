@@ -78,7 +78,13 @@ class Shop:
         assert found is not None, text
         (self.folder / "written").write_text("")
         words = shlex.split(found[1])
-        done = prime("--host", self.url, *words, *(["--yes"] if words[0] == "repair" else []), folder=Path("/"))
+        done = prime(
+            "--host",
+            self.url,
+            *words,
+            *(["--yes"] if words[0] == "repair" or "--again" in words else []),
+            folder=Path("/"),
+        )
         assert done.code == 0, (found[0], done)
         self.printed = done.out
         until(self.rests, "its runs have ended")
@@ -218,8 +224,10 @@ def failed_replay(shop: Shop) -> None:
 @case
 def manual_run_at_a_tick(shop: Shop) -> None:
     shop.apply("load")
+    shop.apply("report", "load")
+    shop.replay("load", 2, 3)
     noted = shop.ask("job", "run", "load", "--at", tick(2), "--wait")
-    assert shop.typed(noted, "replay create") == {"load 2"}
+    assert shop.typed(noted, "backfill") == {"load 2", "report 2"}
 
 
 @case

@@ -168,7 +168,7 @@ CHANGES: list[tuple[str, Callable[[Shop], Awaitable[object]], set[str]]] = [
 
 def reported(done: Answer) -> set[str]:
     """The warnings and notes, without those about what has just changed."""
-    passing = ("note: files ", "note: first ticks", "note: skipped ")
+    passing = ("note: files ", "note: first runs", "note: skipped ")
     lines = (line for line in done.err.splitlines() if not line.startswith(passing))
     return {line for line in lines if line.startswith("note: ") or ": warning: " in line}
 

@@ -193,7 +193,7 @@ def test_a_repair_names_expired_values_and_restores_them_with_stale(tmp_path):
         assert all(text in logs for text in ("values-keep", "repair --stale")), logs
         project.agent.stop()
         project.start()
-        assert "2 ticks of 2 jobs" in project("repair", "target", "--stale", "--dry-run")
+        assert "2 runs of 2 jobs" in project("repair", "target", "--stale", "--dry-run")
         project("repair", "target", "--stale", "--yes", "--wait")
         assert (tmp_path / "calls").read_text().split() == [*["source", "doubled"] * 2, str(4 * MIB)]
     finally:

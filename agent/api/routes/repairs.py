@@ -128,6 +128,7 @@ async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
         under_way_total=sum(tick.under_way for tick in left_out),
         older_total=sum(Including.OLDER in tick.cured_by for tick in left_out),
         stale_total=sum(Including.STALE in tick.cured_by for tick in left_out),
+        unloaded_total=sum(tick.unloaded_source is not None for tick in left_out),
         done_total=plan.done,
         jobs=len({tick.key for tick in ticks}),
         ticks=[_repaired(plan, tick) async for tick in in_slices(ticks[: r.LISTED_MAX])],

@@ -181,6 +181,8 @@ class RepairPlanView(View, frozen=True):
     - `total`, `jobs`: the number of ticks that it runs, and of their jobs.
     - `open_total`, `under_way_total`: how many of `left_out_total` are missing or stale now, and `under_way`.
     - `older_total`, `stale_total`: how many of them `older` and `stale` would include, alone or with the other.
+    - `unloaded_total`: how many of them a backfill leaves out because a load has had no run: one behind a job that
+      rebuilds all its data, or one with state.
     - `done_total`: how many ticks of a backfill have succeeded already.
     - `others`: the ids of unfinished repairs and replays that have some of the selected ticks.
     """
@@ -191,6 +193,7 @@ class RepairPlanView(View, frozen=True):
     under_way_total: int
     older_total: int
     stale_total: int
+    unloaded_total: int
     done_total: int
     jobs: int
     ticks: list[RepairedTickView]

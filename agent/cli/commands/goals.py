@@ -80,7 +80,9 @@ def start(
             planned = _with_answers(client, body, planned)
         if dry_run or not planned["plan"]["total"]:
             formatting.output(planned, lambda _: show_plan(planned["plan"], kind))
-            _wait_for_others(client, planned["plan"] if wait and not dry_run else None)
+            if not dry_run:
+                _wait_for_others(client, planned["plan"] if wait else None)
+                _fail_if_unloaded(planned["plan"])
             return
         shown = _confirmed(planned["plan"], kind)
     response = submit_once(lambda key: _start(client, with_reason(body, reason), key), request_id, kind)
@@ -95,7 +97,16 @@ def start(
         response["repair"] = started = replay.until_ended(client, started)
     formatting.output(response, _show)
     _wait_for_others(client, plan if wait else None)
-    if wait and started is not None and started["state"] != "success":
+    if started is None:
+        _fail_if_unloaded(plan)
+    elif wait and started["state"] != "success":
+        raise SystemExit(RUN_FAILED)
+
+
+def _fail_if_unloaded(plan: api.RepairPlanView) -> None:
+    """Exit with 1 if a backfill that has started nothing lacks loads of which prime has no runs."""
+    if plan.get("unloaded_total"):
+        formatting.note("nothing was started, because prime does not know whether the input is there")
         raise SystemExit(RUN_FAILED)
 
 

@@ -9,6 +9,7 @@ from agent.runtable.rows.tick_rows import UNDER_WAY, TickState
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.auth.reach import ask_owner
 from agent.service.jobs.dependencies import relative_name
+from agent.service.repair.cursors import needs_first_load
 from agent.service.repair.plan import Exclusion, LeftOut, PlannedTick, RepairPlan
 from agent.service.repair.planning import Planning, Tick
 
@@ -53,7 +54,8 @@ def _obstacle(planning: Planning, reader: PlannedTick, upstream: Tick) -> _Obsta
     if planned is not None:
         return _Obstacle("will be stale" if planned.gets_result else "is left out")
     if planning.rules.is_backfill:
-        return _Obstacle("is not in this backfill", _wider_backfill(planning, reader, upstream))
+        state = "has never run" if needs_first_load(planning.table, key) else "is not in this backfill"
+        return _Obstacle(state, _wider_backfill(planning, reader, upstream))
     if state_of(planning.table, *upstream) in _WAITED_FOR_INPUT:
         return _Obstacle("is held up too", f"see `prime problems --job {path}`")
     option = planning.plan.option_for(key, tick_ms)

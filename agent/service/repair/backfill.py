@@ -12,7 +12,8 @@ from agent.jobspec.needed_ticks import needed_ticks
 from agent.runtable.indexes.dependencies import JobKey
 from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
-from agent.service.repair.request import Backfill, RepairRequest, Selection, Times
+from agent.service.repair.cursors import needs_first_load, select_batch_readers, with_batches
+from agent.service.repair.request import Backfill, RepairRequest, Selection, Times, named_jobs
 from agent.util.pacing import in_slices
 from agent.util.text import listed
 
@@ -31,7 +32,7 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
     if days.first > days.last:
         raise Refusal("invalid", f"the first day {days.first} is after the last day {days.last}", 422)
     excepted = set(choice.called(table, readable, choice.excepted))
-    selection = Selection(excepted=excepted, reach=reach)
+    selection = Selection(excepted=excepted, reach=reach, named_jobs=named_jobs(table, request))
     ticks = _DayTicks(days, now_ms)
     async for key in in_slices(choice.with_excepted(table, readable, reach)):
         has_schedule = "/".join(key) in table.rows.records
@@ -40,13 +41,26 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
                 ticks.note(key, "no schedule, so no days to load; use `prime job run`")
             continue
         try:
-            windows = DataWindows.of(await catalog.timing(*key))
-            selection.times[key] = ticks.of(key, windows)
+            await _select_job(catalog, key, ticks, selection)
         except ValueError as error:
             if key not in excepted:
                 raise Refusal("invalid", f"the window of {key[1]}: {error}; leave it out with --except", 422) from error
+    await select_batch_readers(catalog, selection)
     selection.notes = ticks.notes(excepted)
     return selection
+
+
+async def _select_job(catalog: Catalog, key: JobKey, ticks: _DayTicks, selection: Selection) -> None:
+    """Add the ticks of one scheduled job to a selection. Raises ValueError if its window cannot be computed."""
+    windows = DataWindows.of(await catalog.timing(*key))
+    if needs_first_load(catalog.table, key):
+        selection.times[key] = ticks.newest_due(key, windows)
+        selection.first_loads.add(key)
+        return
+    periods = ticks.of(key, windows)
+    if not windows.has_length and not windows.latest:
+        periods = await with_batches(catalog, key, periods)
+    selection.times[key] = periods
 
 
 @dataclass(slots=True)
@@ -64,7 +78,7 @@ class _DayTicks:
             self.note(key, _HAS_STATE)
             return []
         if windows.latest and not needed_ticks(bundle.job, bundle.preset).dated:
-            return self._newest_due(key, windows)
+            return self.newest_due(key, windows)
         start_ms, end_ms = windows.period(self.days.first, self.days.last)
         self._note_early_days(key, windows, start_ms)
         self._note_late_days(key, windows, end_ms)
@@ -84,7 +98,7 @@ class _DayTicks:
                 notes.append(f"{listed(names)}: {reason}")
         return notes
 
-    def _newest_due(self, key: JobKey, windows: DataWindows) -> Times:
+    def newest_due(self, key: JobKey, windows: DataWindows) -> Times:
         """Return the newest due tick of a job as a period, whichever days it has."""
         tick_ms = windows.timeline.latest_ms(self.now_ms)
         if tick_ms is None:

@@ -8,15 +8,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from agent.jobspec.state import why_not_repeated
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Run
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_data import awaited
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.repair.advice import below_input, name_of_input
+from agent.service.repair.cursors import needs_first_load
 from agent.service.repair.dangers import Dangers
 from agent.service.repair.missing_inputs import MissingInputs
 from agent.service.repair.other_work import OtherWork
@@ -44,6 +46,7 @@ class Exclusions:
         reason = self._first_reason(case, missing, repeats=repeats)
         if reason is not None:
             self._leave_out(case, reason, lacks_input=missing is not None)
+            tick.unloaded_source = self._unloaded_source(case, missing)
             return
         request_allows_repeats = self._rules.stale or self._rules.is_backfill
         if repeats and not request_allows_repeats and tick.unread is Unread.RUNS:
@@ -136,7 +139,8 @@ class Exclusions:
         schedule = self._table.rows.schedules.get(tick.path)
         if schedule is not None and schedule.terms.has_state:
             has_succeeded = state_of(self._table, *tick.key, tick.tick_ms) is TickState.SUCCESS
-            if has_succeeded or self._rules.is_backfill:
+            is_first_load = tick.key in self._planning.selection.first_loads
+            if has_succeeded or (self._rules.is_backfill and not is_first_load):
                 return Exclusion(LeftOut.EXCEPTED, why_not_repeated(tick.key[1]))
         if tick.key in self._planning.selection.excepted or not self._planning.caller_may_run(tick.key):
             return Exclusion(LeftOut.EXCEPTED, "its job is excepted")
@@ -204,6 +208,23 @@ class Exclusions:
             tick.stalled = self._other_work.is_stalled(case, lacks_input=lacks_input)
         elif self._planning.runs_input_of(tick):
             self._hold(case, lacks_input=lacks_input)
+
+    def _unloaded_source(self, case: Candidate, missing: Tick | None) -> JobKey | None:
+        """Return the load that keeps a tick out of a backfill, if prime cannot know whether its data is there.
+
+        That is a load behind a build without a run for the day, or a job with state that has never run. Another
+        scheduler may have filled its table.
+        """
+        if missing is None or not self._rules.is_backfill:
+            return None
+        if case.tick.left in ELSEWHERE or case.tick.left is LeftOut.EXCEPTED:
+            return None
+        project, job, _tick_ms = missing
+        key = project, job
+        has_no_run = state_of(self._table, *missing) in WITHOUT_RUN
+        if has_no_run and key in case.above.reader.behind:
+            return key
+        return key if needs_first_load(self._table, key) else None
 
     def _hold(self, case: Candidate, *, lacks_input: bool) -> None:
         """Keep a left-out tick from starting by itself when the repair delivers its input.

@@ -8,6 +8,7 @@ from typing import Final
 from agent.runtable.rows.model import InstanceKind, Overlap
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
+from agent.runtable.views.explain_gates import replay_command
 from agent.service.auth.reach import stopped_at
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.plan import ELSEWHERE, Including, LeftOut, PlannedJob, RepairPlan
@@ -25,6 +26,7 @@ def notes_on(planning: Planning) -> Iterator[str]:
     if need_older:
         cure = "write `needs_ticks: all` under `behavior`, and its older days are no longer left out"
         yield f"{listed(need_older)}: if each run writes only its own day, {cure}"
+    yield from _notes_on_unloaded_sources(planning)
     yield from _notes_on_new_ticks(plan, planning.finder)
     if plan.up_to_date:
         yield f"up to date, because their latest run covers all days: {listed(plan.up_to_date)}"
@@ -46,6 +48,19 @@ def notes_on_retry(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[s
     if left:
         yield f"these do not follow it: {listed(left)}; `prime repair --dry-run` shows why"
     yield from stopped_at(table, plan.stopped)
+
+
+def _notes_on_unloaded_sources(planning: Planning) -> Iterator[str]:
+    """Name the command that runs a job although its sources have no runs. Only a replay can ignore them."""
+    for job in planning.plan.jobs.values():
+        sources = {tick.tick_ms: tick.unloaded_source[1] for tick in job.ticks.values() if tick.unloaded_source}
+        if not sources:
+            continue
+        command = replay_command(job.path, min(sources), max(sources)) + " --ignore-dependencies"
+        if not planning.rules.again:
+            command += " --reprocess failed"
+        names = listed(sorted(set(sources.values())))
+        yield f"prime has not run {names} for these days; if that data is there, `{command}` runs {job.name} anyway"
 
 
 def _notes_on_new_ticks(plan: RepairPlan, finder: OpenTickFinder) -> Iterator[str]:

@@ -107,6 +107,8 @@ class Selection:
         gone: named ticks whose value is gone. They count as marked as failed (`producers.py`).
         reach: the jobs that may run. The planner treats others as excepted, and the plan does not have them.
         notes: for the plan.
+        named_jobs: the jobs that the request has by their own names, and not only by a pattern or a dependency.
+        first_loads: the jobs with state that a backfill runs for the first time, and the jobs that take their batch.
     """
 
     times: dict[JobKey, Times] = field(default_factory=dict)
@@ -115,6 +117,8 @@ class Selection:
     gone: set[tuple[JobKey, int]] = field(default_factory=set)
     reach: Reach = UNLIMITED
     notes: list[str] = field(default_factory=list)
+    named_jobs: set[JobKey] = field(default_factory=set)
+    first_loads: set[JobKey] = field(default_factory=set)
 
     @property
     def jobs(self) -> set[JobKey]:
@@ -198,7 +202,13 @@ def select(
             times[key] = _intersection(periods, matched)
     excepted = set(choice.called(table, readable, choice.excepted))
     named = _named_ticks(table, request, now_ms)
-    return Selection(times, named, excepted, reach=reach)
+    return Selection(times, named, excepted, reach=reach, named_jobs=named_jobs(table, request))
+
+
+def named_jobs(table: Table, request: RepairRequest) -> set[JobKey]:
+    """Return the jobs that a request has by their own names. A pattern names no job."""
+    names = [name for name in request.choice.jobs if not is_pattern(name)]
+    return set(request.choice.called(table, Reach.of(request.rights), names))
 
 
 def narrow(selection: Selection, key: JobKey, days: DaySpan, windows: JobWindows, now_ms: int) -> None:

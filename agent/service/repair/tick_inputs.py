@@ -15,6 +15,8 @@ from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.runtable.table import Table
+from agent.runtable.ticks.tick_record import state_of
+from agent.service.repair.cursors import gates_on_first_loads
 from agent.service.submit.gates import INLINE_TICKS_MAX, Upstreams, gates_at
 from agent.util.timestamps import moment
 
@@ -46,6 +48,9 @@ async def inputs_at(table: Table, upstreams: Upstreams, tick_ms: int, *, backfil
     needs += _gates_on_builds(table, reader, job_gates, backfill=backfill)
     if backfill:
         needs += _gates_on_loads(reader, ticks_read, job_gates)
+    state = state_of(table, upstreams.bundle.project, upstreams.bundle.job.name, tick_ms)
+    if backfill or state is TickState.BLOCKED:  # a repair completes a backfill whose first load has failed
+        needs += gates_on_first_loads(table, reader)
     return TickInputs(gates, ticks_read, tuple(needs), reader)
 
 

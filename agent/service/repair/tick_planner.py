@@ -17,6 +17,7 @@ from agent.runtable.ticks.tick_data import awaited, is_stale, last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.jobs.dependencies import relative_name
 from agent.service.repair.builds import HELD_UP, planned_builds, planned_inputs
+from agent.service.repair.cursors import needs_first_load
 from agent.service.repair.dangers import ONLY_NAMED
 from agent.service.repair.exclusions import Exclusions
 from agent.service.repair.inheritance import EarlierRuns
@@ -34,6 +35,7 @@ from agent.util.text import listed
 
 AT_ONCE: Final = 100  # ticks whose runs are read from the history together
 _NO_OWN_FAILURE: Final = frozenset({TickState.UPSTREAM_FAILED, TickState.BLOCKED, TickState.SUCCESS})
+_FIRST_LOAD: Final = "it has never loaded anything, so its tables may be empty; it runs once first"
 _WHY_IT_RUNS: Final = {
     TickState.RUNNING: "its run waits",
     TickState.STALE: "it gets new input",
@@ -256,7 +258,9 @@ class TickPlanner:
         elif kept:
             tick.action = RepairAction.CONTINUE
 
-        if case.job.latest and (self._rules.is_backfill or tick.only_for_readers):
+        if tick.key in self._planning.selection.first_loads:
+            tick.why = _FIRST_LOAD if needs_first_load(self._table, tick.key) else "it takes the batch of a first load"
+        elif case.job.latest and (self._rules.is_backfill or tick.only_for_readers):
             tick.why += "; one run covers all days"
         tick.why += await self._words_on_models(case, kept)
         if tick.ends_stale:

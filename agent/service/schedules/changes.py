@@ -12,9 +12,10 @@ from typing import Final
 import msgspec
 
 from agent.jobspec.bundle import find_preset, timing_bundle, with_window_rules
-from agent.jobspec.data_windows import DataDays, DataWindows, data_of, labelled
+from agent.jobspec.data_windows import DataDays, DataWindows, data_of
 from agent.jobspec.intervals import is_incremental, window_at
 from agent.jobspec.jobspec import JobSpec, WindowSpec
+from agent.jobspec.needed_ticks import needed_ticks
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, Part, Timeline, reaching_back
 from agent.jobspec.timing import time_lists
 from agent.leader.schedules.due_ticks import spec_of
@@ -25,6 +26,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, revisions
 from agent.runtable.ticks.schedules import key_of
 from agent.runtable.ticks.tick_record import period_of
+from agent.service.day_options import days_option, run_words
 from agent.service.schedules.terms import terms_of
 from agent.util.timestamps import milliseconds, moment, timestamp
 
@@ -173,12 +175,13 @@ def _view(
     windows = planned_windows(project, change.job, presets, new)
     last_data, first_data = (None if at_ms is None else data_of(windows, at_ms) for at_ms in (last_ms, first_ms))
     old_tick = (
-        "the old schedule had no tick" if last_ms is None else f"the last old tick is {labelled(last_data, last_ms)}"
+        "the old schedule had no run" if last_ms is None else f"the last old run is at {run_words(windows, last_ms)}"
     )
-    new_tick = "and no tick follows" if first_ms is None else f"the first new one is {labelled(first_data, first_ms)}"
+    new_tick = "and no run follows" if first_ms is None else f"the first new one at {run_words(windows, first_ms)}"
     if later is not None and time_lists.is_list(later.spec.interval):
         passed = Timeline.of(later.spec).count(new.latest_ms(now_ms) or BEGINNING_MS, now_ms)
         seam += f"; listed times between them that have passed, and get no run: {passed}" if passed else ""
+    replays = [_by_days(f"{project}/{change.job.name}", one, windows) for one in replays]
     notes = [f"{old_tick}, {new_tick}{_of_window(window)}{seam}", *(_of_replay(one, windows) for one in replays)]
     return ScheduleChangeView(last, first, window, replays, notes, last_data, first_data)
 
@@ -204,6 +207,18 @@ def _replay(
     first_ms, last_ms, count = extent
     command = f"prime replay create {job} {timestamp(first_ms)} {timestamp(last_ms)} --reprocess none -p {project}"
     return TicksToReplayView(moment(first_ms), moment(last_ms), count, reason, command)
+
+
+def _by_days(job: str, ticks: TicksToReplayView, windows: DataWindows | None) -> TicksToReplayView:
+    """Return past ticks with a backfill as their command, if some days select exactly these ticks."""
+    if windows is None or windows.latest:
+        return ticks
+    days = days_option(windows, milliseconds(ticks.first), milliseconds(ticks.last))
+    if days is None:
+        return ticks
+    needs_older = needed_ticks(windows.bundle.job, windows.bundle.preset).by_window
+    command = f"prime backfill {job} {days}"
+    return msgspec.structs.replace(ticks, command=f"{command} --older" if needs_older else command)
 
 
 def _window_of(job: JobSpec, presets: Mapping[str, Mapping[str, str]]) -> tuple[JobSpec, WindowSpec | None]:
@@ -235,11 +250,11 @@ def _of_window(window: FirstWindowView | None) -> str:
 
 
 def _of_replay(ticks: TicksToReplayView, windows: DataWindows | None) -> str:
-    number = "1 past tick" if ticks.count == 1 else f"{ticks.count} past ticks"
+    number = "1 past run" if ticks.count == 1 else f"{ticks.count} past runs"
     if data := data_of(windows, milliseconds(ticks.first), milliseconds(ticks.last)):
         number += f" with the data of {data.label}"
     why = "the earlier start_date adds" if ticks.reason == "added" else "the job that it ran after has not ended"
-    return f"{why} {number}, which only a replay runs: `{ticks.command}`"
+    return f"{why} {number}, which the schedule does not start; use `{ticks.command}`"
 
 
 def ticks_with_data(table: Table, project: str, name: str, terms: ScheduleTerms) -> int:

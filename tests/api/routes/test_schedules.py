@@ -315,7 +315,7 @@ async def test_a_manual_run_with_the_time_of_a_tick_is_said_not_to_stand_for_it(
         notes = {}
         for at in ("2026-03-02T02:00:00Z", "2026-03-02T09:00:00+07:00", "2026-03-02T02:00:01Z"):
             done = await agent.ok("POST", f"{P}/jobs/daily/runs", {"scheduled_at": at})
-            notes[at] = any("replay create --project p daily 2026-03-02T02:00:00Z" in note for note in done["notes"])
+            notes[at] = any("`prime " in note for note in done["notes"])
         assert list(notes.values()) == [True, True, False]
         assert (await agent.ok("POST", f"{P}/jobs/daily/runs", {}))["notes"] == []
 

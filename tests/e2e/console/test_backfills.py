@@ -22,7 +22,7 @@ def test_days_are_backfilled_cancelled_and_resumed(agent: AgentProcess, page: Pa
     row.get_by_label(" 7 Jan: never loaded").drag_to(row.get_by_label(" 9 Jan: never loaded"))
     page.get_by_role("button", name="Backfill").click()
     dialog.get_by_label("Also upstream jobs").check()
-    expect(dialog.get_by_role("list", name="Plan").get_by_text("3 ticks, Sun 7 Jan to Tue 9 Jan 2024")).to_have_count(2)
+    expect(dialog.get_by_role("list", name="Plan").get_by_text("3 runs, Sun 7 Jan to Tue 9 Jan 2024")).to_have_count(2)
     dialog.get_by_role("button", name="Backfill").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Backfill of 2 jobs, Sun 7 Jan to Tue 9 Jan")
     expect(page.get_by_label("load, Sun 7 Jan: 1 running")).to_be_visible()

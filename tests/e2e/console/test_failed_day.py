@@ -57,7 +57,7 @@ def test_a_failed_day_has_one_date_and_one_state_everywhere(
     dialog.get_by_label("First day of data").fill("2024-01-07")
     dialog.get_by_label("Last day of data").fill("2024-01-09")
     dialog.get_by_label("Also downstream jobs").check()
-    expect(dialog).to_contain_text("Runs 6 ticks of 2 jobs")
+    expect(dialog).to_contain_text("Starts 6 runs of 2 jobs")
     dialog.get_by_role("button", name="Backfill").click()
     expect(page.locator("h1 + .state")).to_have_text("Failed")
     wait_for(agent, open_ticks=2)

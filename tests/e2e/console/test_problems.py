@@ -46,7 +46,7 @@ def test_a_late_report_is_repaired_from_its_root_with_the_fix(agent: AgentProces
     for part in ("no column <b>eur</b>", "Blocks", "morning", "has changed since"):
         expect(problem).to_contain_text(part)
     problem.get_by_role("button", name="Repair").click()
-    expect(page.get_by_role("dialog")).to_contain_text("3 ticks of 3 jobs")
+    expect(page.get_by_role("dialog")).to_contain_text("3 runs of 3 jobs")
     confirm(page)
     wait_for(agent)
     assert (tmp_path / "morning").read_text() == "fixed\n"
@@ -105,7 +105,7 @@ def test_bad_data_of_tuesday_is_marked_and_repaired_with_what_has_read_it(
     page.get_by_role("button", name=re.compile(r"Repair (p.)?sales")).click()
     expect(dialog.get_by_role("button", name="Repair")).to_be_disabled()
     dialog.get_by_label("whose task has succeeded").check()
-    expect(dialog).to_contain_text("2 ticks of 2 jobs")
+    expect(dialog).to_contain_text("2 runs of 2 jobs")
     confirm(page)
     wait_for(agent)
     assert [(tmp_path / f"margin-{day}").read_text() for day in (MONDAY, TUESDAY, WEDNESDAY)] == ["bad", "good", "bad"]
@@ -167,7 +167,7 @@ def test_a_cancelled_tick_runs_only_if_the_user_includes_it(agent: AgentProcess,
     dialog = page.get_by_role("dialog")
     expect(dialog.get_by_role("list", name="Plan")).not_to_contain_text("slow")
     dialog.get_by_label("slow").check()
-    expect(dialog).to_contain_text("2 ticks of 2 jobs")
+    expect(dialog).to_contain_text("2 runs of 2 jobs")
     confirm(page)
     wait_for(agent)
 
@@ -197,7 +197,7 @@ def test_dismissed_ticks_that_block_runs_are_repaired(
         problem.get_by_role("button", name="Repair").click()
     else:
         page.get_by_role("button", name="Repair all").click()
-        expect(dialog).to_contain_text("1 tick of 1 job")
+        expect(dialog).to_contain_text("1 run of 1 job")
         dialog.get_by_label(root).check()
     confirm(page)
     runs(agent, ticks, job=below, state="success")
@@ -228,7 +228,7 @@ def test_a_failed_tick_is_repaired_with_its_dismissed_input(
     if screen == "whole":
         dialog.get_by_label("dismissed or closed").check()
     dialog.get_by_label("whose task has succeeded").check()
-    expect(dialog).to_contain_text(f"{2 + len(others)} ticks of {2 + len(others)} jobs")
+    expect(dialog).to_contain_text(f"{2 + len(others)} runs of {2 + len(others)} jobs")
     confirm(page)
     wait_for(agent)
     assert log.read_text().split() == ["input", "input", "reader"]
@@ -243,7 +243,7 @@ def test_a_plan_names_the_ticks_that_will_be_stale(agent: AgentProcess, page: Pa
     page.goto(f"{agent.url}/ui/")
     page.get_by_role("button", name=re.compile(r"Repair (p.)?offers")).click()
     dialog = page.get_by_role("dialog")
-    expect(dialog).to_contain_text("1 tick will be stale")
+    expect(dialog).to_contain_text("1 run will be stale")
     expect(dialog.get_by_role("list", name="Plan").locator(".is-stale")).to_have_count(1)
     confirm(page)
     wait_for(agent, stale_ticks=2)

@@ -28,7 +28,7 @@ async def apply(agent: Prime, window: str = "size: 1d", behavior: str = "") -> t
     """Apply the job and return the notes, without that about its schedule."""
     file = JobFile("load/job.yaml", JOB.format(window=window, behavior=behavior))
     notes = (await agent.service.catalog.put_jobs("p", "n", [file], Caller())).notes
-    return tuple(note for note in notes if "first ticks" not in note)
+    return tuple(note for note in notes if "first runs" not in note)
 
 
 async def retry(agent: Prime) -> RetrySpec:

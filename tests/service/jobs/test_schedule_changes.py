@@ -117,10 +117,10 @@ def test_the_notes_of_an_apply_do_not_grow_with_the_number_of_jobs() -> None:
     assert len(notes) == 2 * (NAMED_MAX + 1)
 
 
-def test_the_notes_of_a_change_name_the_day_of_the_data_first() -> None:
+def test_the_notes_of_a_change_name_the_day_of_the_data() -> None:
     ticks, added = changes(daily(), job=timetable("0 5 * * *", "2026-02-26"))["job"].notes
-    assert mentions(ticks, "2026-03-02 (tick 2026-03-03T02:00:00Z)", "2026-03-03 (tick 2026-03-04T05:00:00Z)")
-    assert mentions(added, "2026-02-26..2026-02-28", "job 2026-02-27T02:00:00Z 2026-03-01T02:00:00Z")
+    assert mentions(ticks, "2026-03-03T02:00:00Z (data of 2026-03-02)", "2026-03-04T05:00:00Z (data of 2026-03-03)")
+    assert mentions(added, "2026-02-26..2026-02-28", "backfill p/job --from 2026-02-26 --to 2026-02-28")
 
 
 @in_loop
@@ -157,4 +157,4 @@ async def test_the_note_about_waiting_runs_has_the_day_of_their_own_window(tmp_p
         request = RunRequest(scheduled_at=datetime.fromisoformat("2024-01-10T02:00:00Z"), check_dependencies=True)
         await agent.service.runs.submit("p", "job", request, Caller())
         notes = (await agent.service.catalog.put_jobs("p", "n", files("2d"), Caller())).notes
-        assert any("of job for 2024-01-09 (tick 2024-01-10T02:00:00Z)" in note for note in notes), notes
+        assert any("of job for 2024-01-09" in note for note in notes), notes
