@@ -55,10 +55,7 @@ const OPTIONS = {
     "If the task appends rows, a second run doubles them. " +
       "A task that first deletes the rows of its day is always safe to run again.",
   ],
-  older: [
-    "from before a later run",
-    "If the task replaces all its data, old data would replace new data.",
-  ],
+  older: ["from before a later run", "If the task replaces all its data, old data would replace new data."],
 };
 /**
  * The checkboxes that include a tick, or [""] if none does. Ticks that must be named have one for each reason.
