@@ -62,7 +62,7 @@ warehouse-mutants: setup ## take out the mend of each known fault, and search se
 	.venv/bin/python -m tests.chaos.warehouse --bug all --first-seed $${FIRST:-1000}
 mutants: setup ## bugs on purpose, each of which something must notice: JOBS=2 SEEDS=200 SAMPLE=60, or ALL=1; with REPORT=1 it writes build/mutants.md
 	scripts/mutants
-gossip: setup ## measure gossip on a simulated network (docs/design/cluster.md#gossip): ARGS="--sizes 3 30"
+gossip: setup ## measure gossip on a simulated network (docs/performance.md#gossip): ARGS="--sizes 3 30"
 	.venv/bin/python -m tests.gossip $(ARGS)
 scenarios: setup ## write the transcripts of tests/consensus again, after a change that is meant
 	.venv/bin/python -m tests.consensus.transcripts tests/consensus/scenarios/*.txt

@@ -1,4 +1,4 @@
-"""Values of other types than those of JSON, as tagged JSON and data (docs/design/values.md).
+"""Values of other types than those of JSON, as tagged JSON and data (docs/design/data.md#values).
 
 A value is data. Decoding builds the types of `_DECODERS`, and classes that this process has imported already. It calls
 no constructor of such a class.

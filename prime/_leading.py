@@ -1,6 +1,6 @@
 """The leading imports of a module: the libraries that it imports before any statement can have an effect on them.
 
-A fork server imports these for the module's tasks (docs/design/warm-starts.md).
+A fork server imports these for the module's tasks (docs/design/tasks.md#warm-starts).
 """
 
 from __future__ import annotations

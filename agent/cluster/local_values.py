@@ -1,4 +1,4 @@
-"""The large values on this agent's disk, within `values-max` and `values-keep` (docs/design/values.md)."""
+"""The large values on this agent's disk, within `values-max` and `values-keep` (docs/design/data.md#values)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The large values of Python functions: on a majority before their attempt's end is reported.
 
-An agent that lacks a value pulls it piece by piece, and checks each piece (P9). See docs/design/values.md.
+An agent that lacks a value pulls it piece by piece, and checks each piece (P9). See docs/design/data.md#values.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The files of large values on this agent's disk (docs/design/values.md).
+"""The files of large values on this agent's disk (docs/design/data.md#values).
 
     values/ID        the file of a value, as its task has written it
     values/ID.json   its `Held`. It is written last and deleted first, so a file without it is incomplete

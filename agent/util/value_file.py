@@ -1,4 +1,4 @@
-"""The header of the file in which a Python function's value travels (docs/design/values.md).
+"""The header of the file in which a Python function's value travels (docs/design/data.md#values).
 
 Tasks write the file with `prime/_values.py`. Agents read its header, and never decode the value.
 """

@@ -1,4 +1,4 @@
-"""The value that a function has written: checked, searched for secrets, and stored (docs/design/values.md)."""
+"""The value that a function has written: checked, searched for secrets, and stored (docs/design/data.md#values)."""
 
 from __future__ import annotations
 

@@ -166,7 +166,7 @@ def test_lifeguard_keeps_slow_members_from_having_others_declared_dead() -> None
     assert with_it.slow_dead <= without.slow_dead
 
 
-def test_figures_are_near_those_that_docs_gossip_md_tells() -> None:
+def test_figures_are_near_those_of_the_manual() -> None:
     death = detection(10, FAST, 1, 3)
     assert death.missed == 0
     assert percentile(death.all, 50) < 2_500
