@@ -514,7 +514,10 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
     warnings = placed([problem_view(problem) for problem in report.of(Severity.WARNING)], folder)
     if formatting.wants_document():
         lists = {"errors": errors, "warnings": warnings}
-        views = {name: [without(problem, "severity") for problem in problems] for name, problems in lists.items()}
+        views = {
+            name: [without(problem, "severity", "code", "name") for problem in problems]
+            for name, problems in lists.items()
+        }
         counted = {"jobs": report.jobs, **({"tests": len(tests.cases)} if tests is not None and tests.cases else {})}
         formatting.show_json({**counted, **views, **({"airflow": dags} if dags else {})})
     else:

@@ -184,7 +184,7 @@ async def test_a_manual_run_of_an_earlier_day_leaves_the_state(tmp_path: Path) -
         past = await run(agent, window={"start": day(1), "end": day(2)})
         await act(agent, past, "retry", latest=True, only_failed=False)
         assert await seen(agent) == "xxx"
-        await agent.ok("PUT", STATE, {"value": {"seen": ""}, "reason": "again"})
+        await agent.ok("PUT", STATE, {"value": {"seen": ""}, "version": 3, "reason": "again"})
         await run(agent, scheduled_at=day(1))
         assert await seen(agent) == "x"
 
