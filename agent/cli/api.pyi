@@ -235,6 +235,10 @@ class ChangeView(TypedDict, closed=True):
     before: Any
     after: Any
 
+class ChangedModelView(TypedDict, closed=True):
+    id: str
+    cause: OutdatedCause
+
 class ChangesAnswer(TypedDict, closed=True):
     changes: list[AuditView]
     meta: MetaView
@@ -388,6 +392,7 @@ DismissBody = TypedDict("DismissBody", {
     "dry_run": NotRequired[bool],
     "runs": NotRequired[Sequence[str]],
     "events": NotRequired[bool],
+    "models": NotRequired[Sequence[str]],
     "from": NotRequired[str | None],
     "to": NotRequired[str | None],
 })
@@ -400,6 +405,7 @@ class DismissalView(TypedDict, closed=True):
     still_blocked: int
     index: int
     runs: list[str]
+    models: list[str]
 
 class DrainBody(TypedDict):
     on: NotRequired[bool]
@@ -637,6 +643,7 @@ class JobRunBody(TypedDict):
     window: NotRequired[WindowBody | None]
     assets: NotRequired[Mapping[str, str]]
     select: NotRequired[Sequence[str]]
+    full_refresh: NotRequired[bool]
 
 class JobSpecFile(TypedDict):
     path: str
@@ -965,6 +972,21 @@ Order: TypeAlias = Literal["duration", "name", "next", "state"]
 
 Origin: TypeAlias = Literal["event", "external", "manual", "pipeline", "replay", "schedule", "test"]
 
+OutdatedCause: TypeAlias = Literal["changed", "interrupted", "late", "revision"]
+
+class OutdatedModelView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    job: str
+    id: str
+    table: str
+    cause: OutdatedCause
+    first: str | None
+    last: str | None
+    refreshable: bool
+    readers: list[str]
+    command: str
+
 class OutlookView(TypedDict, closed=True):
     roots: list[RootCauseView]
     root_count: int
@@ -1076,6 +1098,7 @@ class PlannedJobView(TypedDict, closed=True):
     dependencies: list[PlannedDependencyView]
     ticks_with_data: int
     window: MovedWindowView | None
+    outdated_models: list[ChangedModelView]
     unused_state: list[UnusedStateView]
 
 class PlannedRevisionView(TypedDict, closed=True):
@@ -1217,6 +1240,8 @@ class ProblemsAnswer(TypedDict, closed=True):
     ending_schedules: list[EndingScheduleView]
     ending_schedule_count: int
     asking_runs: int
+    outdated_models: list[OutdatedModelView]
+    outdated_model_count: int
     meta: MetaView
 
 Progress: TypeAlias = Literal["approval", "late", "queued", "running", "waiting"]
@@ -1710,6 +1735,9 @@ class TableAnswer(TypedDict, closed=True):
     complete_data: DataDays | None
     result: str | None
     matched_columns: list[str]
+    kind: str | None
+    outdated: OutdatedCause | None
+    total_rows: int | None
     upstream: list[str]
     downstream: list[str]
     above: list[TableLinkView]
@@ -1774,6 +1802,9 @@ class TableView(TypedDict, closed=True):
     complete_data: DataDays | None
     result: str | None
     matched_columns: list[str]
+    kind: str | None
+    outdated: OutdatedCause | None
+    total_rows: int | None
 
 class TablesAnswer(TypedDict, closed=True):
     tables: list[TableView]

@@ -13,6 +13,7 @@ from agent.jobspec.python_calls import jobs_read_by_tick
 from agent.jobspec.reads import Read, Reader, doubt_of_build, reads, sources
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.timeline import Timeline
+from agent.lineage import corrections
 from agent.lineage.changes import has_changed_up_to
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import BUILDS_MAX, FOR_EVER, TickRecord, TickState
@@ -47,8 +48,17 @@ def changed_inputs(table: Table, reader: Reader, tick_ms: int, index: int) -> li
         direct_reads = [read for read in reads(reader, tick_ms, TICKS_MAX, candidates) if read.direct]
         found = [read.job for read in direct_reads if _has_changed(table, reader, read, index)]
 
+    found += _corrected_since(table, reader, tick_ms, reader, index)
+
     starts = _starts_of_builds(table, reader, dict.fromkeys(reader.links, index))
     return found + _changed_since_builds(table, reader, tick_ms, starts)
+
+
+def read_indexes(table: Table, reader: Reader, index: int) -> dict[JobKey, int]:
+    """Return for each job above a reader the log index of the data that a run gets which begins at `index`."""
+    read_at = dict.fromkeys(reader.links, index)
+    _starts_of_builds(table, reader, read_at)
+    return read_at
 
 
 def lacks_build(
@@ -192,9 +202,28 @@ def _changed_since_builds(
         source_reads = sources(reader, tick_ms, TICKS_MAX, candidates)
         found += [read.job for read in source_reads if _has_changed(table, reader, read, read_at[read.job])]
 
+    # dbt jobs that have corrected models since the build below them began.
+    for key, index in starts.items():
+        found += _corrected_since(table, reader, tick_ms, reader.builds[key], index)
+
     # Builds whose own code has a new revision.
     for key, index in starts.items():
         if _is_revised(_record(table, key), index, reader, tick_ms):
+            found.append(key)
+    return found
+
+
+def _corrected_since(table: Table, reader: Reader, tick_ms: int, below: Reader, index: int) -> list[JobKey]:
+    """Return the dbt jobs that have corrected days of the reader's tick, after `below` read them at a log index.
+
+    `below` is the reader itself, or a build above it.
+    """
+    below_key = (below.own.bundle.project, below.own.bundle.job.name)
+    found = []
+    for key in filter(reader.builds.__contains__, below.links):
+        later = (one for one in corrections.corrections_of(table, key) if one.index > index)
+        read = (one for one in later if corrections.concerns(table, one, below_key))
+        if any(corrections.has_days(reader.own, tick_ms, one.days) for one in read):
             found.append(key)
     return found
 

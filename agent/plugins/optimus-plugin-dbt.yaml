@@ -12,6 +12,7 @@ programs:
   - programs/reporting.py
   - programs/dbt/__init__.py
   - programs/dbt/arguments.py
+  - programs/dbt/incremental.py
   - programs/dbt/kept_parse.py
   - programs/dbt/models.py
   - programs/dbt/packages.py

@@ -79,6 +79,7 @@ AnyCommand = (
     | c.MarkRun
     | c.DismissTicks
     | c.FoundStale
+    | c.PutLedger
     | c.NoteRun
     | c.SetPool
     | c.SetKeptFolder
@@ -104,6 +105,7 @@ _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
     18: (c.AnnounceProblem, c.StartRepairTick, c.EndRepairPart),
     19: (c.SetSlot, c.RetryBlocked, c.SetKeptFolder, c.SubmitPausable),
     20: (c.PutState, c.Decide),
+    21: (c.PutLedger,),
 }
 LEVELS: Final = dict.fromkeys(get_args(AnyCommand), 1) | {one: at for at, added in _ADDED.items() for one in added}
 _NO_LEVEL: Final = 0x80  # first bytes from here on begin a msgpack array

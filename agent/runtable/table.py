@@ -228,7 +228,7 @@ class Table:
         elif isinstance(row, Replay) and row.plan.repair is not None:
             size -= 6
         elif isinstance(row, TickRecord):
-            size -= 8
+            size -= 10
         elif isinstance(row, Secret):
             size -= 1
         if isinstance(row, Row):

@@ -58,6 +58,7 @@ from agent.service.submit.tick_alerts import TickAlerts
 from agent.service.submit.webhooks import Webhooks
 from agent.service.tables.affected import affected_by
 from agent.service.tables.look import Shared
+from agent.service.tables.outdated_models import OutdatedModels
 from agent.service.tables.tables import Tables
 from agent.service.tests import Tests
 
@@ -106,6 +107,7 @@ class Service:
         self.schedules = Schedules(context, self.catalog, self.queries)
         self.day_grids = DayGrids(context, self.catalog, self.graph, self.problems)
         self.tables = Tables(context, self.catalog, self.problems, of_tables)
+        self.outdated_models = OutdatedModels(context, self.catalog, self.problems, of_tables.ledgers)
         self.outlooks = Outlooks(self.problems)
         self.alert_causes = AlertCauses(
             self.queries, self.problems.endings, self.outlooks, self.data_days, of_tables.failed

@@ -33,7 +33,7 @@ def blob_references(kind: str, data: bytes) -> Iterable[str]:
         return msgspec.json.decode(data, type=JobBlob).blobs
     if kind == "bundle":
         return bundles.decode(data).blobs
-    if kind == "outputs":
+    if kind in ("outputs", "asset"):
         return ()
     manifest: dict[str, Any] = msgspec.json.decode(data)
     digests: dict[str, str] = manifest["assets"]

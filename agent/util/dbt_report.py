@@ -1,17 +1,45 @@
-"""The compiled SQL and the actual columns of a dbt attempt, as the agents store them (docs/design/dbt.md)."""
+"""The results, compiled SQL and actual columns of a dbt attempt, as the agents store them (docs/design/dbt.md)."""
 
 from __future__ import annotations
 
 import hashlib
 import zlib
 from collections.abc import Sequence
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
 from agent.util.value_file import PIECE_BYTES, Column
 
 OUTPUT: Final = "compiled"  # has a `Place`
+_Time = Annotated[int, msgspec.Meta(ge=0, le=2**47)]  # any task can write outputs
+
+
+class Results(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The output `results`, by the positions of the nodes in the listing of the run.
+
+    Attributes:
+        states: a letter for each node.
+        seconds, rows: of the models, which come first.
+        failures: the rows that a test has found.
+        other_failure: something beside the listed nodes has failed, such as a hook of dbt.
+        resumable: a later attempt can rely on the nodes that are done.
+        host: the digest of the only host that has the database.
+        from_nothing: the incremental models whose first build or refresh has begun.
+        batches: the event times that each microbatch model was to build, in milliseconds.
+        total_rows: the size of the tables that `TABLE_STATS` has counted.
+    """
+
+    states: str
+    seconds: tuple[float | None, ...] = ()
+    rows: tuple[int | None, ...] = ()
+    failures: dict[int, int] = {}
+    other_failure: bool = False
+    resumable: bool = False
+    host: str = ""
+    from_nothing: tuple[int, ...] = ()
+    batches: dict[int, tuple[tuple[_Time, _Time], ...]] = {}
+    total_rows: dict[int, int] = {}
 
 
 class Node(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):

@@ -39,7 +39,7 @@ from agent.worker.capabilities import new_capability
 from agent.worker.confinement import user_refusal
 from agent.worker.dbt_reports import store_report
 from agent.worker.engine_retry import DISK_FULL, FULL_WAIT_S, retry_until_answered, until_stopped
-from agent.worker.inputs import HistoryBehind
+from agent.worker.inputs import HistoryBehind, InputFiles
 from agent.worker.kept_folders import KeptFolders
 from agent.worker.log_copier import copy_logs_to_end
 from agent.worker.name_case import ignores_case, refuse_twin
@@ -47,6 +47,7 @@ from agent.worker.output_collector import VALUE, CollectedOutputs, fetch_closed
 from agent.worker.preparation import STOP_GRACE_S, Blocked, Preparer, Settings
 from agent.worker.questions import Questions
 from agent.worker.reporter import Reporter
+from agent.worker.run_ledger import RunLedgers
 from agent.worker.run_state import RunStates
 from agent.worker.value_collector import LargeValue
 from agent.worker.value_delivery import deliver
@@ -98,6 +99,7 @@ class AttemptRunner:
         self._lease = lease
         self._keyring = renderer.keyring
         self._states = RunStates(replica, renderer)
+        self._ledgers = RunLedgers(replica, renderer, reporter)
         self._questions = Questions(replica, renderer)
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)
         self._ignores_case = ignores_case(settings.attempts.parent)
@@ -128,7 +130,9 @@ class AttemptRunner:
             if entry is not None and failed is None:
                 note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
         note = await self._with_workspace(attempt, await self._with_fencing(attempt, note))
-        return await self._with_question(attempt, await self._with_outputs(attempt, note))
+        note = await self._with_outputs(attempt, note)
+        await self._ledgers.end(attempt, note)
+        return await self._with_question(attempt, note)
 
     def _own_work(self, attempt: LocalAttempt) -> _OwnWork | None:
         """Return what the worker does in place of a process: it lists items, moves a state or asks a person."""
@@ -381,6 +385,9 @@ class AttemptRunner:
         await self._states.check_start(attempt, run)
         await self._workspaces.open(attempt, run)
         inputs = await self._preparer.inputs(attempt, run, self.replica, self._reporter.network)
+        if orders := await self._ledgers.begin(attempt):
+            inputs = inputs or InputFiles({}, ())
+            inputs = replace(inputs, files={**inputs.files, **orders})
         prepared = await self._preparer.prepare_attempt(attempt, run, attempt.sealed, outputs_of_run(run), inputs)
         if inputs is not None and inputs.sources:
             folder = AttemptFolder(prepared[0].directory)

@@ -1,4 +1,4 @@
-"""What an attempt reads of earlier work (docs/design/values.md).
+"""What an attempt reads of earlier work (docs/design/data.md).
 
 `in/.inputs.json` has the outputs of the upstream ticks that a run awaits, for the jobs in its key `inputs`. A function
 also gets the values of steps. They are read when the attempt is prepared, so a tick that changes later makes the run
@@ -17,10 +17,8 @@ import msgspec
 
 from agent.errors import PrimeError
 from agent.jobspec import bundle as bundles
-from agent.jobspec.bundle import Bundle, timing_bundle
-from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.bundle import Bundle
 from agent.jobspec.given import INPUT, GivenResult
-from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.reads import JobKey, Link, direct_read, value_ticks
 from agent.jobspec.task_outputs import decode_outputs, explained_outputs, is_own_outputs
 from agent.leader.schedules.timelines import timeline_of
@@ -36,10 +34,11 @@ from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.runtable.views.steps import is_step, last_steps
 from agent.store.blobs import BlobStore
-from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, HistoryError
+from agent.store.errors import BlobLost, HistoryError
 from agent.store.run_records import run_of
 from agent.util.timestamps import timestamp
 from agent.util.value_file import Header, body_of, cure_of_gone, header_of, items_in, size_of, span_of
+from agent.worker.applied_jobs import AppliedJobs
 from agent.worker.reporter import Network
 from agent.worker.wanted import NoInput, Wanted, jobs_read, wanted_by
 from prime._contract import INPUTS_FILE, RETURN_KEY, RUN_FILE, lacks_outputs
@@ -100,8 +99,7 @@ class Inputs:
 
     def __init__(self, replica: Replica, blobs: BlobStore, network: Network | None, run: Run, bundle: Bundle) -> None:
         self._replica = replica
-        self._blobs = blobs
-        self._network = network
+        self._jobs = AppliedJobs(replica, blobs, network)
         self._run = run
         self._bundle = bundle
         self._size = 0
@@ -151,7 +149,7 @@ class Inputs:
 
     async def _item(self, split: Instance, item: Any) -> _Result:
         """Return the entry for the element of a split list that an item stands for."""
-        blob = await self._blob("outputs", split.outputs) if split.outputs is not None else b""
+        blob = await self._jobs.blob("outputs", split.outputs) if split.outputs is not None else b""
         header = header_of(blob)
         items = [] if header is None else items_in(header, blob)
         if split.outputs is None or header is None or item not in items:
@@ -194,11 +192,11 @@ class Inputs:
         table = self._replica.table
         at_ms = self._run.scheduled_at_ms
         keys = upstream_keys(table, self._bundle, self._run.created_at_ms)
-        reader = await Readers(table, self._windows).of_bundle(
+        reader = await Readers(table, self._jobs.windows).of_bundle(
             self._bundle, {n: k for n, k in keys.items() if k == key}
         )
         if key not in reader.links:  # a run with its own file can lack the dependency
-            reader = replace(reader, links={key: Link(timeline_of(table, *key), await self._windows(key))})
+            reader = replace(reader, links={key: Link(timeline_of(table, *key), await self._jobs.windows(key))})
         is_scheduled = gate is not None and not gate.replay
         of_gate = () if gate is None else gate.ticks_ms
         ticks: Sequence[int] = ()
@@ -210,19 +208,6 @@ class Inputs:
         if {*found} != {*ticks}:
             check_stands_in(reader, key)
         return found
-
-    async def _windows(self, key: JobKey) -> DataWindows | None:
-        """Return the windows of an upstream job, None if it has no ticks."""
-        rows = self._replica.table.rows
-        project, name = key
-        timeline = timeline_of(self._replica.table, *key)
-        row = rows.jobs.get(project, {}).get(name)
-        if row is None or not timeline.parts:
-            return None
-        job = msgspec.json.decode(await self._blob("job", row.spec), type=JobBlob).job
-        job = replace(job, schedule=timeline.parts[-1].spec)  # a job with `after` has none of its own
-        bundle = timing_bundle(job, project, row.namespace, rows.projects[project].presets)
-        return DataWindows.of(replace(bundle, timetables=timeline.parts))
 
     async def _ended(self, run_id: str, what: str) -> Run:
         replica = self._replica
@@ -263,7 +248,7 @@ class Inputs:
         return {**value, **entry, **(value if self._exact else {}), "steps": results}  # a skipped step gives None
 
     async def _is_function(self, run: Run, name: str) -> bool:
-        bundle = await asyncio.to_thread(bundles.decode, await self._blob("bundle", run.bundle))
+        bundle = await asyncio.to_thread(bundles.decode, await self._jobs.blob("bundle", run.bundle))
         return wanted_by(bundle.job, name) is not None
 
     async def _of_step(self, run: Run, step: Instance, what: str) -> _Result:
@@ -294,7 +279,7 @@ class Inputs:
             raise _Marked(f"{what} was marked as successful, and has no outputs; replay it")
         if instance.outputs is not None:
             try:
-                data = await self._blob("outputs", instance.outputs)
+                data = await self._jobs.blob("outputs", instance.outputs)
             except BlobLost:
                 source = self._source(run, instance.plan.name, instance.outputs, 0)
                 cure = cure_of_gone(of_tick=source.of_tick, for_tick=source.for_tick)
@@ -327,15 +312,6 @@ class Inputs:
             self._shown += size
             entry["outputs"], _why = await asyncio.to_thread(explained_outputs, blob)
         return entry
-
-    async def _blob(self, kind: str, digest: str) -> bytes:
-        try:
-            return await asyncio.to_thread(self._blobs.get, digest)
-        except (BlobMissing, BlobDamaged):
-            if self._network is None:
-                raise
-        await self._network.fetch_whole(kind, digest, read=True)
-        return await asyncio.to_thread(self._blobs.get, digest)
 
 
 def _raw_outputs(tree: bytes) -> object:

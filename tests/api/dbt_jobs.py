@@ -17,13 +17,14 @@ from agent.plugins.programs.dbt.report import report_of
 from agent.plugins.programs.dbt.results import Result, digest, outputs_of
 from executors.base import AttemptSpec
 from prime._contract import LEFT_FILE
-from prime._dbt_contract import DESCRIPTIONS, LISTING, RESULTS, SELECT
+from prime._dbt_contract import DESCRIPTIONS, LISTING, ORDERS, RESULTS, SELECT
 from tests.api.asking import JOBS
 from tests.api.repairing import Warehouse, job, warehouse
 from tests.project.trees import lib
 
 PARENTS = {"stage": ["raw.orders"], "orders": ["m.stage"], "costs": ["raw.costs"], "margin": ["m.orders", "m.costs"]}
 HOOK = "hook"
+INCREMENTAL: dict[str, Any] = {"kind": "incremental"}
 
 
 @dataclass
@@ -34,6 +35,8 @@ class Dbt:
         parents: the tables that each model reads, parents first.
         code: the content of files, by the name of a model or of any other file.
         broken: the names of the nodes that fail, or HOOK.
+        kinds: the fields of `Model` for the incremental models, such as INCREMENTAL.
+        refreshed: the models that the last attempt has refreshed.
         built: the models that the last attempt has run.
     """
 
@@ -43,6 +46,8 @@ class Dbt:
     code: dict[str, str] = field(default_factory=dict)
     broken: set[str] = field(default_factory=set)
     built: list[str] = field(default_factory=list)
+    kinds: dict[str, dict[str, Any]] = field(default_factory=dict)
+    refreshed: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         noted = self.house.noted
@@ -53,7 +58,8 @@ class Dbt:
         for name, reads in self.parents.items():
             node, own = f"model.shop.{name}", tuple(f"test.shop.{name}_{number}" for number in range(self.tests))
             checksum = digest(self.code.get(name, ""))
-            models.append(Model(node, f"m.{name}", digest(node), tuple(reads), own, "dbt", checksum=checksum))
+            kind: Any = {"code": checksum, **self.kinds[name]} if name in self.kinds else {"kind": "table"}
+            models.append(Model(node, f"m.{name}", digest(node), tuple(reads), own, "dbt", checksum=checksum, **kind))
             tests += (Node(one, (f"m.{name}",), "dbt", checksum="1") for one in own)
         described = (Description(one.table, "<b>{{ all }}</b>", (("ID", "", "the key"),)) for one in models)
         return Graph(tuple(models), (), tuple(tests), tuple(f"lib/{one}" for one in self.parents), tuple(described))
@@ -73,9 +79,9 @@ class Dbt:
         await self.house.agent.until(lambda: len(self.house.agent.replica.table.rows.finished) >= runs)
         await self.house.wrong()
 
-    async def run(self, *select: str) -> str:
+    async def run(self, *select: str, **sent: Any) -> str:
         """Return the id of a manual run that has ended."""
-        made = await self.house.agent.ok("POST", "/api/v1/projects/p/jobs/models/runs", {"select": select})
+        made = await self.house.agent.ok("POST", "/api/v1/projects/p/jobs/models/runs", {"select": select, **sent})
         await self.house.agent.ended(run_id := str(made["run"]["id"]))
         return run_id
 
@@ -88,8 +94,9 @@ class Dbt:
         before = listed.progress(
             json.loads((inputs / LEFT_FILE).read_bytes()) if (inputs / LEFT_FILE).exists() else {}, ""
         )
-        chosen, stopped, results = json.loads(spec.environment.get(SELECT, "[]")), set[str](), list[Result]()
-        for model in (one for one in listing["models"] if one["id"] in chosen or not chosen):
+        chosen = self._chosen(json.loads(spec.environment.get(SELECT, "[]")))
+        stopped, results = set[str](), list[Result]()
+        for model in (one for one in listing["models"] if _name(one["id"]) in chosen or not chosen):
             for node in (one for one in (model["id"], *model["tests"]) if not before.has_done(one)):
                 is_skipped = not stopped.isdisjoint((model["table"], *model["reads"]))
                 results.append(Result(node, "skipped") if is_skipped else self._result(node))
@@ -97,7 +104,11 @@ class Dbt:
         results += [Result("operation.shop.end", "error")] if HOOK in self.broken else []
         self.built = [_name(one.node) for one in results if one.is_table and one.status != "skipped"]
         outputs = outputs_of(results, before, resumable=True, host="", bytes_max=4000)
-        outputs[RESULTS] = listed.results(results, before.kept, resumable=True, host="")
+        ordered = json.loads((inputs / ORDERS).read_bytes())["refresh"] if (inputs / ORDERS).exists() else []
+        refreshed = [node for node in ordered if _name(node) in self.built]
+        self.refreshed = [*map(_name, refreshed)]
+        observed = listed.observations(refreshed, {}, {f"model.shop.{name}": 70 for name in self.kinds})
+        outputs[RESULTS] = listed.results(results, before.kept, resumable=True, host="") | observed
         (out / "outputs.json").write_text(json.dumps(outputs))
         sql = {one.node: self.code.get(_name(one.node), "select 1") for one in results if one.is_table or one.failed}
         columns = {
@@ -106,6 +117,14 @@ class Dbt:
         (out / "value").write_bytes(report_of(sql, {f"model.shop.{k}": v for k, v in columns.items()}, None)[0])
         code = int(not all(one.done for one in results))
         return replace(spec, environment={**spec.environment, "MOCK_EXIT_CODE": str(code)})
+
+    def _chosen(self, choices: list[str]) -> set[str]:
+        """Return the names of the models in some `ID[+]`."""
+        below = {_name(choice.strip("+")) for choice in choices if choice.endswith("+")}
+        for name, reads in self.parents.items():
+            if any(read.removeprefix("m.") in below for read in reads):
+                below.add(name)
+        return below | {_name(choice.strip("+")) for choice in choices}
 
     def _result(self, node: str) -> Result:
         if node.startswith("test."):

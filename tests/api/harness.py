@@ -220,6 +220,7 @@ async def prime(
     archive: str = "",
     tests: bool = False,
     segment_bytes: int = 1 << 20,
+    clock_ms: Callable[[], int] = lambda: time.time_ns() // 10**6,
 ) -> AsyncIterator[Prime]:
     """An agent that has founded a cluster of one below `root`. Everything is closed at the end.
 
@@ -237,7 +238,7 @@ async def prime(
             durable,
             replica_peers,
             history,
-            clock_ms=lambda: time.time_ns() // 10**6,
+            clock_ms=clock_ms,
             snapshot_bytes=1 << 26,
         )
         stack.push_async_callback(replica.close)

@@ -8,8 +8,10 @@ import sys
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, Final
+from unittest.mock import patch
 
 from agent.config.task_environment import DEVELOPMENT
+from agent.project import children
 from executors.local.python_tools import PythonCache
 from tests.plugins.attempts import Host
 
@@ -31,6 +33,18 @@ def online() -> dict[str, str]:
     """Return the config with which an attempt reaches the package index of this machine."""
     found = {name: value for name, value in os.environ.items() if any(fnmatchcase(name, one) for one in DEVELOPMENT)}
     return {**found, "HOME": str(Path.home()), "UV_OFFLINE": os.environ.get("UV_OFFLINE", "0")}
+
+
+def dbt_python(adapter: str, version: str, scratch: Path) -> str:
+    """Return an interpreter with dbt 1.10 or 1.12, and the adapter `duckdb` or `postgres`."""
+    packages = DBT_DUCKDB if adapter == "duckdb" else DBT_POSTGRES
+    variables = {"PRIME_PYTHON_CACHE": str(CACHE)}
+    if version == "1.12":
+        packages = packages.replace("1.10.23", "1.12.8")
+        variables["UV_OVERRIDE"] = str(Path(__file__).with_name("without_parser.txt"))
+    (scratch / "in").mkdir()
+    with patch.dict(os.environ, variables):
+        return children.installed(scratch, {"PACKAGES": packages})[0]
 
 
 def outputs_of(host: Host) -> dict[str, Any]:

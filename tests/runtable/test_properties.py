@@ -21,6 +21,7 @@ from agent.runtable.apply import REFUSALS, apply
 from agent.runtable.assignment.placement import may_run
 from agent.runtable.assignment.planner import plan
 from agent.runtable.assignment.pools import PoolCapacity
+from agent.runtable.handlers.ledgers import version_of
 from agent.runtable.rows.access_rows import Issuer
 from agent.runtable.rows.agent_rows import LeaseTerms
 from agent.runtable.rows.audit import By
@@ -499,6 +500,10 @@ class RunTableMachine(RuleBasedStateMachine):
             writer = run_id, name, self.driver.attempt(name, run_id).number
             self.driver.say(c.PutState(self.driver.now_ms, key, version, value, writer))
         self.driver.say(c.PutState(self.driver.now_ms, "p/j", version, value, None))
+
+    @rule(old=st.sampled_from([b"", b"a"]), new=st.sampled_from([b"a", b"b"]), restated=st.integers(0, 1))
+    def put_a_ledger(self, old: bytes, new: bytes, restated: int) -> None:
+        self.driver.say(c.PutLedger(self.driver.now_ms, "p/j", version_of(old), new, restated))
 
     @rule(pick=PICK, within_ms=st.sampled_from([0, 60_000]))
     def ask_a_person(self, pick: int, within_ms: int) -> None:

@@ -65,6 +65,7 @@ class DismissBody(s.Request, frozen=True):
     - `stale`: the ticks that are stale because of these ticks, instead of missing ones.
     - `seen`: the `index` of the list that the user has seen. A newer result of one of the ticks refuses the request.
     - `runs`: in place of ticks, these failed runs of events. `events`: all those of `namespace` or `jobs`.
+    - `models`: in place of ticks, these out-of-date dbt models of one job, each as `[+]NAME[+]`.
     """
 
     reason: s.Words = ""
@@ -79,6 +80,7 @@ class DismissBody(s.Request, frozen=True):
     dry_run: bool = False
     runs: Names = ()
     events: bool = False
+    models: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=500)], ...], msgspec.Meta(max_length=100)] = ()
     first: date | None = msgspec.field(default=None, name="from")
     last: date | None = msgspec.field(default=None, name="to")
 
@@ -124,6 +126,13 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
         report = msgspec.structs.replace(
             report, ending_schedules=ending[: sent.limit], ending_schedule_count=len(ending)
         )
+        outdated = await context.service.outdated_models.of(replace(scope, days=days), sent.limit, reach(request))
+        report = msgspec.structs.replace(
+            report,
+            outdated_models=outdated.models,
+            outdated_model_count=outdated.total,
+            notes=report.notes + outdated.notes,
+        )
     meta = views.meta(context)
     meta = msgspec.structs.replace(meta, outdated=report.index < meta.applied_index)
     return ProblemsAnswer(**msgspec.structs.asdict(report), meta=meta)
@@ -146,6 +155,8 @@ async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
         runs=sent.runs,
         events=sent.events,
     )
+    if sent.models:
+        return await service.outdated_models.dismiss(wanted, sent.models, caller(request).stating(sent.reason))
     return await service.dismissing.dismiss(wanted, caller(request).stating(sent.reason))
 
 

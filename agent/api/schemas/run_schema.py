@@ -82,11 +82,14 @@ class JobRunBody(RunBody, frozen=True):
     - `assets`: new content for assets of the job, in base64, by path.
     - `select`: of a dbt job with `MODELS`, the only models to build, with their tests. Each is the name of a model or
       its table. A `+` before it adds all its parents, and one after it all its children.
+    - `full_refresh`: build these models and their children from nothing; without `select`, all models. Snapshots and
+      models with `full_refresh: false` keep their rows. It needs the role `user`.
     """
 
     window: WindowBody | None = None
     assets: dict[str, bytes] = {}
     select: Annotated[list[Annotated[str, msgspec.Meta(max_length=500)]], msgspec.Meta(max_length=100)] = []
+    full_refresh: bool = False
 
 
 class FileRunBody(Request, frozen=True):

@@ -119,6 +119,7 @@ job.add_command(install)
     help="Build only this dbt model; + adds its parents or children. Can be repeated.",
     metavar="[+]MODEL[+]",
 )
+@click.option("--full-refresh", is_flag=True, help="Build the selected dbt models and their children from nothing.")
 @data_options
 @config_option
 @param_option
@@ -150,6 +151,7 @@ def run(
     at: str | None,
     request_id: str | None,
     select: tuple[str, ...],
+    full_refresh: bool,  # noqa: FBT001
     since: str | None,
     until: str | None,
     asset: tuple[str, ...],
@@ -184,7 +186,7 @@ def run(
         fail("--depth needs --upstream, --downstream or --pipeline", USAGE)
     if scope is not None and body.keys() & {"window", "assets"}:
         fail("--from, --to and --asset are for a run of a single job, not for a pipeline", USAGE)
-    body |= selection_of(select, is_alone=scope is None and file is None)
+    body |= selection_of(select, full_refresh=full_refresh, is_alone=scope is None and file is None)
     if check_dependencies and "window" in body:
         fail("--check-dependencies waits for ticks, and a run with --from and --to stands for none", USAGE)
     wait_for_dev(client)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
+from agent.cli.commands import outdated_models
 from agent.cli.commands.days import note_period, period_of_days, period_options
 from agent.cli.commands.job_choice import as_query, choice_options, take_choice
 from agent.cli.common import (
@@ -115,6 +116,7 @@ def _show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     ending = response.get("ending_schedules", [])
     projects = {one["project"] for one in entries} | {one["project"] for one in events}
     projects |= {one["project"] for one in ending}
+    lines += outdated_models.lines_of(response)
     for event in events:
         lines += ["", *_event(event, _Names(with_project=len(projects) > 1))]
     for one in ending:
@@ -157,6 +159,8 @@ def _summary(response: api.ProblemsAnswer) -> str:
     stale = f"; {count(response['stale_ticks'], 'stale tick')}" if response["stale_ticks"] else ""
     events = f"; {count(response['failed_event_count'], 'failed event')}" if response.get("failed_event_count") else ""
     events += f"; {count(ending, 'ending schedule')}" if (ending := response.get("ending_schedule_count")) else ""
+    if outdated := response.get("outdated_model_count"):
+        events += f"; {count(outdated, 'model')} out of date"
     if asking := response.get("asking_runs"):
         events += f"; {count(asking, 'run')} {formatting.ASKING}, see `prime approval list`"
     if not response["open_ticks"]:
@@ -337,6 +341,9 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
 @click.option("--stale", is_flag=True, help="Dismiss the ticks that are stale because of these ticks.")
 @click.option("--run", "runs", multiple=True, help="The failed run of an event. Repeatable.", metavar="RUN")
 @click.option("--events", is_flag=True, help="Dismiss the failed events of these jobs, in place of ticks.")
+@click.option(
+    "--model", "models", multiple=True, help="An out-of-date dbt model of JOB. Repeatable.", metavar="[+]MODEL[+]"
+)
 @click.option("--reason", default="", help="Why they need no repair. It is kept in the audit log.", metavar="TEXT")
 @click.option("--dry-run", is_flag=True, help="Only show the ticks.")
 @click.option("-p", "--project", help="Only jobs of this project. Default: from optimus.yaml; with --problem, all.")
@@ -356,10 +363,14 @@ def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project
     events = {key: value for key in ("runs", "events") if (value := options.pop(key))}  # older agents refuse the keys
     if not any((ids, jobs, period, options["namespace"], "runs" in events)):
         fail("expected --problem ID, --run RUN, jobs, --namespace or a period", USAGE)
+    if not options["models"]:
+        del options["models"]  # older agents refuse the key
     by_id = ids or ("runs" in events and not jobs)
     selection = {**({"problems": ids, "project": project} if by_id else _jobs(jobs, project)), **period, **events}
     response = client.post(("problems", "dismiss"), cast("api.DismissBody", options | selection), read_s=READ_S)
     show = _show_dismissed_events if events else _show_dismissed
+    if "models" in options:
+        show = outdated_models.show_dismissed
     formatting.output(response, lambda _: show(response, dry_run=options["dry_run"]))
 
 

@@ -91,13 +91,15 @@ def data_of(since: str | None, until: str | None, assets: tuple[str, ...]) -> di
     return body
 
 
-def selection_of(options: tuple[str, ...], *, is_alone: bool) -> dict[str, list[str]]:
-    """Return what --select adds to the body of a request. is_alone: the request is for one applied job."""
-    if options and not is_alone:
-        fail("--select is for a run of one applied job, without --file, --upstream and --downstream", USAGE)
+def selection_of(options: tuple[str, ...], *, full_refresh: bool, is_alone: bool) -> dict[str, object]:
+    """Return what --select and --full-refresh add to the body of a request. is_alone: it is for one applied job."""
+    if (options or full_refresh) and not is_alone:
+        option = "--select" if options else "--full-refresh"
+        fail(f"{option} is for a run of one applied job, without --file, --upstream and --downstream", USAGE)
     if not all(map(str.split, options)):
         fail("--select: expected the name of a model, got nothing", USAGE)
-    return {"select": [word for option in options for word in option.split()]} if options else {}
+    body = {"select": [word for option in options for word in option.split()], "full_refresh": full_refresh}
+    return {key: value for key, value in body.items() if value}  # older agents refuse the keys
 
 
 def submit_once(send: Callable[[str], Accepted], request_id: str | None, kind: str = "run") -> Accepted:

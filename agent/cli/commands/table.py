@@ -119,10 +119,25 @@ def _rows(one: Table | api.TableTickView | api.ModelBuildView) -> str | None:
     return None if one["rows"] is None else f"{one['rows']:,}"
 
 
+def _size(one: Table) -> str | None:
+    """Return the size of a dbt model's table. Of other tables, only the rows of the newest tick are known."""
+    if not one.get("kind"):  # older agents do not send it
+        return _rows(one)
+    return None if one["total_rows"] is None else f"{one['total_rows']:,}"
+
+
+def _written(one: Table) -> str | None:
+    """Return the rows of a model's last build, unless each build writes all."""
+    return None if one.get("kind") in (None, "table", "seed") else _rows(one)
+
+
 def _show_list(tables: Sequence[api.TableView], project: str | None) -> None:
     names = _Names(tables, project)
-    more: dict[str, list[str | None]] = {  # older agents send neither
+    more: dict[str, list[str | None]] = {  # older agents do not send them
         "MODEL": [one.get("result") for one in tables],
+        "KIND": [one.get("kind") for one in tables],
+        "WRITTEN": [_written(one) for one in tables],
+        "OUT OF DATE": [one.get("outdated") for one in tables],
         "COLUMNS": [", ".join(one.get("matched_columns", ())) or None for one in tables],
     }
     more = {title: cells for title, cells in more.items() if any(cells)}
@@ -132,7 +147,7 @@ def _show_list(tables: Sequence[api.TableView], project: str | None) -> None:
             names.jobs(one["writers"], NAMES_MAX),
             _state(one),
             _through(one),
-            _rows(one),
+            _size(one),
             names.jobs(one["readers"], NAMES_MAX),
             *(cells[place] for cells in more.values()),
         )
@@ -149,7 +164,7 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
         **({"description": " ".join(text.split())} if (text := found.get("description")) else {}),
         "state": _state(found),
         "complete through": _through(found),
-        "rows": _rows(found),
+        "rows": _size(found),
         "writers": names.jobs(found["writers"]),
         "readers": names.jobs(found["readers"]),
         "upstream": _neighbours(found["upstream"], found["above"], names),
@@ -160,6 +175,8 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
             "model": f"{model['id']} ({model['result']})",
             "failed tests": ", ".join(model["failed_tests"]) or None,
         }
+        more = {"kind": found.get("kind"), "written": _written(found), "out of date": found.get("outdated")}
+        facts |= {label: value for label, value in more.items() if value}
     for label, value in facts.items():
         click.echo(f"{label:<18}{formatting.cell(value)}")
     _show_parts(found, names)
@@ -184,7 +201,7 @@ def _show_parts(found: api.TableAnswer, names: _Names) -> None:
         _part(["TEST", "RESULT", "FAILURES"], tests)
         builds = model.get("builds", [])[:BUILDS_MAX]
         rows = [(one["finished_at"], one["result"], one["seconds"], _rows(one), one["run"]) for one in builds]
-        _part(["BUILD", "RESULT", "SECONDS", "ROWS", "RUN"], rows)
+        _part(["BUILD", "RESULT", "SECONDS", "WRITTEN", "RUN"], rows)
     if lineage is not None:
         shown = {one["name"]: f"{names.table(one['name'])} ({_state(one)})" for one in lineage["tables"]}
         edges = [(shown[one["from"]], shown[one["to"]], names.jobs([one["job"]])) for one in lineage["edges"]]

@@ -158,6 +158,7 @@ def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
             "renamed_to": None,
             "dependencies": [],
             "ticks_with_data": 0,
+            "outdated_models": [],
             "window": None,
             "unused_state": [],
         }
@@ -243,6 +244,7 @@ def _lines(
             for note in schedule["notes"]:  # an older agent sends none
                 yield f"    {completed(plain(note))}"
         yield from _texts(job["texts"])
+        yield from _outdated_models(job)
         yield from _past_ticks(job, revisions.get(f"{project}/{job['name']}"))
     for namespace, names in missing.items():
         for name in names:
@@ -267,6 +269,12 @@ def _lines(
     kind = "dependencies" if any(is_pattern(change["resource"]) for change in dependencies) else "inferred dependencies"
     inferred = f"; {kind}: {added} added, {len(dependencies) - added} removed" if dependencies else ""
     yield f"{count(len(jobs), 'job')}: {', '.join(counts)}{counted(settings)}{inferred}"
+
+
+def _outdated_models(job: api.PlannedJobView) -> Iterator[str]:
+    names = [model["id"].split(".", 2)[-1] for model in job.get("outdated_models", ())]  # older agents send none
+    if names:
+        yield plain(f"    incremental models that keep their old rows until a full refresh: {', '.join(names)}")
 
 
 def _shared_files(jobs: Sequence[api.PlannedJobView]) -> Iterator[str]:

@@ -17,10 +17,12 @@ from agent.jobspec.errors import Problem, Severity, SpecError
 from agent.jobspec.files.asset_parsers import NAME_CHARACTERS_MAX, RUN_VALUE, Read, Sources, sources_of
 from agent.jobspec.instances import plugin_key, task_path, tasks_of
 from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
+from agent.jobspec.needed_ticks import needed_ticks
 from agent.jobspec.render import for_each
 from agent.jobspec.render.compile import STEPS_MAX, Compiled, raw_config, render_instance, spec_file
 from agent.jobspec.render.declared_tables import Named, declared_tables, declares_tables
 from agent.jobspec.tables import dbt_models
+from agent.jobspec.tables.dbt_warnings import incremental_warnings
 from agent.jobspec.template import Budget
 from agent.jobspec.template.errors import ValueRefused
 from agent.jobspec.template_lookups import MASK, TaskOutputs
@@ -102,7 +104,10 @@ def job_resources(
 ) -> Resources:
     """Return the `lasting_resources` of the rendered task or steps, with `reads`, `writes` and dbt's models."""
     declared = [_lasting_declared(bundle, at)] if declares_tables(bundle.job) else []
-    declared += [_of_models(bundle, assets)] if listed_tasks(bundle) else []
+    if listed_tasks(bundle):
+        declared.append(_of_models(bundle, assets))
+    elif warnings := _about_incremental(bundle, dbt_models.Graph()):
+        declared.append(Resources(problems=warnings))
     return joined([*declared, *(lasting_resources(bundle, task, at, secrets, assets) for task in tasks)])
 
 
@@ -266,8 +271,23 @@ def _lasting_declared(bundle: Bundle, at: datetime) -> Resources:
 
 def listed_tasks(bundle: Bundle) -> dict[str, TaskSpec]:
     """Return the task or the steps that run dbt and whose config may ask for their models, by name."""
+    asking = dbt_models.asking_tasks(bundle.job)
+    return {name: task for name, task in _dbt_tasks(bundle).items() if name in asking}
+
+
+def _dbt_tasks(bundle: Bundle) -> dict[str, TaskSpec]:
     names = {"dbt", *(name for name, plugin in bundle.plugins.items() if plugin.origin == "dbt")}
-    return {name: task for name, task in dbt_models.asking_tasks(bundle.job).items() if task.name in names}
+    return {name: task for name, task in tasks_of(bundle.job).items() if task.name in names}
+
+
+def _about_incremental(bundle: Bundle, graph: dbt_models.Graph) -> tuple[Problem, ...]:
+    """Return the warnings about the incremental models of a job that runs dbt."""
+    tasks = _dbt_tasks(bundle)
+    if not tasks:
+        return ()
+    needs_all = not needed_ticks(bundle.job, bundle.preset).latest
+    found = incremental_warnings(bundle.job, tasks, graph, needs_all=needs_all)
+    return tuple(_warning(bundle, key, text) for key, text in found)
 
 
 def _of_models(bundle: Bundle, assets: Mapping[str, bytes]) -> Resources:
@@ -283,9 +303,8 @@ def _of_models(bundle: Bundle, assets: Mapping[str, bytes]) -> Resources:
         return Resources(problems=(Problem(spec_file(bundle.job), 1, 1, key, f"{LISTING}: {error}"),))
     names = sorted(graph.writes | graph.reads)
     written = graph.writes
-    return _of_names(
-        [Named(whole_name(name, bundle.project), is_short=True, is_written=name in written) for name in names]
-    )
+    named = [Named(whole_name(name, bundle.project), is_short=True, is_written=name in written) for name in names]
+    return replace(_of_names(named), problems=_about_incremental(bundle, graph))
 
 
 def _of_names(tables: Collection[Named]) -> Resources:

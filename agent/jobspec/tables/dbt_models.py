@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final
+from enum import StrEnum
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -15,6 +16,31 @@ from prime._dbt_contract import DESCRIPTIONS, LISTING, in_order
 ASSETS: Final = (LISTING, DESCRIPTIONS)
 KEY: Final = "MODELS"  # in the config of the task `dbt`
 MODELS_MAX: Final = 5000  # P12: of one job. The same limit holds for the other tables that they read
+MODE_KEY: Final = "INCREMENTAL"
+
+# Values of `Model.kind`
+INCREMENTAL: Final = "incremental"
+MICROBATCH: Final = "microbatch"
+SEED: Final = "seed"
+SNAPSHOT: Final = "snapshot"
+TABLE: Final = "table"
+VIEW: Final = "view"
+
+
+class Incremental(StrEnum):
+    """The config `INCREMENTAL`: what each build does unasked for incremental models."""
+
+    SHOW = "show"  # nothing
+    REPAIR = "repair"  # it adds the batches that microbatch models lack
+    REFRESH = "refresh"  # it also refreshes the models that are out of date
+
+
+class Batching(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The config of a microbatch model. begin_ms: 0 = it is not known before a run."""
+
+    size: Literal["hour", "day", "month", "year"] = "day"
+    lookback: int = 1
+    begin_ms: Annotated[int, msgspec.Meta(ge=0)] = 0
 
 
 class Model(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -28,6 +54,10 @@ class Model(msgspec.Struct, frozen=True, omit_defaults=True):
         instance, item: the task or step that builds it, and its value of `for_each` as JSON.
         after: the tables of the job's models whose data reaches it through nodes that the job does not select.
         checksum: changes with the node's own code and properties; "" = unknown.
+        kind: its `materialized`, or `microbatch`; "" = 0.24.0 or earlier has listed it.
+        full_refresh: its config of this name.
+        handles_late_rows: it has `meta: {prime_handles_late_rows: true}`.
+        code: of an incremental model: changes with its SQL and its ephemeral parents.
     """
 
     id: str
@@ -39,6 +69,21 @@ class Model(msgspec.Struct, frozen=True, omit_defaults=True):
     item: str = ""
     after: tuple[str, ...] = ()
     checksum: str = ""
+    kind: str = ""
+    full_refresh: bool | None = None
+    handles_late_rows: bool = False
+    code: str = ""
+    batching: Batching = Batching()
+
+    @property
+    def name(self) -> str:
+        """Its name in dbt: `orders`, or `orders.v2`."""
+        return self.id.split(".", 2)[-1]
+
+    @property
+    def is_incremental(self) -> bool:
+        """Whether a build keeps the rows of the one before. With `full_refresh: true`, none does."""
+        return self.kind in (INCREMENTAL, MICROBATCH) and not self.full_refresh
 
 
 class Node(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
@@ -100,6 +145,17 @@ class Graph(msgspec.Struct, frozen=True):
 def asking_tasks(job: JobSpec) -> dict[str, TaskSpec]:
     """Return the task or the steps whose config may ask for their models, by name."""
     return {name: task for name, task in tasks_of(job).items() if task.config.get(KEY, "false") != "false"}
+
+
+def mode_of(task: TaskSpec) -> Incremental:
+    """Return the config `INCREMENTAL`. Any other value is `show`, because a job may have a variable of this name."""
+    written = task.config.get(MODE_KEY)
+    return next((mode for mode in Incremental if mode == written), Incremental.SHOW)
+
+
+def mode_of_job(job: JobSpec) -> Incremental:
+    """Return the config `INCREMENTAL` of that task or step with models which does the most."""
+    return max(map(mode_of, asking_tasks(job).values()), key=list(Incremental).index, default=Incremental.SHOW)
 
 
 def assets_of(job: JobSpec, assets: Mapping[str, str]) -> dict[str, str]:

@@ -22,6 +22,7 @@ REVISIONS_MAX: Final = 20  # former revisions of one job; the work of an older o
 BUILDS_MAX: Final = 64  # successes of a build whose start is known (P12)
 ROOTS_MAX: Final = 20  # jobs because of which the ticks of one job are stale (P12)
 RESULTS_MAX: Final = 100_000  # that are not examined yet; older ones are dropped (P12)
+LEDGER_BYTES_MAX: Final = 512 * 1024  # of one job (P12)
 FOR_EVER: Final = 2**62  # a time after all times
 
 
@@ -206,6 +207,7 @@ class TickResult(FrozenRow, frozen=True):
         resumed: some of its work is from before an earlier end of this run, or before a change of an awaited tick.
         outdated_since: the date from which a revision has outdated the work of the run, or all earlier work.
         is_first: it is the first end of a scheduled run. None = the rules of 0.23.0 or earlier have queued it.
+        restated: with the tick NEVER: a dbt job has corrected models. It is the `index` of these corrections.
     """
 
     key: str
@@ -218,6 +220,7 @@ class TickResult(FrozenRow, frozen=True):
     resumed: bool = False
     outdated_since: str | None = None
     is_first: bool | None = None
+    restated: Count = 0
 
 
 class TickRecord(FrozenRow, frozen=True):
@@ -237,6 +240,7 @@ class TickRecord(FrozenRow, frozen=True):
         closed: ticks that were older than a success at the upgrade to level 20, until their state changes.
         refreshed_index: the log index at which the job's part of an automatic repair last ended.
         covered_index: the log index up to which that repair knew the changes of data, or at which it was cancelled.
+        ledger: of a dbt job: what its incremental models lack. Only `agent/lineage` reads these bytes.
     """
 
     states: Ranges = Ranges()
@@ -253,6 +257,7 @@ class TickRecord(FrozenRow, frozen=True):
     closed: Ranges = Ranges()
     refreshed_index: Count = 0
     covered_index: Count = 0
+    ledger: bytes = b""
 
     @property
     def at_limit(self) -> bool:

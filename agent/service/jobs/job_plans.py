@@ -33,6 +33,7 @@ from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context, JobFile
 from agent.service.file_changes import Comparison, changed_texts, values_of
+from agent.service.jobs.build_changes import ChangedModelView, outdated_by_apply
 from agent.service.jobs.catalog import JOBS_AT_A_TIME, Catalog, check_assets, check_name
 from agent.service.jobs.dependency_plans import (
     DependencyPlanView,
@@ -104,6 +105,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     - `dependencies`: those that its patterns would add or remove.
     - `ticks_with_data`: of a changed job with the same `revision`: the ticks that keep what its old code wrote.
     - `window`: null if its ticks keep their windows.
+    - `outdated_models`: the incremental dbt models that then need a full refresh.
     - `draft`: for the plan of dependencies. Its content is not specified.
     """
 
@@ -118,6 +120,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     dependencies: list[PlannedDependencyView] = []
     ticks_with_data: int = 0
     window: MovedWindowView | None = None
+    outdated_models: list[ChangedModelView] = []
     unused_state: list[UnusedStateView] = []
 
 
@@ -188,7 +191,8 @@ class JobPlans:
                 plan = PlannedJobView(blob.job.name, effect, changes, texts, next_tick, draft, dependencies=edges)
                 if effect is Effect.CHANGED:
                     kept = ticks_with_data(self._catalog.table, project, plan.name, terms_of(project, blob.job))
-                    plan = msgspec.structs.replace(plan, ticks_with_data=kept)
+                    models = await outdated_by_apply(self._catalog.table, project, blob.job, file.assets.get(LISTING))
+                    plan = msgspec.structs.replace(plan, ticks_with_data=kept, outdated_models=models)
                     await asyncio.sleep(0)  # a job can have thousands of ranges
                 if old is not None:
                     now_ms = self._context.now_ms()

@@ -78,6 +78,7 @@ class DismissalView(msgspec.Struct, frozen=True, kw_only=True):
     - `still_blocked`: missing ticks that the dismissed ones hold up. A dismissal meets no dependency.
     - `index`: the log index of the dismissal; in a dry run that of the list, for `seen`.
     - `runs`: the failed runs of events.
+    - `models`: the ids of the out-of-date dbt models.
     """
 
     dismissed: list[JobTicksView]
@@ -87,6 +88,7 @@ class DismissalView(msgspec.Struct, frozen=True, kw_only=True):
     still_blocked: int
     index: int
     runs: list[str] = []
+    models: list[str] = []
 
 
 class Dismissing:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from datetime import datetime
+from datetime import date, datetime
 
 import msgspec
 
 from agent.jobspec.data_windows import DataDays
+from agent.lineage.ledger_rows import OutdatedCause
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
@@ -171,6 +172,28 @@ class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     command: str
 
 
+class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
+    """An incremental dbt model that may differ from a full build.
+
+    - `first`, `last`: the days that it may lack; null = all.
+    - `refreshable`: false if prime must not refresh it, or an out-of-date model above it.
+    - `readers`: at most 100 jobs (`project/job`) that read it or a table below it, also through builds.
+    - `command`: the repair that refreshes it, or else the dismissal of the model that prime must not refresh.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    id: str
+    table: str
+    cause: OutdatedCause
+    first: date | None
+    last: date | None
+    refreshable: bool
+    readers: list[str]
+    command: str
+
+
 class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     """What is wrong.
 
@@ -184,6 +207,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
     - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
     - `asking_runs`: how many runs of the selected jobs are waiting for approval, on any day. That is no problem.
+    - `outdated_models`: of the `outdated_model_count` that the selected jobs build or read, at most 50 for each job.
     """
 
     open_ticks: int
@@ -201,6 +225,8 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     ending_schedules: list[EndingScheduleView] = []
     ending_schedule_count: int = 0
     asking_runs: int = 0
+    outdated_models: list[OutdatedModelView] = []
+    outdated_model_count: int = 0
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):

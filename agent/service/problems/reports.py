@@ -53,6 +53,7 @@ class Affected(NamedTuple):
     tables: list[str]
     models: list[v.ProblemModelView]
     ready_readers: list[str]
+    advice: Sequence[str] = ()
 
 
 AffectedBy = Callable[[OpenTickFinder, Reach, ByJob, Sequence[str]], Awaitable[Affected]]
@@ -142,6 +143,7 @@ class Reports:
         cause = _shown_cause(graph, group, newest_roots[0])
         affected = await self._affected(graph, outline)
         if group.kind != OpenKind.REPAIRING:
+            remedy.advice += affected.advice
             remedy.advice += _about_differing_errors(graph, newest_roots)
             remedy.advice += await self._about_ready_readers(graph, outline, affected.ready_readers)
 

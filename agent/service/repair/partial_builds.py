@@ -27,9 +27,10 @@ from agent.service.repair.job_edits import changed_assets, has_same_work
 from agent.service.repair.kept_work import ONLY_WAIT, tasks_in, with_later
 from agent.service.repair.new_input import has_new_input
 from agent.service.tables.listings import Listings
-from agent.service.tables.model_results import Outcome, Outcomes, Results
+from agent.service.tables.model_results import Outcome, Outcomes
 from agent.store.errors import BlobError
 from agent.store.history.listing import RunFilter
+from agent.util.dbt_report import Results
 from prime._dbt_contract import ABSENT, KEPT, RESULTS, SELECT
 
 RUNS_MAX: Final = 50  # P12: since the failed one

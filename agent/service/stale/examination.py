@@ -17,10 +17,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.jobspec.revisions import kept_through_ms
-from agent.lineage import job_links
+from agent.lineage import corrections, job_links
 from agent.lineage.builds import newest_tick
 from agent.lineage.changes import ignores_changes
 from agent.lineage.job_links import job_of
+from agent.lineage.ledger_rows import Correction
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import Ranges, Span, StaleEdit, TickRecord, TickResult, TickState
 from agent.runtable.table import Table
@@ -83,6 +84,8 @@ class Examination:
         try:
             if result.tick_ms == NEVER and result.outdated_since is not None:  # no run, but a new revision
                 await self.outdate(key, result.outdated_since, result.at_ms)
+            elif result.restated:
+                await self._examine_corrections(key, result)
             else:
                 await self._examine_run(key, result)
         except ValueError as error:  # such as a former time zone that this host does not know
@@ -128,6 +131,35 @@ class Examination:
             starts += [JobSpan(revised_key, *times) for times in outdated]
         await self._links.walk(starts, self._candidates.any_after, visit)
         return found
+
+    # -- corrected dbt models ----------------------------------------------------------------------------------------
+
+    async def _examine_corrections(self, key: str, result: TickResult) -> None:
+        """Make the ticks stale that have read the models which a dbt job has corrected, and their readers."""
+        known = [one for one in corrections.corrections_of(self._table, job_of(key)) if one.index >= result.restated]
+        own = [one for one in known if one.index == known[0].index]  # the ledger may have merged them into later ones
+        visit = partial(self._mark_candidates, roots=[key], skip_imported=False)
+        starts: list[JobSpan] = []
+        for correction in own:
+            for span in await self._readers_of(key, correction, result.at_ms):
+                starts += [JobSpan(span.key, *times) for times in await visit(span)]
+        await self._links.walk(starts, self._candidates.any_after, visit)
+
+    async def _readers_of(self, key: str, correction: Correction, until_ms: int) -> list[JobSpan]:
+        """Return the ticks that read the tables and days of a correction, directly or through builds."""
+        readers = {}
+        for below in job_links.downstreams(self._table, job_of(key)):
+            below_key = "/".join(below)
+            job = await self._links.job(below_key)
+            if job is not None and corrections.concerns(self._table, correction, below):
+                readers[below_key] = job
+                readers |= await self._links.readers_of_build(below_key)
+        spans = []
+        for reader_key, job in readers.items():
+            spans += [
+                JobSpan(reader_key, *one) for one in corrections.spans_of_days(job.own, correction.days, until_ms)
+            ]
+        return spans
 
     # -- the end of a run --------------------------------------------------------------------------------------------
 

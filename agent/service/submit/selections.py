@@ -1,50 +1,134 @@
-"""`--select`: a run that builds only some models of a dbt job (docs/design/dbt.md)."""
+"""`--select` and `--full-refresh`: a run for some models of a dbt job (docs/design/dbt.md)."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.render.resources import listed_tasks
 from agent.jobspec.tables import dbt_models
-from agent.service.context import Context, not_found
+from agent.lineage.ledger_rows import Backfill
+from agent.lineage.listing import Listing
+from agent.runtable import levels
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.grant_rows import Grant
+from agent.service.auth.caller import Caller
+from agent.service.context import Context, RunRequest, not_found
 from agent.util.table_names import whole_name
-from prime._dbt_contract import LISTING, SELECT
+from agent.util.text import listed
+from prime._dbt_contract import DAYS, LISTING, REFRESH, SELECT
+
+CONFIG_BYTES_MAX: Final = 120_000  # Linux starts no program with a variable beyond 128 KiB
+_NAMED_MAX: Final = 100
+_PROGRAMS: Final = {  # the file of the plugin that reads a config, and the feature
+    SELECT: ("programs/dbt/models.py", "--select"),
+    REFRESH: ("programs/dbt/incremental.py", "--full-refresh"),
+    DAYS: ("programs/dbt/incremental.py", "the config INCREMENTAL"),
+}
 
 
-async def selection_config(context: Context, project: str, blob: JobBlob, select: Sequence[str]) -> dict[str, str]:
-    """Return the config with which a run builds some `[+]NAME[+]`. It has only ids of the job's listing.
+class Selection(NamedTuple):
+    """What `--select` and `--full-refresh` add to a run. The config has only ids of the job's listing."""
 
-    Raises Refusal("no_models", "unknown_model"), BlobError.
-    """
-    if not select:
-        return {}
+    config: dict[str, str]
+    notes: tuple[str, ...] = ()
+
+
+async def selection_of(context: Context, project: str, blob: JobBlob, request: RunRequest) -> Selection:
+    """Return the selection of a request. Raises Refusal("no_models", "unknown_model", "too_large"), BlobError."""
+    if not (request.select or request.full_refresh):
+        return Selection({})
     if not (assets := dbt_models.assets_of(blob.job, blob.assets)):
-        text = f'the job {blob.job.name} has no models to select; that needs the task dbt with MODELS: "true"'
+        verb = "select" if request.select else "refresh"
+        text = f'the job {blob.job.name} has no models to {verb}; that needs the task dbt with MODELS: "true"'
         raise Refusal("no_models", text, 422)
-    chosen = await asyncio.to_thread(_resolved, project, await context.load(assets[LISTING]), select)
-    return {SELECT: json.dumps(chosen).replace("{", "\\u007b")}  # a config is a template
+    graph = await asyncio.to_thread(dbt_models.decode, await context.load(assets[LISTING]))
+    if request.full_refresh:
+        return await asyncio.to_thread(_with_refresh, project, graph, request.select)
+    return Selection({SELECT: _as_config(await asyncio.to_thread(_resolved, project, graph, request.select))})
+
+
+def _with_refresh(project: str, graph: dbt_models.Graph, select: Sequence[str]) -> Selection:
+    """Return the selection that refreshes some models with their children; without names, all."""
+    if not all(model.kind for model in graph.models):
+        raise Refusal("no_models", "an earlier release has listed the job's models; apply the job again", 422)
+    listing = Listing(project, graph)
+    flow = listing.flow
+    with_children = [f"{entry.removesuffix('+')}+" for entry in select]
+    chosen = chosen_tables(listing, with_children) if select else set(listing.of)
+    always_rebuilt = (dbt_models.VIEW, dbt_models.TABLE)
+    keeping = {table: models[0] for table, models in listing.of.items() if models[0].kind not in always_rebuilt}
+    chosen |= flow.below(filter(flow.may_refresh, chosen & keeping.keys()))
+
+    refreshed = [model for table, model in keeping.items() if table in chosen and flow.may_refresh(table)]
+    kept = [model.name for table, model in keeping.items() if table in chosen and not flow.may_refresh(table)]
+    config = refresh_config(model.id for model in refreshed)
+    if select:
+        config[SELECT] = _as_config(_resolved(project, graph, with_children))
+    notes = [f"full refresh of {listed([model.name for model in refreshed], _NAMED_MAX) or 'no model'}"]
+    if kept:
+        notes.append(f"models that prime never refreshes, and that keep their rows: {listed(kept, _NAMED_MAX)}")
+    return Selection(config, tuple(notes))
+
+
+def chosen_tables(listing: Listing, select: Sequence[str]) -> set[str]:
+    """Return the tables of some `[+]NAME[+]`. A `+` ends at snapshots. Raises Refusal("unknown_model")."""
+    found: set[str] = set()
+    for choice in _resolved(listing.project, listing.graph, select):
+        own = {listing.table(model.table) for model in listing.graph.models if model.id == choice.strip("+")}
+        found |= listing.flow.above(own) if choice.startswith("+") else own
+        found |= listing.flow.below(own) if choice.endswith("+") else own
+    return found
+
+
+def refresh_config(ids: Iterable[str]) -> dict[str, str]:
+    """Return the config with which a run may refresh some models. Raises Refusal("too_large")."""
+    text = _as_config(sorted(set(ids)))
+    if len(text) > CONFIG_BYTES_MAX:
+        cure = "refresh them in parts, with `prime job run JOB --select MODEL --full-refresh`"
+        raise Refusal("too_large", f"the ids of the models to refresh exceed {CONFIG_BYTES_MAX} bytes; {cure}", 413)
+    return {REFRESH: text}
+
+
+def days_config(backfill: Backfill) -> dict[str, str]:
+    """Return the config with which a run builds the days of a backfill in microbatch models."""
+    return {DAYS: msgspec.json.encode(backfill).decode()}
+
+
+def _as_config(ids: Sequence[str]) -> str:
+    return json.dumps(ids).replace("{", "\\u007b")  # a config is a template
+
+
+def check_refresh(context: Context, caller: Caller, project: str, namespace: str) -> None:
+    """Raise Refusal("not_allowed", "feature_level") unless a caller can have a refresh, which may destroy history."""
+    if not caller.rights.allows(Role.USER, project, namespace):
+        raise caller.rights.refusal(f"the grant {Grant(Role.USER, project, namespace)} for a full refresh")
+    context.replica.refuse_newer(levels.LEDGER, "--full-refresh")
 
 
 def refuse_old_plugins(bundle: Bundle) -> None:
-    """Raise Refusal("no_models") if a run has a selection, and a copy of the plugin would build all models."""
-    if SELECT not in bundle.overrides:
-        return
-    for task in listed_tasks(bundle).values():
-        if "programs/dbt/models.py" not in (bundle.plugins[task.name].programs or ()):
-            raise Refusal("no_models", f"the project's plugin {task.name} is older than --select; copy it again", 422)
+    """Raise Refusal("no_models") if a copy of the plugin would ignore what a run is asked to do."""
+    for key in filter(bundle.overrides.__contains__, _PROGRAMS):
+        program, feature = _PROGRAMS[key]
+        for task in listed_tasks(bundle).values():
+            if program not in (bundle.plugins[task.name].programs or ()):
+                text = f"the project's plugin {task.name} is older than {feature}; copy it again"
+                raise Refusal("no_models", text, 422)
 
 
-def _resolved(project: str, asset: bytes, select: Sequence[str]) -> list[str]:
+def _resolved(project: str, graph: dbt_models.Graph, select: Sequence[str]) -> list[str]:
     ids = defaultdict[str, set[str]](set)
     names = set[str]()
-    for model in dbt_models.decode(asset).models:
-        name = model.id.split(".", 2)[-1]  # `orders`, or `orders.v2`
+    for model in graph.models:
+        name = model.name
         names |= {name, model.table}
         for known in (model.id, name, name.partition(".")[0], model.table, whole_name(model.table, project)):
             ids[known.lower()].add(model.id)

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from agent.jobspec.tables.dbt_models import SNAPSHOT, Model
 from agent.lineage.job_links import downstreams, may_be_build, written_by
+from agent.lineage.listing import identity
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problem_views import ProblemModelView
 from agent.service.problems.reports import Affected
 from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.tables.failed_models import urgency
-from agent.service.tables.index import identity
 from agent.service.tables.look import Look, Shared
 from agent.service.tables.progress import LACKING, TableState, without
 from agent.util.pacing import in_slices
@@ -27,8 +29,12 @@ async def affected_by(
     """Return what the root ticks of a problem affect. All jobs are `project/job`, and the caller may read them."""
     models = dict[str, ProblemModelView]()
     spared = dict[str, set[str]]()
+    advice: list[str] = []
     for key, listing in (await shared.listings.of_jobs(roots)).items():
         damage = await shared.failed.of_ticks(finder, roots[key])
+        if damage and not advice:
+            for advised, error in damage[max(damage)].advice:
+                advice += _about_refresh(key, advised, error)
         is_spared = dict[tuple[int, ...], bool]()
         async for table in in_slices(listing.of):
             if (ticks := tuple(tick_ms for tick_ms, one in damage.items() if table in one.spared)) not in is_spared:
@@ -46,7 +52,18 @@ async def affected_by(
             tables[name] = None
     tables |= dict.fromkeys(await _built_from(shared, finder, reach, [*roots, *blocked]))
     ready = await _ready(Look(shared, await shared.index(), finder, UNLIMITED), spared, blocked) if spared else []
-    return Affected([*{one.table: None for one in first if one.table in tables} | tables], first[:MODELS_MAX], ready)
+    failed_first = {one.table: None for one in first if one.table in tables} | tables
+    return Affected(list(failed_first), first[:MODELS_MAX], ready, advice)
+
+
+def _about_refresh(key: str, model: Model, error: str) -> list[str]:
+    """Return the whole error in which dbt advises a refresh of a model, and the command for that."""
+    project, job = job_of(key)
+    command = shlex.join(["prime", "job", "run", job, "-p", project, "--select", f"{model.name}+", "--full-refresh"])
+    cure = f"`{command} --wait` builds it from nothing; then repair the tick"
+    if model.full_refresh is False or model.kind == SNAPSHOT:
+        cure = f"prime never refreshes {model.name}; change its table in the database, and then repair the tick"
+    return [f"dbt about {model.name}: {error}", cure]
 
 
 async def _built_from(shared: Shared, finder: OpenTickFinder, reach: Reach, keys: Sequence[str]) -> list[str]:

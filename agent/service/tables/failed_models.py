@@ -11,6 +11,7 @@ from agent.errors import Refusal
 from agent.jobspec.reads import reads
 from agent.jobspec.tables.dbt_models import Model, Node
 from agent.lineage.builds import changed_inputs
+from agent.lineage.listing import Listing
 from agent.runtable.rows.model import SIDE_KINDS, Instance, InstanceState, Reason, Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import gates
@@ -21,7 +22,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problem_views import ProblemModelView
 from agent.service.problems.tick_ranges import Ticks, job_of
-from agent.service.tables.listings import Listing, Listings
+from agent.service.tables.listings import Listings
 from agent.service.tables.model_history import model_result
 from agent.service.tables.model_results import Outcome, Outcomes
 from agent.service.tables.row_counts import TickRuns
@@ -34,15 +35,20 @@ from prime._dbt_contract import ABSENT, DONE, ERROR, FAILED, PASSED
 log = logging.getLogger(__name__)
 
 TICKS_MAX: Final = 30  # P12: the newest missing ticks of a job whose runs are read. Older ones count for all models
+ADVICE_MAX: Final = 2000  # characters
 TABLES_MAX: Final = 500_000  # in memory
 _Builders = Mapping[tuple[str, str], Outcome | str]  # by task or step and item: its results, or one letter for all
 
 
 class Damage(NamedTuple):
-    """What a run has left. spared: the tables that it has built and tested. models: the others, failed ones first."""
+    """What a run has left. spared: the tables that it has built and tested. models: the others, failed ones first.
+
+    advice: the models for which dbt advises a refresh, each with its whole error.
+    """
 
     spared: frozenset[str] = frozenset()
     models: Sequence[ProblemModelView] = ()
+    advice: Sequence[tuple[Model, str]] = ()
 
 
 class FailedModels:
@@ -64,7 +70,7 @@ class FailedModels:
         for (key, tick_ms), run in sorted(runs.items(), reverse=True):
             damage = await self.of_run(run)
             is_valid = bool(damage.spared) and await self._is_current(key, run)
-            found[tick_ms] = damage if is_valid else Damage(models=damage.models)
+            found[tick_ms] = damage if is_valid else damage._replace(spared=frozenset())
         return found
 
     async def _is_current(self, key: str, run: Run) -> bool:
@@ -100,7 +106,7 @@ class FailedModels:
             return Damage()
         damage = await paced(_damage(listing, builders))
         if not damage.models or any(map(_counts_for_all, work, outcomes)):
-            damage = Damage(models=damage.models)
+            damage = damage._replace(spared=frozenset())
         return self._known.put(key, damage, 1 + len(listing.of))
 
     async def _outcome(self, run: Run, instance: Instance) -> Outcome | str:
@@ -133,7 +139,10 @@ def _damage(listing: Listing, builders: _Builders) -> Steps[Damage]:
             name = whole_name(own[0].table, listing.project)
             models.append(ProblemModelView(id=own[0].id, table=name, result=result, failed_tests=failed))
         yield
-    return Damage(frozenset(spared), sorted(models, key=urgency))
+    outcomes = (one for one in builders.values() if isinstance(one, Outcome))
+    errors = {node: text for outcome in outcomes for node, text in outcome.advice.items()}
+    advice = [(model, errors[model.id][:ADVICE_MAX]) for model in listing.graph.models if model.id in errors]
+    return Damage(frozenset(spared), sorted(models, key=urgency), advice[:1])
 
 
 def urgency(model: ProblemModelView) -> tuple[bool, bool, bool]:

@@ -6,7 +6,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from agent.lineage.job_links import written_by
-from agent.runtable.indexes.writers import Writers, loosest
+from agent.lineage.listing import identity
+from agent.runtable.indexes.writers import Writers
 from agent.runtable.rows.catalog_rows import JobResources, TableRead
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
@@ -109,8 +110,3 @@ def build_index(table: Table) -> Steps[TableIndex]:
 def _reads(row: JobResources) -> tuple[TableRead, ...]:
     """Return what a job reads. The rows of old releases have only `sources`."""
     return row.reads or tuple(map(TableRead, row.sources))
-
-
-def identity(name: str) -> str:
-    """Return what all spellings of a table have in common."""
-    return loosest(name) if name.startswith(SQL) else name

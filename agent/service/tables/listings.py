@@ -5,26 +5,20 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
-from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
-from functools import reduce
-from graphlib import CycleError, TopologicalSorter
-from operator import or_
 from typing import Final, NamedTuple
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.tables import dbt_models
-from agent.jobspec.tables.dbt_models import Description, Graph, Model, Node
+from agent.jobspec.tables.dbt_models import Description
+from agent.lineage.listing import Listing
 from agent.runtable.rows.model import Run
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.problems.tick_ranges import job_of
-from agent.service.tables.index import identity
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 from agent.util.recent import Recent
-from agent.util.table_names import whole_name
 from prime._dbt_contract import DESCRIPTIONS, LISTING
 
 log = logging.getLogger(__name__)
@@ -32,56 +26,6 @@ log = logging.getLogger(__name__)
 BYTES_MAX: Final = 32 * 1024 * 1024  # P12: of the assets of one kind whose content is in memory
 PLACES_MAX: Final = 1_500_000  # the last 50 runs of the largest job can each have another listing
 NAMES_MAX: Final = 100_000  # jobs and bundles whose assets are known
-
-
-class Listing:
-    """The dbt models of a job. Tables are known by their `identity`.
-
-    Attributes:
-        of: the models that build each table, one for each step or item that selects it.
-        tests: the tests of each table.
-        above, below: the tables directly above each of its models, and its models directly below each table.
-        bits: one for each table that its models read and do not build.
-        sources: the bits of those above each model, at any distance.
-    """
-
-    def __init__(self, project: str, graph: Graph) -> None:
-        self.project = project
-        self.graph = graph
-        self.of: dict[str, list[Model]] = {}
-        self.above: dict[str, list[str]] = {}
-        self.below: dict[str, list[str]] = {}
-        for model in graph.models:
-            table, *reads = map(self.table, (model.table, *model.reads))
-            self.of.setdefault(table, []).append(model)
-            self.above.setdefault(table, []).extend(reads)
-            for read in reads:
-                self.below.setdefault(read, []).append(table)
-        tests = defaultdict[str, list[Node]](list)
-        for test in graph.all_tests:
-            for read in test.reads:
-                tests[read].append(test)
-        self.tests = {self.table(name): found for name, found in tests.items()}
-        self.bits = {table: 1 << place for place, table in enumerate(self.below.keys() - self.of.keys())}
-        self.sources = self._sources()
-
-    def _sources(self) -> dict[str, int]:
-        above = {
-            table: {*self.above[table], *(self.table(each) for one in own for each in one.after)} - {table}
-            for table, own in self.of.items()
-        }
-        found = dict(self.bits)
-        with suppress(CycleError):  # a source can be a later model's table. Then all sources count for all models
-            for table in TopologicalSorter(above).static_order():
-                found[table] = reduce(or_, (found[one] for one in above.get(table, ())), found.get(table, 0))
-        return found
-
-    def table(self, name: str) -> str:
-        """Return the identity of a table of the graph."""
-        return identity(whole_name(name, self.project))
-
-
-NO_MODELS: Final = Listing("", Graph())
 
 
 class Places(NamedTuple):
@@ -117,6 +61,11 @@ class Listings:
             except BlobError as error:
                 log.warning("the content of a job is missing", extra={"job": key, "error": str(error)})
         return found
+
+    async def of_job(self, key: str) -> Listing | None:
+        """Return the listing of an applied job, None if it has none. Raises BlobError."""
+        assets = (await self._assets_of([key])).get(key)
+        return None if assets is None else await self._listing(job_of(key)[0], assets[LISTING])
 
     async def descriptions(self, key: str) -> Mapping[str, Description]:
         """Return what the project of a job says about its models and sources, by the tables of the graph."""

@@ -9,6 +9,9 @@ from typing import Final
 from weakref import ref
 
 from agent.lineage import job_links
+from agent.lineage.ledger_rows import OutdatedCause
+from agent.lineage.listing import NO_MODELS, Listing
+from agent.lineage.standing import Standing
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach, namespace_of
 from agent.service.context import Context
@@ -18,7 +21,8 @@ from agent.service.problems.tick_ranges import job_of
 from agent.service.queries import Queries
 from agent.service.tables.failed_models import Damage, FailedModels
 from agent.service.tables.index import Entry, TableIndex, build_index
-from agent.service.tables.listings import NO_MODELS, Listing, Listings
+from agent.service.tables.ledgers import Ledgers
+from agent.service.tables.listings import Listings
 from agent.service.tables.model_history import RUNS, History, StoredReports
 from agent.service.tables.model_results import Outcomes
 from agent.service.tables.progress import (
@@ -48,6 +52,7 @@ class Shared:
         self.ends = DataEnds(catalog)
         self.runs = TickRuns(context, catalog)
         self.listings = Listings(context, catalog)
+        self.ledgers = Ledgers(context, catalog, self.listings)
         self.outcomes = Outcomes(context, self.listings)
         self.reports = StoredReports(context)
         self.failed = FailedModels(catalog, self.listings, self.outcomes, self.runs)
@@ -67,9 +72,16 @@ class Shared:
 
 
 class Look:
-    """The view of one request. Jobs are `project/job`."""
+    """The view of one request. Jobs are `project/job`.
 
-    def __init__(self, shared: Shared, index: TableIndex, finder: OpenTickFinder, reach: Reach) -> None:
+    with_ledgers: out-of-date dbt models make tables stale. Metrics and the problems of ticks leave them out.
+    """
+
+    def __init__(
+        self, shared: Shared, index: TableIndex, finder: OpenTickFinder, reach: Reach, *, with_ledgers: bool = False
+    ) -> None:
+        self._with_ledgers = with_ledgers
+        self._standings: dict[str, Standing] = {}
         self.shared = shared
         self.index = index
         self.finder = finder
@@ -100,8 +112,22 @@ class Look:
         async for key in in_slices(one for one in _upstream_first(above) if one in above):
             ticks = self.finder.open_ticks(*job_of(key)) if listings[key].of else ()
             self._damage[key] = await self.shared.failed.of_ticks(self.finder, ticks) if ticks else {}
+            if self._with_ledgers and listings[key].has_incremental:
+                await self._read_ledger(key)
             if above[key]:
                 self._sources[key] = await self._sources_of(key, listings[key], {*above[key]})
+
+    async def _read_ledger(self, key: str) -> None:
+        standing = await self.shared.ledgers.of_job(job_of(key))
+        if standing is not None and standing.outdated:
+            self._standings[key] = standing
+
+    def outdated(self, entry: Entry) -> OutdatedCause | None:
+        """Return why the dbt model of a table is out of date, None if it is not. Call `read` first."""
+        for key in filter(self._standings.__contains__, entry.writers):
+            if (outdated := self._standings[key].outdated.get(entry.identity)) is not None:
+                return outdated.cause
+        return None
 
     def _above(self, key: str) -> list[str]:
         """Return the upstream jobs of a build, whose missing days its tables lack too. Other jobs wait for theirs."""
@@ -145,6 +171,9 @@ class Look:
         spared = () if entry is None else self.spared(key, entry)
         if (key, spared) not in self._progress:
             self._progress[key, spared] = progress_of(self.finder, key, spared)
+        standing = self._standings.get(key)
+        if standing is not None and (entry is None or entry.identity in standing.affected):
+            return worst(self._progress[key, spared], Progress(TableState.STALE))
         return self._progress[key, spared]
 
     def progress(self, entry: Entry) -> dict[str, Progress]:

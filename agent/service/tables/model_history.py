@@ -9,11 +9,11 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from agent.errors import Refusal
-from agent.jobspec.tables.dbt_models import Model, Node
+from agent.jobspec.tables.dbt_models import SEED, TABLE, Model, Node
+from agent.lineage.listing import Listing
 from agent.runtable.rows.model import Run
 from agent.service.context import Context
 from agent.service.tables import views as v
-from agent.service.tables.listings import Listing
 from agent.service.tables.model_results import Outcome, Outcomes
 from agent.store.errors import BlobError, ValueGone
 from agent.util import dbt_report
@@ -123,6 +123,21 @@ class History:
         last = max(built, key=lambda one: one[1].at_ms if one[1] else 0)[0].instance
         rows = [ended.outcome.numbers(one)[1] if ended else None for one, ended in built if one.instance == last]
         return None if None in rows else sum(filter(None, rows))
+
+    def kind(self, table: str) -> str | None:
+        """Return how the model of a table is materialized; None if 0.24.0 or earlier has listed it."""
+        return self._listing.of[table][0].kind or None
+
+    async def total_rows(self, table: str) -> int | None:
+        """Return the size of a table after its last build, if that has counted it or has written all its rows."""
+        builds = [(one, await self._newest(one, DONE.__contains__)) for one in self._listing.of[table]]
+        model, ended = max(builds, key=lambda build: build[1].at_ms if build[1] else 0)
+        if ended is None:
+            return None
+        if model.kind in (TABLE, SEED):
+            _seconds, rows = ended.outcome.numbers(model)
+            return rows
+        return ended.outcome.results.total_rows.get(ended.outcome.places.of[model.id])
 
     async def columns(self, table: str) -> tuple[Column, ...]:
         """Return the actual columns of a table after its last build; none without `TABLE_STATS`."""

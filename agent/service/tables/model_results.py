@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -14,7 +14,7 @@ from agent.runtable.rows.model import Run
 from agent.service.context import Context
 from agent.service.tables.listings import Listings, Places
 from agent.store.errors import BlobError
-from agent.util.dbt_report import Place
+from agent.util.dbt_report import Place, Results
 from agent.util.pacing import in_slices
 from agent.util.recent import Recent
 from prime._dbt_contract import ABSENT, ERROR, FAILED, KEPT, PASSED, SKIPPED, WARNED
@@ -25,27 +25,6 @@ NODES_MAX: Final = 2_000_000  # P12: in the results that are in memory
 UNKNOWN: Final = "?"  # a letter for outputs without `results`
 _OF_STATUS: Final = {"warn": WARNED, "fail": FAILED, "skipped": SKIPPED}
 _OF_STATUS.update(dict.fromkeys(("success", "pass", "no-op", "reused"), PASSED))
-
-
-class Results(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The output `results`, by the positions of the nodes in the listing of the run.
-
-    Attributes:
-        states: a letter for each node.
-        seconds, rows: of the models, which come first.
-        failures: the rows that a test has found.
-        other_failure: something beside the listed nodes has failed, such as a hook of dbt.
-        resumable: a later attempt can rely on the nodes that are done.
-        host: the digest of the only host that has the database.
-    """
-
-    states: str
-    seconds: tuple[float | None, ...] = ()
-    rows: tuple[int | None, ...] = ()
-    failures: dict[int, int] = {}
-    other_failure: bool = False
-    resumable: bool = False
-    host: str = ""
 
 
 class Outputs(msgspec.Struct, frozen=True):
@@ -59,15 +38,17 @@ class Outputs(msgspec.Struct, frozen=True):
     details: list[tuple[str, str, float | None, str]] = []
     results: Results | None = None
     compiled: Place | None = None
+    advice: dict[str, str] = {}
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The results of an attempt, by node. report: where its compiled SQL is."""
+    """The results of an attempt, by node. report: where its compiled SQL is. advice: errors that ask for a refresh."""
 
     results: Results
     places: Places
     report: Place | None
+    advice: Mapping[str, str]
 
     def state(self, node: Node | Model) -> str:
         """Return the letter of a node. A model is absent if it had another table then."""
@@ -85,13 +66,16 @@ class Outcome:
         return next(iter(self.results.seconds[own]), None), next(iter(self.results.rows[own]), None)
 
 
+_Read = tuple[Results, Place | None, Mapping[str, str]]  # an outcome without its places
+
+
 class Outcomes:
     """The reader of outputs."""
 
     def __init__(self, context: Context, listings: Listings) -> None:
         self._context = context
         self._listings = listings
-        self._known = Recent[tuple[str, str], tuple[Results, Place | None]](NODES_MAX)  # by bundle and outputs
+        self._known = Recent[tuple[str, str], _Read](NODES_MAX)  # by bundle and outputs
 
     async def of(self, run: Run, outputs: str | None) -> Outcome | None:
         """Return what a blob of outputs of a run says. None if it is missing, or dbt has not written it."""
@@ -104,14 +88,15 @@ class Outcomes:
         except (BlobError, ValueError) as error:  # retention is deleting the run
             log.debug("the outputs of a run are not available", extra={"run": run.id, "error": str(error)})
             return None
-        return Outcome(found[0], places, found[1]) if len(found[0].states) == len(places.of) else None
+        results, report, advice = found
+        return Outcome(results, places, report, advice) if len(results.states) == len(places.of) else None
 
-    async def _read(self, run: Run, digest: str) -> tuple[Results, Place | None]:
+    async def _read(self, run: Run, digest: str) -> _Read:
         outputs = msgspec.json.decode(await self._context.load(digest), type=Outputs)
         if outputs.results is not None:
-            return outputs.results, outputs.compiled
+            return outputs.results, outputs.compiled, outputs.advice
         letters = [one async for one in in_slices(inferred((await self._listings.of_run(run)).graph, outputs))]
-        return Results("".join(letters), other_failure=True), outputs.compiled
+        return Results("".join(letters), other_failure=True), outputs.compiled, outputs.advice
 
 
 def inferred(graph: Graph, outputs: Outputs) -> Iterator[str]:

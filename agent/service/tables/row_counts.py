@@ -12,13 +12,14 @@ import msgspec
 
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.task_outputs import decode_outputs
+from agent.lineage.listing import identity
 from agent.runtable.rows.model import InstanceKind, InstanceState, Run, RunState
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.problems.tick_ranges import job_of
-from agent.service.tables.index import Entry, identity
+from agent.service.tables.index import Entry
 from agent.store.errors import BlobError
 from agent.store.run_records import run_of
 from agent.util.pacing import in_slices

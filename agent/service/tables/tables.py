@@ -169,7 +169,8 @@ class Tables:
         return {name: max(0, now_ms - end_ms) / 1000 for name, end_ms in ends_ms.items()}, left_out
 
     async def _look(self, reach: Reach) -> Look:
-        return Look(self._shared, await self._shared.index(), await self._problems.finder(all_needs=False), reach)
+        index = await self._shared.index()
+        return Look(self._shared, index, await self._problems.finder(all_needs=False), reach, with_ledgers=True)
 
     async def _written(self, look: Look, entries: Iterable[Entry]) -> dict[str, Written]:
         """Return what the newest successful tick has reported, of each of the caller's writers of some tables."""
@@ -208,6 +209,9 @@ class Tables:
                 rows=sum(filter(None, counts)) if counts and None not in counts else None,
                 result=await builder[1].result(entry.identity) if builder else None,
                 matched_columns=entries[entry],
+                kind=builder[1].kind(entry.identity) if builder else None,
+                outdated=look.outdated(entry) if builder else None,
+                total_rows=await builder[1].total_rows(entry.identity) if builder else None,
             )
             views.append(view)
         return views

@@ -7,6 +7,7 @@ from datetime import date, datetime
 import msgspec
 
 from agent.jobspec.data_windows import DataDays
+from agent.lineage.ledger_rows import OutdatedCause
 from agent.service.tables.progress import TableState
 
 
@@ -27,6 +28,10 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
       last build. Null if a writer belongs to another team, or if its run is deleted.
     - `result`: that of its dbt model, as in `ModelView`. Null for other tables, and for those of other teams.
     - `matched_columns`: at most 5 columns by which a search has found it.
+    - `kind`: how its dbt model is materialized, such as `view`, `table`, `incremental`, `microbatch`, `snapshot` or
+      `seed`. Null like `result`.
+    - `outdated`: why that model is out of date, or null. The state of such a table is `stale`, as is that of all below.
+    - `total_rows`: the size of that model's table after its last build. Null if it was not counted.
     """
 
     name: str
@@ -40,6 +45,9 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
     complete_data: DataDays | None = None
     result: str | None = None
     matched_columns: list[str] = []
+    kind: str | None = None
+    outdated: OutdatedCause | None = None
+    total_rows: int | None = None
 
 
 class TableTickView(msgspec.Struct, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import json
 import os
+import subprocess
 import sys
 import tempfile
 import time
@@ -20,10 +21,11 @@ from tests.bench.values.__main__ import used_s
 from tests.e2e.value_jobs import Project
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE, DBT_DUCKDB
-from tests.releases.installations import Installation, copy_current, unpack_earlier
+from tests.releases.installations import EARLIER, PYTHON, ROOT, Installation, copy_current, unpack_earlier
 
 PAGES_LIMIT: Final = 10
 RUN_LIMIT: Final = 1.1
+NIGHTS_LIMIT: Final = 1.3
 REQUESTS: Final = 10
 PAGES: Final = {
     "the list of tables": "tables",
@@ -80,6 +82,19 @@ def runs_s(root: Path, models: int, runs: int) -> Iterator[tuple[str, float, flo
             yield label, was_s, now_s
 
 
+def nights_s(root: Path) -> Iterable[tuple[str, float, float]]:
+    """Return the figures of `nights.py`, on the previous release and on this one."""
+    root.mkdir()
+    helpers = subprocess.check_output(["git", "-C", ROOT, "archive", EARLIER, "tests"])
+    subprocess.run(["tar", "-x", "-C", unpack_earlier(root)], input=helpers, check=True)
+    command = [*PYTHON, str(Path(__file__).with_name("nights.py"))]
+    was_s, now_s = (
+        json.loads(subprocess.check_output(command, cwd=folder, env=os.environ | Installation(folder).environment))
+        for folder in (root, ROOT)
+    )
+    return zip(("a build of 5,000 models, in the agent", "the problems after it"), was_s, now_s, strict=True)
+
+
 def shown(titles: str, rows: Iterable[tuple[str, float, float]]) -> float:
     """Print a table, and return its largest ratio."""
     rows = [*rows]
@@ -92,14 +107,15 @@ def shown(titles: str, rows: Iterable[tuple[str, float, float]]) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--models", type=int, default=100, help="of the real project")
-    parser.add_argument("--runs", type=int, default=2, help="of each kind; 0 = only the pages")
+    parser.add_argument("--runs", type=int, default=2, help="of each kind; 0 = no real dbt")
     wanted = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="prime-bench-") as name:
         few, many = (asyncio.run(pages_s(Path(name, str(models)), models)) for models in (500, 5000))
         pages = shown("500 models | 5,000 models", zip(PAGES, few, many, strict=True))
+        nights = shown("previous release | this one", nights_s(Path(name, "nights")))
         runs = wanted.runs and shown("previous release | this one", runs_s(Path(name), wanted.models, wanted.runs))
-    print(f"\nthe limits are ratios of {PAGES_LIMIT} and {RUN_LIMIT}")
-    sys.exit(pages > PAGES_LIMIT or runs > RUN_LIMIT)
+    print(f"\nthe limits are ratios of {PAGES_LIMIT}, {NIGHTS_LIMIT} and {RUN_LIMIT}")
+    sys.exit(pages > PAGES_LIMIT or nights > NIGHTS_LIMIT or runs > RUN_LIMIT)
 
 
 if __name__ == "__main__":

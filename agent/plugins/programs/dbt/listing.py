@@ -20,6 +20,7 @@ from prime._dbt_contract import COLUMNS_MAX
 from .. import environment
 from ..reporting import Failure, job_folder
 from .checksums import Checksums
+from .model_kinds import kind_of
 from .results import digest
 from .task import find_project, install_declared, set_defaults
 
@@ -132,7 +133,8 @@ def graph_of(
 
     def model(one: str) -> dict[str, Any]:
         own = sorted(tests.intersection(manifest["child_map"][one]))
-        return {**entry(one, {*above(one)}), "table": tables[one], "digest": digest(one), "tests": own}
+        fields = {"table": tables[one], "digest": digest(one), "tests": own}
+        return entry(one, {*above(one)}) | fields | kind_of(one, nodes, parents)
 
     def test(one: str) -> dict[str, Any]:
         return entry(one, {tables[each] for each in parents[one] if each in tables and not is_ephemeral(each)})

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shlex
+from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
@@ -16,6 +17,8 @@ from .results import Progress, Result, digest
 
 _LETTERS: Final = {"warn": contract.WARNED, "fail": contract.FAILED, "skipped": contract.SKIPPED}
 _LISTED: Final = ("model.", "seed.", "snapshot.", "test.", "unit_test.")
+_KEEPS_VIEWS: Final = frozenset({"athena", "bigquery", "databricks", "duckdb", "snowflake", "spark", "trino"})
+_BOUND_TO_PARENTS: Final = ("view", "materialized_view", "ephemeral")  # a view can read through an ephemeral model
 
 
 class Listed:
@@ -70,6 +73,18 @@ class Listed:
             **({"host": digest(host)} if host else {}),
         }
 
+    def observations(
+        self, from_nothing: Collection[str], batches: Mapping[str, object], total_rows: Mapping[str, int]
+    ) -> dict[str, Any]:
+        """Return further keys of the output `results`, for the models with these ids. Empty ones are left out."""
+        places = {node: place for place, node in enumerate(self.order[: self._model_count])}
+        found = {
+            "from_nothing": [place for node, place in places.items() if node in from_nothing],
+            "batches": {str(place): batches[node] for node, place in places.items() if node in batches},
+            "total_rows": {str(place): total_rows[node] for node, place in places.items() if node in total_rows},
+        }
+        return {key: value for key, value in found.items() if value}
+
     def sql_command(self, node: str) -> str:
         """Return the command that shows the compiled SQL of a node, "" if there is none."""
         table = next((one["table"] for one in self._models if node in (one["id"], *one.get("tests", ()))), None)
@@ -81,8 +96,11 @@ def _letter(result: Result) -> str:
     return _LETTERS.get(result.status, contract.PASSED if result.done else contract.ERROR)
 
 
-def chosen_nodes(selector: Any, choices: Sequence[str], indirect_selection: str) -> set[str]:
-    """Return the nodes of some `[+]ID[+]` with their tests, by dbt's own rules. Unknown ids select nothing."""
+def chosen_nodes(selector: Any, choices: Sequence[str], refreshed: set[str], indirect_selection: str) -> set[str]:
+    """Return the nodes of some `[+]ID[+]` with their tests, by dbt's own rules. Unknown ids select nothing.
+
+    refreshed: the models whose children are built too, if they are chosen.
+    """
     from dbt.graph.selector_spec import IndirectSelection
 
     nodes: set[str] = set()
@@ -91,4 +109,24 @@ def chosen_nodes(selector: Any, choices: Sequence[str], indirect_selection: str)
         nodes |= own
         nodes |= selector.graph.select_parents(own) if choice.startswith("+") else set()
         nodes |= selector.graph.select_children(own) if choice.endswith("+") else set()
-    return set(selector.expand_selection(nodes, IndirectSelection(indirect_selection))[0])
+    nodes |= selector.graph.select_children(nodes & refreshed)
+    tested = set(selector.expand_selection(nodes, IndirectSelection(indirect_selection))[0])
+    return tested | _views_on(selector.manifest, nodes)
+
+
+def _views_on(manifest: Any, chosen: Collection[str]) -> set[str]:
+    """Return the views that dbt drops when it replaces some models, because it does that with CASCADE."""
+    if manifest.metadata.adapter_type in _KEEPS_VIEWS:
+        return set()
+    views_on = defaultdict(list)
+    for node_id, node in manifest.nodes.items():
+        if node_id.startswith("model.") and node.config.materialized in _BOUND_TO_PARENTS:
+            for parent in node.depends_on.nodes:
+                views_on[parent].append(node_id)
+    found: set[str] = set()
+    todo = list(chosen)
+    while todo:
+        views = views_on.pop(todo.pop(), [])
+        found.update(views)
+        todo += views
+    return found

@@ -23,6 +23,8 @@ class TableStats:
     """The columns and the counted rows of built models, for `TABLE_STATS`. errors: why some are missing. All by id."""
 
     def __init__(self) -> None:
+        self._counts_incremental = os.environ.get("INCREMENTAL") in ("show", "repair", "refresh")
+        self.total_rows: dict[str, int] = {}  # of the tables to which a build only adds
         self.columns: dict[str, list[dict[str, str]]] = {}
         self.rows: dict[str, int] = {}
         self.errors: dict[str, str] = {}
@@ -54,9 +56,16 @@ class TableStats:
         relation = adapter.Relation.create_from(adapter.config, node)
         columns = adapter.get_columns_in_relation(relation)[: COLUMNS_MAX + 1]
         self.columns[node.unique_id] = [{"name": str(one.name), "type": str(one.dtype)} for one in columns]
-        if not has_rows and node.config.materialized == "table":
-            counted = adapter.execute(f"select count(*) from {relation}", fetch=True)[1]  # noqa: S608  dbt quotes it
-            self.rows[node.unique_id] = int(counted[0][0])
+        kind = node.config.materialized
+        if kind == "table" and not has_rows:
+            self.rows[node.unique_id] = _count(adapter, relation)
+        elif kind in ("incremental", "snapshot") and self._counts_incremental:
+            self.total_rows[node.unique_id] = _count(adapter, relation)
+
+
+def _count(adapter: Any, relation: Any) -> int:
+    counted = adapter.execute(f"select count(*) from {relation}", fetch=True)[1]  # noqa: S608  dbt quotes it
+    return int(counted[0][0])
 
 
 def compiled_sql(results: Sequence[Result], manifest: Any) -> dict[str, str]:

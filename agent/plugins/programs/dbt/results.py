@@ -15,6 +15,8 @@ from ..reporting import BAD_DATA, FAILED, Failure, encode_outputs
 
 FAILED_NAMED_MAX: Final = 50
 MESSAGE_CHARACTERS_MAX: Final = 300
+ADVICE_CHARACTERS_MAX: Final = 1500
+_ADVISES_REFRESH: Final = re.compile(r"\bfull[-_]refresh\b")
 _PASSED: Final = frozenset({"success", "pass", "no-op", "reused"})
 _WARNED: Final = "warn"
 _SKIPPED: Final = "skipped"
@@ -144,8 +146,20 @@ def outputs_of(
     while failed and len(encode_outputs({**outputs, "failed": failed})) > bytes_max:
         failed.pop()
     outputs["failed"] = failed
+    advice = _advice(results)
+    if advice and len(encode_outputs({**outputs, "advice": advice})) <= bytes_max:
+        outputs["advice"] = advice
     details = _details(results, bytes_max - len(encode_outputs({**outputs, "details": []})))
     return {**outputs, "details": details} if details else outputs
+
+
+def _advice(results: Sequence[Result]) -> dict[str, str]:
+    """Return the whole error of the first model for which dbt advises a refresh, as after a new column."""
+    for one in results:
+        if one.failed and one.is_table and _ADVISES_REFRESH.search(one.message):
+            without_macros = one.message.partition("> in macro")[0]
+            return {one.node: _short_message(one._replace(message=without_macros), ADVICE_CHARACTERS_MAX)}
+    return {}
 
 
 def _details(results: Sequence[Result], bytes_max: int) -> list[list[object]]:
@@ -172,11 +186,11 @@ def _details(results: Sequence[Result], bytes_max: int) -> list[list[object]]:
     return found
 
 
-def _short_message(result: Result) -> str:
+def _short_message(result: Result, length: int = MESSAGE_CHARACTERS_MAX) -> str:
     lines = [line.strip() for line in result.message.splitlines() if line.strip()]
     if len(lines) > 1 and " Error in " in lines[0]:  # it only repeats the node
         del lines[0]
-    return " ".join(lines)[:MESSAGE_CHARACTERS_MAX]
+    return " ".join(lines)[:length]
 
 
 def failure_of(results: Sequence[Result], sql_command: Callable[[str], str] = lambda _node: "") -> Failure | None:

@@ -2,6 +2,7 @@
 
 Two functions are wrapped for this. dbt's filter of selected nodes lets a retry run exactly the nodes that are left,
 whatever ARGS select: dbt's command line cannot name a node by its id. `duckdb.connect` waits for a locked file.
+`incremental.py` wraps two more.
 """
 
 from __future__ import annotations
@@ -22,13 +23,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from prime._contract import CACHE, LEFT_FILE, OUTPUTS_BYTES_MAX, STOPPED, VALUE_ROOM, WRONG_CONFIG
-from prime._dbt_contract import RESULTS, SELECT
+from prime._dbt_contract import ORDERS, RESULTS, SELECT
 
 from .. import environment
 from ..file_locks import when_unlocked
 from ..reporting import Failure, encode_outputs, job_folder, masked, say, warn, write_outputs
 from . import report
 from .arguments import option, with_utc_times
+from .incremental import IncrementalModels
 from .kept_parse import KeptParse
 from .models import Listed, chosen_nodes
 from .packages import PROJECT_FILE, install_packages
@@ -59,7 +61,7 @@ def writable_project(project: Path, scratch: Path) -> Path:
     root = job_folder("in")
     if not project.is_relative_to(root):
         return project
-    environment.copy_inputs(scratch / "in")
+    environment.copy_inputs(scratch / "in", (*environment.OWN_FILES, ORDERS))
     return scratch / "in" / project.relative_to(root)
 
 
@@ -101,9 +103,11 @@ class Attempt:
         self._before = before
         self._listed = listed
         self._choices: list[str] = json.loads(os.environ.get(SELECT) or "[]")
+        self._incremental = IncrementalModels()
         self._wants_stats = environment.flag("TABLE_STATS", default=False)
         self._parse: KeptParse | None = None
         self._manifest: Any = None
+        self._graph: Any = None
         self._kept: set[str] = set()  # the selected nodes that an earlier attempt has done
         self._sql: dict[str, str] = {}  # what the agent gets of the compiled SQL
         self._stop = threading.Event()
@@ -127,6 +131,7 @@ class Attempt:
         if arguments[0] != "deps":
             install_declared(arguments, self._scratch, self._raise_error)
         self._watch_selection()
+        self._incremental.watch()
         self._watch_duckdb()
         files = files_of(self._scratch / "in")
         if files and os.environ.get(CACHE):
@@ -144,7 +149,7 @@ class Attempt:
             self._check_selection(flags)
             return
         if self._selected is not None:
-            results = with_unreached(results, self._selected)
+            results = with_unreached(self._without_old_inputs(results), self._selected)
         elif flags.WHICH == "freshness":
             results += _unreadable_sources(ending.result, {result.node for result in results})
         missing = self._before.again - {digest(result.node) for result in results}
@@ -156,6 +161,15 @@ class Attempt:
         if missing:
             raise Failure(f"dbt did not select {len(missing)} nodes of the attempt before; a retry runs all nodes")
         self._check_selection(flags)
+
+    def _without_old_inputs(self, results: Sequence[Result]) -> list[Result]:
+        """Leave out the nodes that are done below a failed model, so that they count as skipped and run again.
+
+        With `on_error: continue`, they have read its old table.
+        """
+        failed = {one.node for one in results if one.failed and one.is_table}
+        below = self._graph.select_children(failed) if failed else set()
+        return [one for one in results if not (one.done and one.node in below)]
 
     def _sql_command(self, node: str) -> str:
         return self._listed.sql_command(node) if self._listed is not None and node in self._sql else ""
@@ -217,6 +231,8 @@ class Attempt:
             warn("this version of dbt cannot be limited to the failed nodes: each attempt runs all nodes")
             if self._choices:
                 raise Failure("this version of dbt cannot be limited by --select; select in ARGS", WRONG_CONFIG)
+            if self._incremental.to_refresh:
+                raise Failure("this version of dbt cannot refresh single models; refresh in ARGS", WRONG_CONFIG)
             self._before = Progress()
             return
 
@@ -224,14 +240,17 @@ class Attempt:
             nodes: set[str] = original(selector, *arguments, **named)
             self._matches.append(bool(nodes))
             self._manifest = selector.manifest
+            self._graph = selector.graph
             if self._parse is not None:
                 self._parse.parsed(selector.manifest, get_flags())
             if get_flags().WHICH not in _NODE_COMMANDS:
                 return nodes
             if self._choices:
-                nodes = nodes & chosen_nodes(selector, self._choices, get_flags().INDIRECT_SELECTION)
+                refreshed = self._incremental.to_refresh
+                nodes = nodes & chosen_nodes(selector, self._choices, refreshed, get_flags().INDIRECT_SELECTION)
             self._kept.update(filter(self._before.has_done, nodes))
             nodes = nodes - self._kept
+            self._incremental.refresh(selector.manifest, nodes)
             known = selector.manifest.nodes
             lasting = {node for node in nodes if not (node in known and known[node].is_ephemeral_model)}
             self._selected = lasting | (self._selected or set())  # `build` selects with and without unit tests
@@ -281,7 +300,10 @@ class Attempt:
             return
         stats = self._stats(results)
         results = [one._replace(rows=stats.rows.get(one.node, one.rows)) for one in results]
-        outputs[RESULTS] = self._listed.results(results, self._kept, resumable=resumable, host=host)
+        by_node = self._listed.results(results, self._kept, resumable=resumable, host=host)
+        observed = self._incremental
+        by_node |= self._listed.observations(observed.from_nothing, observed.batches, stats.total_rows)
+        outputs[RESULTS] = by_node
         if fits := len(encode_outputs(outputs)) <= room:
             write_outputs(outputs)
         self._leave_report(results, stats, None if fits else outputs[RESULTS])

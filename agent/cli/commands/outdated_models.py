@@ -1,0 +1,80 @@
+"""How `prime problems` shows the dbt models that are out of date, and their dismissal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from agent.cli.common import count
+from agent.cli.terminal import formatting
+from agent.cli.terminal.suggestions import completed
+from agent.util.text import listed
+
+if TYPE_CHECKING:
+    from agent.cli import api
+
+_NAMES_MAX: Final = 50
+_CAUSES: Final = {
+    "late": "may lack late rows",
+    "changed": "built with SQL that has changed since",
+    "revision": "built before the job's new revision",
+    "interrupted": "a first build or a refresh did not finish",
+}
+
+
+def lines_of(response: api.ProblemsAnswer) -> Iterator[str]:
+    """Yield a paragraph for each command that mends some models."""
+    models = response.get("outdated_models", [])  # older agents do not send them
+    by_command: dict[str, list[api.OutdatedModelView]] = {}
+    for model in models:
+        by_command.setdefault(model["command"], []).append(model)
+    for group in by_command.values():
+        yield ""
+        yield from _paragraph(group)
+    if more := response.get("outdated_model_count", 0) - len(models):
+        yield f"\n{count(more, 'more model')} out of date; `prime table list --problems` lists all"
+
+
+def _paragraph(models: Sequence[api.OutdatedModelView]) -> Iterator[str]:
+    first = models[0]
+    state = formatting.coloured("out of date", "yellow")
+    yield f"{count(len(models), 'incremental model')} of {first['job']} {state}"
+    by_cause: dict[str, list[str]] = {}
+    for model in models:
+        by_cause.setdefault(_why(model), []).append(model["id"])
+    for why, ids in by_cause.items():
+        yield f"  {_names(ids)}: {why}"
+    readers = {key.removeprefix(f"{first['project']}/") for model in models for key in model["readers"]}
+    if readers:
+        yield f"  readers   {listed(sorted(readers))}"
+    if first["refreshable"]:
+        yield f"  repair    {completed(first['command'])}"
+        yield "  note      a refresh loses the rows that the sources no longer have; the plan names the models first"
+    else:
+        yield f"  dismiss   {completed(formatting.cell(first['command']))}"
+        yield "  note      prime must not refresh that model; correct its rows yourself or accept them, then dismiss it"
+
+
+def _why(model: api.OutdatedModelView) -> str:
+    text = _CAUSES.get(model["cause"], model["cause"])
+    if model["first"] is None:
+        return f"{text} (all days)"
+    if model["first"] == model["last"]:
+        return f"{text} of {model['first']}"
+    return f"{text} of {model['first']}..{model['last']}"
+
+
+def _names(ids: Sequence[str]) -> str:
+    return formatting.cell(listed([node.split(".", 2)[-1] for node in ids], _NAMES_MAX))
+
+
+def show_dismissed(response: api.DismissalView, *, dry_run: bool) -> None:
+    """Print the result of `problems dismiss --model`."""
+    ids = response["models"]
+    if not ids:
+        click.echo("no such models are out of date; nothing was dismissed")
+        return
+    click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {count(len(ids), 'model')}: {_names(ids)}")
+    formatting.note("note: their readers keep their data; if you have corrected rows, backfill these with --again")

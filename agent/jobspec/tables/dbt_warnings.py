@@ -1,0 +1,54 @@
+"""Warnings about incremental dbt models in a job for which prime keeps no ledger (docs/design/ledger.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from agent.jobspec.instances import task_path
+from agent.jobspec.jobspec import JobSpec, NeedsTicks, TaskSpec
+from agent.jobspec.tables.dbt_models import MICROBATCH, MODE_KEY, Graph, Incremental, mode_of
+from agent.util.text import listed
+
+_NAMED_MAX: Final = 5
+_EVENT_TIMES: Final = "--event-time-start {{ .DSTART }} --event-time-end {{ .DEND }}"
+
+
+def keeps_ledger(job: JobSpec) -> bool:
+    """Return whether prime follows the incremental models of a job with `MODELS`."""
+    is_scheduled = bool(job.schedule.interval or job.schedule.after)
+    return is_scheduled and job.behavior.needs_ticks is NeedsTicks.LATEST and not job.state
+
+
+def incremental_warnings(
+    job: JobSpec, tasks: Mapping[str, TaskSpec], graph: Graph, *, needs_all: bool
+) -> Iterator[tuple[str, str]]:
+    """Yield the key and the text of each warning. tasks: those that run dbt, by name. graph: their models."""
+    for name, task in tasks.items():
+        config = f"{task_path(task)}.config"
+        if why := _why_without_effect(job, task, graph):
+            yield f"{config}.{MODE_KEY}", f"has no effect on incremental models, because {why}"
+        microbatch = [model.name for model in graph.models if model.instance == name and model.kind == MICROBATCH]
+        if microbatch and needs_all and not _has_event_times(task):
+            text = f"dbt builds today's batches of the microbatch models {listed(microbatch, _NAMED_MAX)} for any tick"
+            cure = f"write `needs_ticks: latest` and `{MODE_KEY}: repair`, or add {_EVENT_TIMES}"
+            yield f"{config}.ARGS", f"{text}, so a repair or backfill does not build its days; {cure}"
+
+
+def _why_without_effect(job: JobSpec, task: TaskSpec, graph: Graph) -> str:
+    written = task.config.get(MODE_KEY, Incremental.SHOW)
+    if written == Incremental.SHOW:
+        return ""
+    if mode_of(task) is Incremental.SHOW:
+        matters = keeps_ledger(job) and any(model.is_incremental for model in graph.models)
+        return "its text is none of show, repair and refresh" if matters else ""
+    if not graph.models:
+        return 'it needs MODELS: "true"'
+    if not keeps_ledger(job):
+        return "it needs a job with a schedule and `needs_ticks: latest`, and without `state`"
+    return ""
+
+
+def _has_event_times(task: TaskSpec) -> bool:
+    has_variable = any(key.endswith("EVENT_TIME_START") for key in task.config)
+    return has_variable or "--event-time-start" in task.config.get("ARGS", "")

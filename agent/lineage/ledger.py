@@ -1,0 +1,307 @@
+"""The rules of the ledger: what incremental dbt models lack, and what a build mends (docs/design/ledger.md).
+
+They are pure. `ledger_sources.py` finds the changes above a job, and the worker stores the result.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from agent.jobspec.tables.dbt_models import Batching, Model
+from agent.lineage import periods
+from agent.lineage.ledger_rows import AttemptKey, Entry, Gap, Ledger, OpenAttempt, OutdatedCause, joined
+from agent.lineage.model_flow import Flow
+from agent.lineage.periods import Periods, batch_start
+from agent.runtable.rows.tick_rows import FOR_EVER
+
+_CHANGED: Final = Gap(OutdatedCause.CHANGED)
+_INTERRUPTED: Final = Gap(OutdatedCause.INTERRUPTED)
+
+
+class Change(NamedTuple):
+    """New or corrected data in some tables that a job reads."""
+
+    tables: Collection[str]
+    gap: Gap
+
+
+@dataclass(frozen=True)
+class Work:
+    """What an attempt has done, by table.
+
+    Attributes:
+        built: the models that it has built with success.
+        failed: those that have ended with an error.
+        from_nothing: those for which it has begun a first build or a refresh.
+        batches: the event times that it has tried to build, for microbatch models.
+        undone: the tables that its run has not built so far, or whose tests have not passed.
+        counts: False = it had its own config or an earlier revision, and so mends nothing.
+    """
+
+    built: Mapping[str, Model] = field(default_factory=dict)
+    failed: Collection[str] = ()
+    from_nothing: Collection[str] = ()
+    batches: Mapping[str, Periods] = field(default_factory=dict)
+    undone: Collection[str] = ()
+    counts: bool = False
+
+
+class Draft:
+    """A ledger while it is being changed. The stored one stays as it is.
+
+    Args:
+        flow: the models of the job as it is applied.
+        pause_ms: the longest time between two ticks of the job.
+    """
+
+    def __init__(self, stored: Ledger, flow: Flow, pause_ms: int) -> None:
+        self._stored = stored
+        self._flow = flow
+        self._pause_ms = pause_ms
+        self.tables = {table: entry for table, entry in stored.tables.items() if table in flow.incremental}
+        self._unread = {table: gap for table, gap in stored.unread.items() if table in flow.carriers}
+        self._attempts = {one.key: one for one in stored.attempts}
+        if stored.overflowed:
+            unknown = Gap(OutdatedCause.LATE)
+            self.tables = {table: Entry(model.code, unknown) for table, model in flow.incremental.items()}
+
+    def ledger(self) -> Ledger:
+        """Return the ledger with the changes so far."""
+        attempts = tuple(self._attempts.values())
+        return replace(self._stored, tables=self.tables, unread=self._unread, attempts=attempts, overflowed=False)
+
+    def is_clean(self) -> bool:
+        """Return whether no model is out of date, and no attempt is open."""
+        if self._attempts or any(entry.gap or entry.mended for entry in self.tables.values()):
+            return False
+        return not self._with_other_code(self._flow.incremental)
+
+    # -- what the models lack ----------------------------------------------------------------------------------------
+
+    def add(self, changes: Iterable[Change]) -> None:
+        """Enter changes above the job, and pass all causes on. Entering a change twice has no further effect."""
+        by_gap = defaultdict[Gap, set[str]](set)
+        for change in changes:
+            by_gap[change.gap].update(change.tables)
+        for gap, tables in by_gap.items():
+            self._deliver(self._flow.below(tables), gap)
+        self._pass_on()
+
+    def add_backfill(self, days: Mapping[str, Periods]) -> None:
+        """Enter the days of a backfill for some microbatch models.
+
+        If a model has built a day before, its new rows are late for the models below, and a correction for readers.
+        """
+        replaced = {}
+        for table in days.keys() & self.tables.keys():
+            entry = self.tables[table]
+            last_batch_ms = batch_start(entry.through_ms, self._flow.microbatch[table].batching.size)
+            if built := periods.before(days[table], last_batch_ms):
+                replaced[table] = Gap(OutdatedCause.LATE, built)
+            mended = joined(entry.mended, replaced.get(table))
+            self.tables[table] = replace(entry, days=periods.union(entry.days, days[table]), mended=mended)
+        for gap, tables in _by_gap(replaced).items():
+            self._deliver(self._flow.strictly_below(tables) - self._flow.microbatch.keys(), gap)
+        self._pass_on()
+
+    def compare_code(self, models: Mapping[str, Model]) -> None:
+        """Outdate the models whose code has changed. This is not stored, so a revert before a build clears it."""
+        if changed := self._with_other_code(models):
+            self._outdate(changed, _CHANGED)
+            self._pass_on()
+
+    def dismiss(self, tables: Iterable[str]) -> None:
+        """Let some models count as right, with their present code."""
+        for table in tables:
+            self._unread.pop(table, None)
+            self.tables[table] = replace(
+                self.tables[table], code=self._flow.incremental[table].code, gap=None, mended=None
+            )
+
+    def batches_of(self, table: str, days: Periods) -> Periods:
+        """Return the batches of a microbatch model that can have rows of some days."""
+        return _batches(self._flow.microbatch[table].batching, days, self._pause_ms)
+
+    def _with_other_code(self, models: Mapping[str, Model]) -> list[str]:
+        known = (table for table in self.tables if table in models and models[table].code)
+        return [table for table in known if models[table].code != self.tables[table].code]
+
+    def _deliver(self, tables: set[str], gap: Gap) -> None:
+        """Note that some tables have new data above them."""
+        self._note_unread(tables, gap)
+        for table in tables & self.tables.keys():
+            if gap.days and table in self._flow.microbatch:
+                self._add_days(table, gap.days)
+            elif _misses(self._flow.incremental[table], gap):
+                self._outdate([table], gap)
+
+    def _add_days(self, table: str, days: Periods) -> None:
+        entry = self.tables[table]
+        self.tables[table] = replace(entry, days=periods.union(entry.days, self.batches_of(table, days)))
+
+    def _note_unread(self, tables: set[str], gap: Gap) -> None:
+        for table in tables & self._flow.carriers:
+            self._unread[table] = joined(self._unread.get(table), gap) or gap
+
+    def _outdate(self, tables: Iterable[str], gap: Gap) -> None:
+        for table in filter(self.tables.__contains__, tables):
+            own = gap
+            if gap.days and table in self._flow.microbatch:
+                own = Gap(gap.cause, _whole_batches(self._flow.microbatch[table].batching, gap.days))
+                if not own.days:  # they are before its `begin`
+                    continue
+            entry = self.tables[table]
+            self.tables[table] = replace(entry, gap=joined(entry.gap, own))
+
+    def _pass_on(self) -> None:
+        """Outdate the models below each model that is out of date."""
+        gaps = {table: entry.gap for table, entry in self.tables.items() if entry.gap is not None}
+        for gap, tables in _by_gap(gaps).items():
+            below = self._flow.strictly_below(tables)
+            self._note_unread(below, gap)
+            self._outdate(below, gap)
+
+    # -- attempts ----------------------------------------------------------------------------------------------------
+
+    def begin(self, attempt: OpenAttempt, models: Mapping[str, Model]) -> None:
+        """Enter the start of an attempt that can build some models. One that the ledger lacks counts as right."""
+        own = models.keys() & self._flow.incremental.keys()
+        new = own - self.tables.keys()
+        for table in new:
+            self.tables[table] = Entry(models[table].code or self._flow.incremental[table].code)
+        changed = tuple(self._with_other_code(models))
+        emptied = tuple(table for table in own & self._flow.microbatch.keys() if not self.tables[table].through_ms)
+        self._attempts[attempt.key] = replace(attempt, changed=changed, emptied=emptied)
+        self._pass_on()
+
+    def add_time(self, now_ms: int) -> None:
+        """Give microbatch models the time since their last build, in which any source can have got rows."""
+        for table in self._flow.microbatch.keys() & self.tables.keys():
+            through_ms = self.tables[table].through_ms
+            if 0 < through_ms < now_ms:
+                self._add_days(table, ((through_ms, now_ms),))
+
+    def will_refresh(self, key: AttemptKey, tables: Iterable[str]) -> None:
+        """Note the tables that an attempt is told to refresh."""
+        attempt = self._attempts[key]
+        emptied = {*attempt.emptied, *filter(self._flow.microbatch.__contains__, tables)}
+        self._attempts[key] = replace(attempt, emptied=tuple(sorted(emptied)))
+
+    def lose(self, key: AttemptKey, *, succeeded: bool = False) -> None:
+        """Enter the end of an attempt without results. It may have done any part of its work."""
+        attempt = self._attempts.pop(key)
+        self._outdate(attempt.changed, _CHANGED)
+        if not succeeded:
+            self._outdate(attempt.emptied, _INTERRUPTED)
+
+    def end(self, key: AttemptKey, work: Work) -> dict[str, Gap]:
+        """Enter the end of an attempt. Return the tables that are corrected now, each with what it had lacked."""
+        attempt = self._attempts.pop(key)
+        microbatch = self._flow.microbatch.keys()
+        written = work.built.keys() | (microbatch & work.failed)  # some batches may have succeeded
+        self._outdate(written.intersection(attempt.changed), _CHANGED)
+        self._outdate((microbatch & work.from_nothing) - work.built.keys(), _INTERRUPTED)
+        self._pass_on()
+        if not work.counts:
+            return {}
+
+        for table in work.built.keys() & self.tables.keys():
+            self._mend(table, work, attempt.at_ms)
+        self._unread = {table: gap for table, gap in self._unread.items() if table not in work.built}
+        for gap, tables in _by_gap(self._unread).items():  # a model that has read such a table lacks the same
+            self._deliver(self._flow.strictly_below(tables) & work.built.keys(), gap)
+        self._pass_on()
+        return self._settle(work.undone)
+
+    def _mend(self, table: str, work: Work, began_ms: int) -> None:
+        """Take from the entry of a built model what the build has given it."""
+        entry = self.tables[table]
+        is_new = table in work.from_nothing
+        if is_new:
+            entry = Entry(work.built[table].code, mended=joined(entry.mended, entry.gap))
+        if table in self._flow.microbatch:
+            batching = self._flow.microbatch[table].batching
+            if is_new:  # with event times in ARGS, dbt builds only those
+                entry = replace(entry, days=_whole_batches(batching, ((0, began_ms),)))
+            built = work.batches.get(table) or _usual_batches(batching, began_ms)
+            entry = _after_batches(entry, built, began_ms)
+        self.tables[table] = entry
+
+    def _settle(self, undone: Collection[str]) -> dict[str, Gap]:
+        """End the mended gaps of the models below which all is done, and return them."""
+        mended = {table: entry.mended for table, entry in self.tables.items() if entry.mended and not entry.gap}
+        waiting = self._flow.above(undone) if mended else set()
+        settled = {table: gap for table, gap in mended.items() if table not in waiting}
+        for table in settled:
+            self.tables[table] = replace(self.tables[table], mended=None)
+        return settled
+
+
+def _by_gap(gaps: Mapping[str, Gap]) -> dict[Gap, list[str]]:
+    """Return the tables that have each gap. Most have the same, so one walk through the graph serves them all."""
+    found = defaultdict(list)
+    for table, gap in gaps.items():
+        found[gap].append(table)
+    return found
+
+
+def _misses(model: Model, gap: Gap) -> bool:
+    """Return whether the ordinary builds of an incremental model never take some data."""
+    is_late_load = gap.cause is OutdatedCause.LATE and bool(gap.days)
+    if is_late_load:
+        return not model.handles_late_rows
+    return gap.cause is not None
+
+
+def _after_batches(entry: Entry, built: Periods, began_ms: int) -> Entry:
+    """Return the entry of a microbatch model after a successful build of some batches.
+
+    It needs 2 to 5 March, and dbt builds 4 and 5 March. Then 2 and 3 March are late: no later build takes them.
+    """
+    end_ms = built[-1][1]
+    if end_ms >= began_ms:  # later days return as the time since this build
+        built = periods.union(built, [(end_ms, FOR_EVER)])
+    gap = entry.gap
+    mended = entry.mended
+    if gap is not None and gap.days:
+        lacking = periods.without(gap.days, built)
+        if filled := periods.without(gap.days, lacking):
+            mended = joined(mended, Gap(gap.cause, filled))
+        gap = Gap(gap.cause, lacking) if lacking else None
+    days = periods.without(entry.days, built)
+    if left := periods.before(days, end_ms):
+        gap = joined(gap, Gap(OutdatedCause.LATE, left))
+    through_ms = max(end_ms - 1, began_ms)
+    return Entry(entry.code, gap, mended, periods.without(days, left), through_ms)
+
+
+def _usual_batches(batching: Batching, at_ms: int) -> Periods:
+    """Return what dbt builds by itself at a time. An old copy of the plugin does not report it."""
+    return ((batch_start(at_ms, batching.size, -batching.lookback), batch_start(at_ms, batching.size, 1)),)
+
+
+def _batches(batching: Batching, days: Periods, pause_ms: int) -> Periods:
+    """Return the batches that can have the rows which have arrived on some days.
+
+    With `lookback: 3`, the load of 5 March can have events of 3 to 5 March. A job that runs less often than once a
+    batch needs its lookback for the time between its runs, so there it says nothing about the delay of events.
+    """
+    runs_for_each_batch = periods.fits_into_batch(pause_ms, batching.size)
+    return _whole_batches(batching, days, max(0, batching.lookback - 1) if runs_for_each_batch else 0)
+
+
+@lru_cache(maxsize=256)
+def _whole_batches(batching: Batching, days: Periods, earlier: int = 0) -> Periods:
+    """Return the batches that overlap some days, and so many before each range, but none before `begin`."""
+    size = batching.size
+    first_ms = batch_start(batching.begin_ms, size)
+    return periods.union(
+        (max(first_ms, batch_start(start_ms, size, -earlier)), batch_start(end_ms - 1, size, 1))
+        for start_ms, end_ms in days
+    )

@@ -1,0 +1,194 @@
+"""The stored form of a dbt job's ledger (docs/design/ledger.md). New fields come last, and have a default."""
+
+from __future__ import annotations
+
+import zlib
+from enum import StrEnum
+from functools import lru_cache, reduce
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from agent.lineage.periods import Periods, union
+from agent.runtable.rows.base_row import FrozenRow
+from agent.runtable.rows.tick_rows import LEDGER_BYTES_MAX
+
+CORRECTIONS_MAX: Final = 64  # P12: older ones are merged
+NAMED_MAX: Final = 200  # P12: a correction of more tables, or with more readers, counts for all
+
+AttemptKey = tuple[str, str, int]  # run, instance and number
+
+
+class OutdatedCause(StrEnum):
+    """Why an incremental dbt model is out of date. Of several causes, the last in this list is shown."""
+
+    LATE = "late"
+    INTERRUPTED = "interrupted"
+    CHANGED = "changed"
+    REVISION = "revision"
+
+
+_RANK: Final = {cause: rank for rank, cause in enumerate((None, *OutdatedCause))}
+
+
+class Gap(FrozenRow, frozen=True):
+    """Data that a table lacks.
+
+    Attributes:
+        cause: None = the data has arrived in order, so an ordinary build takes it.
+        days: its event times; () = all.
+    """
+
+    cause: OutdatedCause | None
+    days: Periods = ()
+
+
+def joined(first: Gap | None, second: Gap | None) -> Gap | None:
+    """Return the gap that has the data of two. None stands for no gap."""
+    if first is None or first == second:
+        return second
+    if second is None:
+        return first
+    return Gap(max(first.cause, second.cause, key=_RANK.__getitem__), _all_days(first.days, second.days))
+
+
+def _all_days(first: Periods, second: Periods) -> Periods:
+    return union(first, second) if first and second else ()
+
+
+class Entry(FrozenRow, frozen=True):
+    """What is known of the table of an incremental or microbatch model.
+
+    Attributes:
+        code: that of its last full build.
+        gap: why it is out of date, and for which days.
+        mended: a gap that a build has filled. It counts until all nodes below the model are done too.
+        days: of a microbatch model: the batches that its next build must have.
+        through_ms: of a microbatch model: a time in the newest batch of its last build; 0 = no build is known.
+    """
+
+    code: str
+    gap: Gap | None = None
+    mended: Gap | None = None
+    days: Periods = ()
+    through_ms: int = 0
+
+
+class OpenAttempt(FrozenRow, frozen=True):
+    """An attempt that has begun, at a log index and a time.
+
+    Attributes:
+        changed: the tables that it builds with another code than that of their last full build.
+        emptied: the microbatch tables that it may build from nothing.
+    """
+
+    key: AttemptKey
+    index: int
+    at_ms: int
+    changed: tuple[str, ...] = ()
+    emptied: tuple[str, ...] = ()
+
+
+class Correction(FrozenRow, frozen=True):
+    """The end of some gaps. Work that began before the log index `index` has read wrong data.
+
+    Attributes:
+        days: () = all.
+        tables: the corrected ones, without those below; None = all.
+        readers: the jobs (`project/job`) that read them or a table below; None = all.
+    """
+
+    index: int
+    days: Periods = ()
+    tables: tuple[str, ...] | None = None
+    readers: tuple[str, ...] | None = None
+
+
+class Seen(FrozenRow, frozen=True):
+    """How far the ledger has followed an upstream job: its changes up to a log index, and its newest tick then."""
+
+    index: int
+    tick_ms: int
+
+
+class Ledger(FrozenRow, frozen=True):
+    """What the incremental models of a job lack.
+
+    Attributes:
+        restated: oldest first.
+        index, at_ms: the log index and the time at which it was made.
+        seen: by `project/job`.
+        unread: for the tables above incremental models: what has changed above each since its last build.
+        overflowed: it was too large and has lost its tables, so all count as out of date.
+        clean_for: the hash of the applied job, if none of its models was out of date. It spares readers the tables.
+    """
+
+    restated: tuple[Correction, ...] = ()
+    index: int = 0
+    at_ms: int = 0
+    revision: int = 1
+    seen: dict[str, Seen] = msgspec.field(default_factory=dict)
+    tables: dict[str, Entry] = msgspec.field(default_factory=dict)
+    unread: dict[str, Gap] = msgspec.field(default_factory=dict)
+    attempts: tuple[OpenAttempt, ...] = ()
+    overflowed: bool = False
+    clean_for: str = ""
+
+    def attempt(self, key: AttemptKey) -> OpenAttempt | None:
+        """Return an attempt that has begun, unless its end is entered."""
+        return next((one for one in self.attempts if one.key == key), None)
+
+
+class Backfill(msgspec.Struct, frozen=True):
+    """The config `PRIME_DAYS`: the days of a backfill, and whether it has `--again`."""
+
+    days: Periods
+    again: bool = False
+
+
+def with_correction(ledger: Ledger, correction: Correction) -> Ledger:
+    """Return a ledger with one more correction."""
+    restated = (*ledger.restated, correction)
+    if len(restated) > CORRECTIONS_MAX:
+        oldest = restated[:2]
+        merged = Correction(oldest[-1].index, reduce(_all_days, (one.days for one in oldest)))
+        restated = (merged, *restated[2:])
+    return replace(ledger, restated=restated)
+
+
+def encode(ledger: Ledger) -> bytes:
+    """Return the bytes for the tick record. A ledger beyond the limit loses its details, and so shows a problem."""
+    data = _packed(ledger)
+    if len(data) <= LEDGER_BYTES_MAX:
+        return data
+    restated = tuple(Correction(one.index) for one in ledger.restated)
+    attempts = tuple(replace(one, changed=(), emptied=()) for one in ledger.attempts)
+    return _packed(Ledger(restated, ledger.index, ledger.at_ms, ledger.revision, attempts=attempts, overflowed=True))
+
+
+def _packed(ledger: Ledger) -> bytes:
+    """Return a ledger in two compressed parts, so that its head can be read alone."""
+    parts = (replace(ledger, tables={}, unread={}), (ledger.tables, ledger.unread))
+    return msgspec.msgpack.encode([zlib.compress(msgspec.msgpack.encode(part), 1) for part in parts])
+
+
+_PARTS: Final = msgspec.msgpack.Decoder(tuple[memoryview, memoryview])
+_HEAD: Final = msgspec.msgpack.Decoder(Ledger)
+_TABLES: Final = msgspec.msgpack.Decoder(tuple[dict[str, Entry], dict[str, Gap]])
+
+
+def decode(data: bytes) -> Ledger:
+    """Return the ledger of a tick record that has one."""
+    _head, body = _PARTS.decode(data)
+    tables, unread = _TABLES.decode(zlib.decompress(body))
+    return replace(head_of(data), tables=tables, unread=unread)
+
+
+@lru_cache(maxsize=32)
+def head_of(data: bytes) -> Ledger:
+    """Return a stored ledger without `tables` and `unread`; an empty one for a record that has none."""
+    if not data:
+        return Ledger()
+    head, _body = _PARTS.decode(data)
+    return _HEAD.decode(zlib.decompress(head))

@@ -1,0 +1,312 @@
+"""What has changed above a dbt job since its ledger was stored, and which loads are late (docs/design/ledger.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise, takewhile
+from typing import Final
+from zoneinfo import ZoneInfo
+
+from msgspec.structs import replace
+
+from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.reads import Reader
+from agent.lineage import job_links, periods
+from agent.lineage.builds import newest_tick, read_indexes
+from agent.lineage.corrections import corrected_at, corrections_of
+from agent.lineage.ledger import Change, Draft
+from agent.lineage.ledger_rows import AttemptKey, Backfill, Correction, Gap, Ledger, OutdatedCause, Seen, head_of
+from agent.lineage.listing import Listing, identity
+from agent.lineage.periods import Periods
+from agent.lineage.readers import Readers
+from agent.runtable import levels
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import NEVER
+from agent.runtable.rows.tick_rows import FOR_EVER
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+from agent.runtable.ticks.tick_data import changed_at
+from agent.util.pacing import Steps
+
+_TICKS_SAMPLED: Final = 32  # to find the longest pause of a schedule
+
+ListingOf = Callable[[JobKey], Awaitable[Listing | None]]
+"""Returns the models of an applied job, or None if it has none."""
+
+
+def can_have_ledger(table: Table, key: JobKey) -> bool:
+    """Return whether a job keeps a ledger if it has incremental models. This quick check reads no spec."""
+    has_record = "/".join(key) in table.rows.records
+    return has_record and table.rows.level >= levels.LEDGER and job_links.is_written_build(table, key)
+
+
+def is_known_clean(table: Table, key: JobKey) -> bool:
+    """Return whether a job's ledger has no out-of-date model, and nothing has happened since. It reads no spec."""
+    head = head_of(table.rows.records["/".join(key)].ledger)
+    if not head.clean_for or head.clean_for != _spec_of(table, key):
+        return False
+    for above in job_links.across_builds(table, key, job_links.upstreams):
+        seen = head.seen.get("/".join(above))
+        is_build = job_links.is_written_build(table, above)
+        changed = corrected_at(table, above) if is_build else table.changed.get(above, 0)
+        if changed > (head.index if seen is None else seen.index):
+            return False
+    return True
+
+
+def _spec_of(table: Table, key: JobKey) -> str:
+    project, name = key
+    row = table.rows.jobs.get(project, {}).get(name)
+    return "" if row is None else row.spec
+
+
+@dataclass(frozen=True)
+class DbtJob:
+    """An applied job with incremental models.
+
+    Attributes:
+        spec: its hash.
+        listings: its own, and those of the dbt jobs among the builds above it.
+        written: the tables of each job above it.
+    """
+
+    key: JobKey
+    spec: str
+    reader: Reader
+    listings: Mapping[JobKey, Listing]
+    written: Mapping[JobKey, Sequence[str]]
+    _identities: dict[JobKey, set[str]] = field(default_factory=dict)
+
+    @staticmethod
+    async def read(table: Table, key: JobKey, readers: Readers, listing_of: ListingOf) -> DbtJob | None:
+        """Return a job, or None if it keeps no ledger. Raises what `readers` and `listing_of` do."""
+        spec = _spec_of(table, key)
+        listing = await listing_of(key) if can_have_ledger(table, key) else None
+        if listing is None or not listing.has_incremental:
+            return None
+        reader = await readers.of_job(key)
+        if reader is None:
+            return None
+        listings = {key: listing}
+        for build in reader.builds:
+            if (of_build := await listing_of(build)) is not None:
+                listings[build] = of_build
+        written = {above: job_links.written_by(table, above) for above in (*reader.links, *reader.behind)}
+        return DbtJob(key, spec, reader, listings, written)
+
+    @property
+    def listing(self) -> Listing:
+        """Its own models."""
+        return self.listings[self.key]
+
+    @property
+    def zone(self) -> ZoneInfo:
+        """The time zone in which the days of its data begin: that of its first source, or else its own."""
+        return next((windows.zone for _key, windows in _sources(self.reader)), self.reader.own.zone)
+
+    def draft(self, ledger: Ledger) -> Draft:
+        """Return a ledger of this job, ready for changes."""
+        timeline = self.reader.own.timeline
+        last_ms = timeline.latest_ms(ledger.at_ms) or ledger.at_ms
+        ticks = [last_ms]
+        while len(ticks) < _TICKS_SAMPLED and (next_ms := timeline.next_ms(ticks[-1])) is not None:
+            ticks.append(next_ms)
+        pause_ms = max((later - earlier for earlier, later in pairwise(ticks)), default=0)
+        return Draft(ledger, self.listing.flow, pause_ms)
+
+    def entrances(self, source: JobKey, tables: Collection[str] | None = None) -> set[str]:
+        """Return the inputs of this job that have the data of a job above it, also through builds.
+
+        tables: only the data of these models of that job.
+        """
+        changed: dict[JobKey, set[str] | None] = {source: None}  # None = all tables of the job
+        if tables is not None and source in self.listings:
+            changed[source] = self.listings[source].flow.below(tables)
+        for key, build in reversed(self.reader.upwards):
+            if changed.keys().isdisjoint(build.links):
+                continue
+            if key not in self.listings:
+                changed[key] = None
+            elif inputs := self._inputs(key, build, changed):
+                changed[key] = self.listings[key].flow.below(inputs)
+        return self._inputs(self.key, self.reader, changed)
+
+    def backfilled(self, draft: Draft, backfill: Backfill) -> dict[str, Periods]:
+        """Return the batches that a backfill adds: those of the microbatch models below sources without a job."""
+        flow = self.listing.flow
+        unwritten = flow.entrances.difference(*map(self._tables_of, self.reader.links))
+        found = {}
+        for table in sorted(flow.below(unwritten) & flow.microbatch.keys()):
+            is_protected = flow.microbatch[table].full_refresh is False and not backfill.again
+            if not is_protected and (batches := draft.batches_of(table, periods.union(backfill.days))):
+                found[table] = batches
+        return found
+
+    def _inputs(self, key: JobKey, job: Reader, changed: Mapping[JobKey, set[str] | None]) -> set[str]:
+        """Return the inputs of a dbt job that have changed. A dependency without a known table can write any."""
+        listing = self.listings[key]
+        found: set[str] = set()
+        for above in changed.keys() & job.links.keys():
+            known = self._tables_of(above) & listing.bits.keys()
+            tables = changed[above]
+            if not known:
+                found |= listing.flow.entrances
+            else:
+                found |= known if tables is None else known & tables
+        return found
+
+    def _tables_of(self, key: JobKey) -> set[str]:
+        if key not in self._identities:
+            self._identities[key] = set(map(identity, self.written.get(key, ())))
+        return self._identities[key]
+
+
+@dataclass
+class News:
+    """What the run table has that a stored ledger lacks. Only `find_news` reads the table, so a thread can use this.
+
+    Attributes:
+        index, at_ms, revision, seen: for the new ledger.
+        loads: the changed ticks of each source, each with whether it is late.
+        lost: the attempts that have ended without an entry.
+    """
+
+    index: int
+    at_ms: int
+    revision: int
+    seen: dict[str, Seen] = field(default_factory=dict)
+    loads: dict[JobKey, dict[int, bool]] = field(default_factory=dict)
+    corrections: list[tuple[JobKey, Correction]] = field(default_factory=list)
+    lost: list[AttemptKey] = field(default_factory=list)
+
+    def enter(self, job: DbtJob, draft: Draft) -> None:
+        """Enter them into a ledger of the job."""
+        for key in self.lost:
+            draft.lose(key)
+        changes = list(self._changes(job))
+        if draft.ledger().revision != self.revision:
+            changes.append(Change(job.listing.of.keys(), Gap(OutdatedCause.REVISION)))
+        draft.add(changes)
+
+    def ledger(self, job: DbtJob, draft: Draft) -> Ledger:
+        """Return the ledger to store, once they are entered."""
+        ledger = replace(draft.ledger(), index=self.index, at_ms=self.at_ms, revision=self.revision, seen=self.seen)
+        return replace(ledger, clean_for=job.spec if draft.is_clean() else "")
+
+    def _changes(self, job: DbtJob) -> Iterator[Change]:
+        for source, windows in _sources(job.reader):
+            ticks = self.loads.get(source)
+            if not ticks:
+                continue
+            tables = job.entrances(source)
+            if late := [tick_ms for tick_ms, is_late in ticks.items() if is_late]:
+                yield Change(tables, Gap(OutdatedCause.LATE, periods.union(map(windows.at, late))))
+            if in_order := [tick_ms for tick_ms, is_late in ticks.items() if not is_late]:
+                yield Change(tables, Gap(None, periods.union(map(windows.at, in_order))))
+        for build, correction in self.corrections:
+            yield Change(job.entrances(build, correction.tables), Gap(OutdatedCause.LATE, correction.days))
+
+
+def first_ledger(table: Table, key: JobKey) -> Ledger:
+    """Return the ledger of a job that has none yet. All that has happened so far counts as built."""
+    rows = table.rows
+    return Ledger(index=rows.index, at_ms=rows.time_ms, revision=rows.schedules["/".join(key)].terms.revision)
+
+
+def find_news(
+    table: Table,
+    job: DbtJob,
+    stored: Ledger,
+    ending: AttemptKey | None = None,
+    planned: Mapping[JobKey, Collection[int]] | None = None,
+) -> Steps[News]:
+    """Return what has happened since a ledger was stored.
+
+    A change is found again each time, until no open attempt and no build in between can lack it.
+
+    Args:
+        ending: the attempt whose end the caller enters.
+        planned: ticks that count as changed, because a plan runs them first.
+    """
+    rows = table.rows
+    schedule = rows.schedules.get("/".join(job.key))
+    news = News(rows.index, rows.time_ms, stored.revision if schedule is None else schedule.terms.revision)
+    others = [one for one in stored.attempts if one.key != ending]
+    news.lost = [one.key for one in others if not _is_open(table, one.key)]
+    oldest_start = min((one.index for one in others if one.key not in news.lost), default=rows.index)
+    read_at = read_indexes(table, job.reader, oldest_start)
+    known = {job_names.known_as(table, key, stored.at_ms): seen for key, seen in stored.seen.items()}
+
+    for build in job.reader.builds:
+        seen = known.get("/".join(build), Seen(stored.index, NEVER))
+        new = [one for one in corrections_of(table, build) if one.index > seen.index]
+        news.corrections += ((build, one) for one in new)
+        taken = (one.index for one in new if one.index <= read_at[build])
+        news.seen["/".join(build)] = Seen(max(taken, default=seen.index), NEVER)
+
+    for source, windows in _sources(job.reader):
+        seen = known.get("/".join(source)) or _seen_at_first(table, source, windows, stored)
+        changed = _changed_ticks(table, source, seen.index)
+        read = (tick_ms for tick_ms, index in changed.items() if index <= read_at[source])
+        news.seen["/".join(source)] = Seen(max(seen.index, read_at[source]), max((seen.tick_ms, *read)))
+        changed |= dict.fromkeys((planned or {}).get(source, ()), FOR_EVER)
+        news.loads[source] = late_ticks(changed, seen.tick_ms, rows.index if stored.attempts else stored.index)
+        yield
+    return news
+
+
+def late_ticks(changed: Mapping[int, int], seen_ms: int, last_read_index: int) -> dict[int, bool]:
+    """Return for each changed tick whether it is late: a build can have read it, or a later tick, before the change.
+
+    The load of 2 March is repaired after the build that has read 3 March. A model that adds only newer rows skips it.
+
+    Args:
+        changed: the log index of each tick's change.
+        seen_ms: the newest tick that a build has read.
+        last_read_index: the last log index at which a build was at work.
+    """
+    found = {}
+    for tick_ms in sorted(changed, key=lambda tick_ms: (changed[tick_ms], tick_ms)):
+        found[tick_ms] = tick_ms <= seen_ms
+        if changed[tick_ms] <= last_read_index:
+            seen_ms = max(seen_ms, tick_ms)
+    return found
+
+
+def _sources(reader: Reader) -> Iterator[tuple[JobKey, DataWindows]]:
+    """Yield the jobs above a build that have a window and need all their ticks."""
+    for key, link in {**reader.behind, **reader.links}.items():
+        if link.windows is not None and link.windows.has_length and not link.windows.latest:
+            yield key, link.windows
+
+
+def _seen_at_first(table: Table, source: JobKey, windows: DataWindows, stored: Ledger) -> Seen:
+    """Return what the last build can have read of a source that the ledger does not know yet."""
+    newest_ms = newest_tick(table, source, windows.timeline) or NEVER
+    return Seen(stored.index, min(newest_ms, stored.at_ms))
+
+
+def _changed_ticks(table: Table, job: JobKey, index: int) -> dict[int, int]:
+    """Return the ticks of a job whose data has changed after a log index, each with the index of its last change.
+
+    Cost: proportional to the job's known runs, or to all runs that have ended since, whichever is less.
+    """
+    if table.changed.get(job, 0) <= index:
+        return {}
+    rows = table.rows
+    ticks: Collection[int] = table.past.within(job, NEVER, FOR_EVER)
+    if len(ticks) > rows.index - index:
+        ended = takewhile(lambda row: row.index > index, reversed(rows.finished.values()))
+        resumed = (rows.runs[run_id].scheduled_at_ms for run_id in table.listing.newest(*job))
+        ticks = {*resumed, *(row.scheduled_at_ms for row in ended if (row.project, row.job) == job)}
+    indexes = {tick_ms: changed_at(table, job, (tick_ms,)) for tick_ms in ticks}
+    return {tick_ms: at for tick_ms, at in indexes.items() if at > index}
+
+
+def _is_open(table: Table, key: AttemptKey) -> bool:
+    run_id, name, number = key
+    run = table.rows.runs.get(run_id)
+    instance = None if run is None else run.instance(name)
+    attempt = None if instance is None else instance.open_attempt
+    return attempt is not None and attempt.number == number

@@ -1,0 +1,82 @@
+"""The listing of a dbt job as a graph of tables (docs/design/dbt.md)."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from contextlib import suppress
+from functools import cached_property, reduce
+from graphlib import CycleError, TopologicalSorter
+from operator import or_
+from typing import Final
+
+from agent.jobspec.tables.dbt_models import Graph, Model, Node
+from agent.lineage.model_flow import Flow
+from agent.runtable.indexes.writers import loosest
+from agent.util.table_names import SQL, whole_name
+
+
+def identity(name: str) -> str:
+    """Return what all spellings of a table have in common."""
+    return loosest(name) if name.startswith(SQL) else name
+
+
+class Listing:
+    """The dbt models of a job. Tables are known by their `identity`.
+
+    Attributes:
+        of: the models that build each table, one for each step or item that selects it.
+        tests: the tests of each table.
+        above, below: the tables directly above each of its models, and its models directly below each table.
+        bits: one for each table that its models read and do not build.
+        sources: the bits of those above each model, at any distance.
+    """
+
+    def __init__(self, project: str, graph: Graph) -> None:
+        self.project = project
+        self.graph = graph
+        self.of: dict[str, list[Model]] = {}
+        self.above: dict[str, list[str]] = {}
+        self.below: dict[str, list[str]] = {}
+        for model in graph.models:
+            table, *reads = map(self.table, (model.table, *model.reads))
+            self.of.setdefault(table, []).append(model)
+            self.above.setdefault(table, []).extend(reads)
+            for read in reads:
+                self.below.setdefault(read, []).append(table)
+        tests = defaultdict[str, list[Node]](list)
+        for test in graph.all_tests:
+            for read in test.reads:
+                tests[read].append(test)
+        self.tests = {self.table(name): found for name, found in tests.items()}
+        self.bits = {table: 1 << place for place, table in enumerate(self.below.keys() - self.of.keys())}
+        self._parents = {
+            table: {*self.above[table], *(self.table(each) for one in own for each in one.after)} - {table}
+            for table, own in self.of.items()
+        }
+        self.sources = self._sources()
+        self.has_incremental = any(model.is_incremental for model in graph.models)
+
+    @cached_property
+    def flow(self) -> Flow:
+        """How data flows through its models."""
+        return Flow(self.of, self._parents)
+
+    @cached_property
+    def order(self) -> list[str]:
+        """The ids of its nodes, by their position in the output `results`."""
+        return self.graph.order
+
+    def _sources(self) -> dict[str, int]:
+        above = self._parents
+        found = dict(self.bits)
+        with suppress(CycleError):  # a source can be a later model's table. Then all sources count for all models
+            for table in TopologicalSorter(above).static_order():
+                found[table] = reduce(or_, (found[one] for one in above.get(table, ())), found.get(table, 0))
+        return found
+
+    def table(self, name: str) -> str:
+        """Return the identity of a table of the graph."""
+        return identity(whole_name(name, self.project))
+
+
+NO_MODELS: Final = Listing("", Graph())

@@ -1,0 +1,72 @@
+"""How data flows through the models of a dbt job. It ends at snapshots, whose rows no build can correct."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+
+from agent.jobspec.tables.dbt_models import MICROBATCH, SEED, SNAPSHOT, VIEW, Model
+
+
+class Flow:
+    """The graph for a ledger. Tables are known by their identity.
+
+    Args:
+        of: the models that build each table, one for each step or item that selects it.
+        above: the tables directly above each of them.
+
+    Attributes:
+        incremental: the models that keep rows from one build to the next, by table.
+        microbatch: those of them that are built in batches.
+    """
+
+    def __init__(self, of: Mapping[str, Sequence[Model]], above: Mapping[str, Iterable[str]]) -> None:
+        self.of = of
+        self.incremental = {table: models[0] for table, models in of.items() if models[0].is_incremental}
+        self.microbatch = {table: model for table, model in self.incremental.items() if model.kind == MICROBATCH}
+        self._parents = {table: tuple(above[table]) for table, models in of.items() if models[0].kind != SNAPSHOT}
+        self._children: dict[str, list[str]] = {}
+        for table, parents in self._parents.items():
+            for parent in parents:
+                self._children.setdefault(parent, []).append(table)
+
+    def below(self, tables: Iterable[str]) -> set[str]:
+        """Return some tables with all that their data reaches."""
+        return reached(tables, self._children)
+
+    def strictly_below(self, tables: Iterable[str]) -> set[str]:
+        """Return the tables that have one of these above them."""
+        return self.below(child for table in tables for child in self._children.get(table, ()))
+
+    def above(self, tables: Iterable[str]) -> set[str]:
+        """Return some tables with all whose data reaches them."""
+        return reached(tables, self._parents)
+
+    def may_refresh(self, table: str) -> bool:
+        """Return whether prime may build a table from nothing. Of two builders, each would drop the other's rows."""
+        model, *others = self.of[table]
+        return model.kind != SNAPSHOT and model.full_refresh is not False and not others
+
+    @cached_property
+    def carriers(self) -> set[str]:
+        """The tables that must be built before new data reaches an incremental model. A view passes it on at once."""
+        parents = (parent for table in self.incremental for parent in self._parents[table])
+        return {table for table in self.above(parents) if table in self._parents and self.of[table][0].kind != VIEW}
+
+    @cached_property
+    def entrances(self) -> set[str]:
+        """Where data enters: the sources, and the models without a parent, which name their input in their SQL."""
+        roots = (table for table, parents in self._parents.items() if not parents)
+        return (self._children.keys() - self.of.keys()) | {one for one in roots if self.of[one][0].kind != SEED}
+
+
+def reached(starts: Iterable[str], links: Mapping[str, Iterable[str]]) -> set[str]:
+    """Return some tables with all to which links lead from them."""
+    found = set(starts)
+    todo = list(found)
+    while todo:
+        for table in links.get(todo.pop(), ()):
+            if table not in found:
+                found.add(table)
+                todo.append(table)
+    return found

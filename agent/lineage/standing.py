@@ -1,0 +1,118 @@
+"""Which models of a dbt job are out of date now, and what mends each (docs/design/ledger.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cached_property
+from typing import NamedTuple
+
+from agent.jobspec.tables import dbt_models
+from agent.jobspec.tables.dbt_models import Incremental, Model
+from agent.lineage import periods
+from agent.lineage.corrections import ModelReaders
+from agent.lineage.ledger import Draft
+from agent.lineage.ledger_rows import Backfill, OutdatedCause, joined
+from agent.lineage.ledger_sources import DbtJob
+from agent.lineage.periods import Periods
+from agent.runtable.indexes.dependencies import JobKey
+
+
+class Outdated(NamedTuple):
+    """A model that is out of date.
+
+    Attributes:
+        days: the event times that it may lack; () = all.
+        needs_refresh: False = its batches suffice, or it is mended and only nodes below it are not done.
+        protected: the table that prime must not refresh, and that keeps it out of date: its own or one above.
+    """
+
+    model: Model
+    cause: OutdatedCause
+    days: Periods
+    needs_refresh: bool
+    protected: str = ""
+
+    @property
+    def refreshable(self) -> bool:
+        """Whether `--full-refresh` mends it."""
+        return not self.protected
+
+
+class Standing:
+    """The view of a ledger into which all news are entered. Tables are known by their identity.
+
+    Attributes:
+        mode: the config `INCREMENTAL`.
+        outdated: by table, in the order of the listing.
+    """
+
+    def __init__(self, job: DbtJob, draft: Draft, readers: ModelReaders) -> None:
+        self.job = job
+        self.mode = dbt_models.mode_of_job(job.reader.own.bundle.job)
+        self._flow = job.listing.flow
+        self._draft = draft
+        self._readers = readers
+        self.outdated = self._outdated()
+
+    def model(self, table: str) -> Model:
+        """Return the incremental model of a table."""
+        return self._flow.incremental[table]
+
+    def readers(self, tables: Iterable[str]) -> list[JobKey]:
+        """Return the jobs that read some models, or a table below them."""
+        return self._readers.of(tables)
+
+    def read_by(self, readers: Iterable[JobKey]) -> set[str]:
+        """Return the tables whose data reaches some of these jobs."""
+        return self._readers.read_by(readers)
+
+    def backfilled(self, backfill: Backfill) -> dict[str, Periods]:
+        """Return the batches that the config `PRIME_DAYS` adds."""
+        return self.job.backfilled(self._draft, backfill)
+
+    @cached_property
+    def affected(self) -> set[str]:
+        """The out-of-date tables, with all below them."""
+        return self._flow.below(self.outdated)
+
+    @cached_property
+    def batches(self) -> dict[str, Periods]:
+        """The batches that microbatch models still need."""
+        found = {}
+        for table in filter(self._draft.tables.__contains__, self._flow.microbatch):
+            entry = self._draft.tables[table]
+            if days := periods.union(entry.days, entry.gap.days if entry.gap else ()):
+                found[table] = days
+        return found
+
+    @property
+    def refresh_ids(self) -> list[str]:
+        """The models for the config `PRIME_REFRESH` of a repair. Microbatch models may get only their batches."""
+        tables = {table for table, one in self.outdated.items() if one.refreshable}
+        tables.update(filter(self._flow.may_refresh, self.batches))
+        return sorted({self.model(table).id for table in tables})
+
+    def _outdated(self) -> dict[str, Outdated]:
+        found = {}
+        for table, model in self._flow.incremental.items():
+            entry = self._draft.tables.get(table)
+            if entry is None:
+                continue
+            gap = joined(entry.gap, entry.mended)
+            if gap is not None and gap.cause is not None:
+                needs_refresh = entry.gap is not None and not (entry.gap.days and table in self._flow.microbatch)
+                found[table] = Outdated(model, gap.cause, gap.days, needs_refresh)
+
+        protected = {table for table, one in found.items() if self._is_protected(table, one)}
+        topmost = protected - self._flow.strictly_below(protected)
+        for top in (*sorted(topmost), *sorted(protected)):  # in a circle, no table is the topmost
+            if found[top].refreshable:
+                for table in self._flow.below([top]) & found.keys():
+                    found[table] = found[table]._replace(protected=top)
+        return found
+
+    def _is_protected(self, table: str, outdated: Outdated) -> bool:
+        """Return whether a model needs work that prime must not do."""
+        if self._flow.may_refresh(table) or self._draft.tables[table].gap is None:
+            return False
+        return outdated.needs_refresh or self.mode is Incremental.SHOW

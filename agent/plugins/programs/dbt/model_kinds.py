@@ -1,0 +1,75 @@
+"""How a model is materialized, and the hash by which the ledger finds changed SQL (docs/design/ledger.md)."""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+import json
+import re
+from collections.abc import Mapping
+from datetime import datetime, timezone
+from typing import Any, Final
+
+_Node = Mapping[str, Any]
+_TEXT: Final = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\""""
+_TOKEN: Final = re.compile(
+    rf"""(?P<ignored>\{{\#.*?\#\}}|\{{\{{-?\s*config\s*\((?:{_TEXT}|[^'"])*?\)\s*-?\}}\}})"""
+    rf"|(?P<comment>--[^\n]*|/\*.*?\*/)|{_TEXT}|\$\$.*?\$\$|\w+|\S",
+    re.DOTALL,
+)
+_READS_CLOCK: Final = re.compile(r"\bmodules\s*\.|\brun_started_at\b")
+_DECIDES_ROWS: Final = ("unique_key", "incremental_strategy", "event_time")  # keys of a model's config
+
+
+def kind_of(node_id: str, nodes: Mapping[str, _Node], parents: Mapping[str, list[str]]) -> dict[str, Any]:
+    """Return the fields of a listed model that describe its materialization."""
+    node = nodes[node_id]
+    config = node["config"]
+    resource = node_id.partition(".")[0]
+    kind = config.get("materialized", "") if resource == "model" else resource
+    fields = {"kind": kind, "full_refresh": config.get("full_refresh")}
+    if kind != "incremental":
+        return fields
+    meta = {**(node.get("meta") or {}), **(config.get("meta") or {})}
+    fields["handles_late_rows"] = meta.get("prime_handles_late_rows") is True
+    parts = [config.get(key) for key in _DECIDES_ROWS]
+    if config.get("incremental_strategy") == "microbatch" and config.get("batch_size"):
+        batching = {"size": config["batch_size"], "lookback": config.get("lookback", 1), "begin_ms": _begin_ms(node)}
+        fields |= {"kind": "microbatch", "batching": batching}
+    parts += (words_of(nodes[one]) for one in _with_ephemeral_parents(node_id, nodes, parents))
+    fields["code"] = hashlib.blake2b(json.dumps(parts).encode(), digest_size=8).hexdigest()
+    return fields
+
+
+def words_of(node: _Node) -> list[str]:
+    """Return the code of a model without comments, whitespace and its call of `config`."""
+    code = node.get("raw_code") or ""
+    if node.get("language") == "python":
+        return [ast.unparse(ast.parse(code))]
+    words = []
+    for token in _TOKEN.finditer(code):
+        is_comment = token["comment"] and "{%" not in token[0]  # Jinja also runs inside a comment of SQL
+        if not (token["ignored"] or is_comment):
+            words.append(token[0])
+    return words
+
+
+def _with_ephemeral_parents(node_id: str, nodes: Mapping[str, _Node], parents: Mapping[str, list[str]]) -> list[str]:
+    """Return a model with those that become a part of its SQL."""
+    found = [node_id]
+    for one in found:  # grows in the loop
+        for parent in sorted(parents[one]):
+            is_ephemeral = parent in nodes and nodes[parent]["config"].get("materialized") == "ephemeral"
+            if is_ephemeral and parent not in found:
+                found.append(parent)
+    return found
+
+
+def _begin_ms(node: _Node) -> int:
+    """Return the `begin` of a microbatch model. It is 0 if it moves with the clock, so that the listing does not."""
+    written = f"{node.get('raw_code')} {node.get('unrendered_config')}"
+    begin = node["config"].get("begin")
+    if not begin or _READS_CLOCK.search(written):
+        return 0
+    day = datetime.fromisoformat(str(begin)[:10]).replace(tzinfo=timezone.utc)
+    return max(0, round(day.timestamp() * 1000))

@@ -1,0 +1,236 @@
+"""The use cases for out-of-date dbt models: their list among the problems, and their dismissal."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Mapping, Sequence
+from datetime import UTC, date
+from typing import Final, NamedTuple
+
+from agent.errors import Refusal
+from agent.jobspec.needed_ticks import needed_ticks
+from agent.jobspec.tables.dbt_models import MICROBATCH
+from agent.lineage import job_links, ledger_rows
+from agent.lineage.ledger_sources import is_known_clean
+from agent.lineage.standing import Outdated, Standing
+from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.handlers.ledgers import version_of
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.grant_rows import Grant
+from agent.service.auth.caller import Caller
+from agent.service.auth.reach import Reach, namespace_of
+from agent.service.context import Context, one_line
+from agent.service.data_days import DaySpan
+from agent.service.jobs.catalog import Catalog
+from agent.service.problems.dismissing import DismissalView, DismissRequest
+from agent.service.problems.problem_views import OutdatedModelView
+from agent.service.problems.problems import Problems
+from agent.service.problems.scopes import Scope
+from agent.service.submit.selections import chosen_tables
+from agent.service.tables.ledgers import Ledgers, Reading
+from agent.store.errors import BlobError
+from agent.util.pacing import in_slices
+from agent.util.table_names import whole_name
+from agent.util.text import listed
+from agent.util.timestamps import moment
+
+MODELS_MAX: Final = 50  # P12: of one job in the list
+READERS_MAX: Final = 100  # P12: of one model
+_NAMED_MAX: Final = 20  # models in a message
+
+
+class OutdatedList(NamedTuple):
+    """The first of `total` out-of-date models. notes: about the jobs whose models could not be judged."""
+
+    models: list[OutdatedModelView]
+    total: int
+    notes: list[str]
+
+
+class OutdatedModels:
+    """The use cases."""
+
+    def __init__(self, context: Context, catalog: Catalog, problems: Problems, ledgers: Ledgers) -> None:
+        self._context = context
+        self._catalog = catalog
+        self._problems = problems
+        self._ledgers = ledgers
+
+    # -- the list ----------------------------------------------------------------------------------------------------
+
+    async def of(self, scope: Scope, limit: int, reach: Reach) -> OutdatedList:
+        """Return the out-of-date models that the jobs of a scope build or read. limit: of the jobs that are shown."""
+        table = self._catalog.table
+        by_job: list[list[OutdatedModelView]] = []
+        total = 0
+        notes = []
+        with_ledger = (key for key, record in table.rows.records.items() if record.ledger)
+        for key in sorted(key for key in with_ledger if not is_known_clean(table, job_links.job_of(key))):
+            if not reach.has_job(table, key):
+                continue
+            try:
+                standing = await self._ledgers.of_job(job_links.job_of(key))
+            except (BlobError, Refusal, ValueError) as error:
+                notes.append(f"the incremental models of {key} cannot be checked now: {error}")
+                continue
+            if standing is None or not standing.outdated:
+                continue
+            readers = self._readers(standing, reach)
+            tables = self._in_scope(standing, readers, scope)
+            total += len(tables)
+            if tables and len(by_job) < limit:
+                by_job.append(await self._views(standing, tables[:MODELS_MAX], readers))
+        return OutdatedList([view for views in by_job for view in views], total, notes)
+
+    def _readers(self, standing: Standing, reach: Reach) -> dict[JobKey, list[str]]:
+        """Return for each job that reads an out-of-date model its own key, and for a build those of its readers."""
+        table = self._catalog.table
+        found = {}
+        for reader in standing.readers(standing.outdated):
+            jobs = [reader]
+            if job_links.may_be_build(table, reader):
+                jobs += job_links.across_builds(table, reader, job_links.downstreams)
+            found[reader] = [key for key in map("/".join, jobs) if reach.has_job(table, key)]
+        return found
+
+    def _in_scope(self, standing: Standing, readers: Mapping[JobKey, list[str]], scope: Scope) -> list[str]:
+        """Return the out-of-date tables that concern a scope. Those that hold up others come first."""
+        table = self._catalog.table
+        tables = [name for name, one in standing.outdated.items() if _has_days(standing, one, scope.days)]
+        if not scope.has(table, "/".join(standing.job.key)):
+            wanted = [reader for reader, keys in readers.items() if any(scope.has(table, key) for key in keys)]
+            tables = list(filter(standing.read_by(wanted).__contains__, tables))
+        below = standing.job.listing.flow.strictly_below(tables)
+        return sorted(tables, key=below.__contains__)
+
+    async def _views(
+        self, standing: Standing, tables: Sequence[str], readers: Mapping[JobKey, list[str]]
+    ) -> list[OutdatedModelView]:
+        project, job = standing.job.key
+        repair = ["prime", "repair", f"{project}/{job}", "--full-refresh", "--stale"]
+        if await self._needs_older(list(readers)):
+            repair.append("--older")
+        views = []
+        async for table in in_slices(tables):
+            outdated = standing.outdated[table]
+            command = repair
+            if not outdated.refreshable:
+                name = standing.model(outdated.protected).name
+                command = ["prime", "problems", "dismiss", f"{project}/{job}", "--model", name, "--reason", "TEXT"]
+            days = _days(standing, outdated)
+            own_readers = {key for reader in standing.readers([table]) for key in readers[reader]}
+            view = OutdatedModelView(
+                project=project,
+                namespace=namespace_of(self._catalog.table, standing.job.key) or "",
+                job=job,
+                id=outdated.model.id,
+                table=whole_name(outdated.model.table, project),
+                cause=outdated.cause,
+                first=days[0][0] if days else None,
+                last=days[-1][1] if days else None,
+                refreshable=outdated.refreshable,
+                readers=sorted(own_readers)[:READERS_MAX],
+                command=shlex.join(command),
+            )
+            views.append(view)
+        return views
+
+    async def _needs_older(self, readers: list[JobKey]) -> bool:
+        """Return whether a repair runs the old ticks of some readers, or of the jobs below, only with `--older`."""
+        seen = set(readers)
+        async for key in in_slices(readers):  # grows in the loop
+            windows = await self._catalog.windows(*key)
+            if windows is not None and needed_ticks(windows.bundle.job, windows.bundle.preset).by_window:
+                return True
+            below = set(job_links.downstreams(self._catalog.table, key)) - seen
+            seen |= below
+            readers += below
+        return False
+
+    # -- the dismissal -----------------------------------------------------------------------------------------------
+
+    async def dismiss(self, request: DismissRequest, models: Sequence[str], caller: Caller) -> DismissalView:
+        """Let some `[+]NAME[+]` of a job count as right. Their readers stay as they are. Raises Refusal, BlobError."""
+        key = self._job_of(request, caller)
+        reading = await self._ledgers.read(key)
+        if reading is None:
+            needs = 'MODELS: "true", `needs_ticks: latest` and an incremental model'
+            raise Refusal("no_models", f"no model of {key[1]} can be out of date; that needs {needs}", 422)
+        if request.seen is not None and self._last_change(reading) > request.seen:
+            raise Refusal("new_result", f"the data of {key[1]} has changed meanwhile; look at its problems again", 409)
+        tables, ledger = await asyncio.to_thread(_dismissed, reading, models)
+        await self._refuse_returning(reading, ledger, tables)
+
+        ids = [reading.job.listing.of[table][0].id for table in tables]
+        index = reading.news.index
+        if ids and not request.dry_run:
+            context = self._context
+            job = "/".join(key)
+            what = f"dismiss {listed(ids, _NAMED_MAX)} of {job}: {one_line(caller.why)}"
+            by = caller.by(context.agent)
+            command = c.PutLedger(context.now_ms(), job, version_of(reading.data), ledger, by=by, what=what)
+            index = (await context.propose(command)).index
+        return DismissalView(dismissed=[], jobs=0, ticks=0, unfinished=0, still_blocked=0, index=index, models=ids)
+
+    def _job_of(self, request: DismissRequest, caller: Caller) -> JobKey:
+        """Return the job of a request for models. Raises Refusal unless the request is complete and allowed."""
+        self._context.replica.refuse_newer(levels.LEDGER, "the dismissal of models")
+        plain = DismissRequest(project=request.project, jobs=request.jobs, seen=request.seen, dry_run=request.dry_run)
+        if request.project is None or len(request.jobs) != 1 or request != plain:
+            raise Refusal("invalid", "models: expected one job with its project, and no other selection", 422)
+        if not (request.dry_run or one_line(caller.why)):
+            raise Refusal("invalid", "reason: expected a text that says why these models need no refresh", 422)
+        key = (request.project, request.jobs[0])
+        self._problems.check(Scope(request.project, job=key[1]), Reach.of(caller.rights))
+        namespace = self._catalog.job(*key).namespace
+        if not caller.rights.allows(Role.OPERATOR, request.project, namespace):
+            raise caller.rights.refusal(f"the grant {Grant(Role.OPERATOR, request.project, namespace)}")
+        return key
+
+    def _last_change(self, reading: Reading) -> int:
+        changed = self._catalog.table.changed
+        return max((reading.stored.index, *(changed.get(job, 0) for job in reading.job.written)))
+
+    async def _refuse_returning(self, reading: Reading, ledger: bytes, tables: Sequence[str]) -> None:
+        """Raise Refusal if dismissed models would be out of date again at once."""
+        after = await self._ledgers.with_news(reading.job, ledger)
+        standing = await asyncio.to_thread(lambda: after.standing(after.draft()))
+        returning = standing.outdated.keys() & tables
+        if not returning:
+            return
+        above = (standing.job.listing.flow.above(returning) & standing.outdated.keys()) - returning
+        why = "a build that is under way, or a dbt job above, has not read the late data yet; try again after it"
+        if above:
+            why = f"of {_names(standing, above)} above; refresh that first, or dismiss it too"
+        raise Refusal("still_outdated", f"{_names(standing, returning)} would stay out of date, because {why}", 409)
+
+
+def _dismissed(reading: Reading, models: Sequence[str]) -> tuple[list[str], bytes]:
+    """Return the out-of-date tables among some `[+]NAME[+]`, and the ledger in which they count as right."""
+    chosen = chosen_tables(reading.job.listing, models)
+    tables = [table for table in reading.standing(reading.draft()).outdated if table in chosen]
+    draft = reading.draft()
+    draft.dismiss(tables)
+    return tables, ledger_rows.encode(reading.news.ledger(reading.job, draft))
+
+
+def _names(standing: Standing, tables: set[str]) -> str:
+    return listed(sorted(standing.model(table).name for table in tables), _NAMED_MAX)
+
+
+def _days(standing: Standing, outdated: Outdated) -> list[tuple[date, date]]:
+    """Return the first and the last day of each period that a model lacks. dbt's batches are in UTC."""
+    zone = UTC if outdated.model.kind == MICROBATCH else standing.job.zone
+    return [
+        (moment(start_ms).astimezone(zone).date(), moment(end_ms - 1).astimezone(zone).date())
+        for start_ms, end_ms in outdated.days
+    ]
+
+
+def _has_days(standing: Standing, outdated: Outdated, wanted: DaySpan | None) -> bool:
+    if wanted is None or not outdated.days:
+        return True
+    return any(first <= wanted.last and wanted.first <= last for first, last in _days(standing, outdated))

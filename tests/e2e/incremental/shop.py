@@ -1,0 +1,231 @@
+"""The project on an agent in this process, whose clock the test moves. The command line, dbt and its task are real."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shlex
+import subprocess
+import time
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any, Final
+
+from agent.util.timestamps import milliseconds
+from executors.base import AttemptSpec
+from prime._contract import CACHE as CACHE_VARIABLE
+from tests.api import harness
+from tests.cli.terminal import Answer, prime
+from tests.e2e.incremental import dbt_server, project
+from tests.plugins.attempts import write
+from tests.plugins.real_packages import CACHE
+
+_EMPTY: Final = [
+    "drop schema if exists shop cascade",
+    "create schema shop",
+    "create table shop.events (id int, day timestamp, cents int, loaded int)",
+]
+_ROUNDS_MAX: Final = 6  # commands after one incident
+
+
+class Shop:
+    """The project, its database and its agent. Days are those of March 2026.
+
+    Attributes:
+        sold: the number of rows that the source has for a day, if that is not 2.
+        down: the days whose load fails.
+        bad_batch, dies: as for `dbt_server.disturb`.
+        holds: whether an attempt of dbt lasts until the test releases it.
+        extras: the lines with which the task has announced a refresh or further batches.
+    """
+
+    agent: harness.Prime
+    server: subprocess.Popen[str]
+
+    def __init__(self, root: Path, python: str, targets: dict[str, Any], mode: str) -> None:
+        self.root = root
+        self.models = dict(project.MODELS)
+        self.jobs = project.jobs(mode)
+        self.sold: dict[int, int] = {}
+        self.down: set[int] = set()
+        self.bad_batch = ""
+        self.dies = False
+        self.holds = False
+        self.extras: list[str] = []
+        self.now = datetime(2026, 3, 4, 3, tzinfo=UTC)
+        self._set_at_s = time.monotonic()
+        self._python = python
+        self._targets = targets
+        self._loads = 0
+        self._reports: dict[tuple[str, int], Any] = {}
+        self._history: set[str] = set()
+
+    def clock_ms(self) -> int:
+        """Return the time of the agent."""
+        return milliseconds(self.now) + round(1000 * (time.monotonic() - self._set_at_s))
+
+    # -- what a user does --------------------------------------------------------------------------------------------
+
+    async def typed(self, line: str, code: int | None = 0) -> Answer:
+        """Run a command of prime. code: the expected exit code; None = any."""
+        words = ["--host", str(self.agent.client.make_url("")), *shlex.split(line.removeprefix("prime "))]
+        variables = {"PRIME_PYTHON_CACHE": str(CACHE)}
+        done = await asyncio.to_thread(prime, *words, folder=self.root / "project", env=variables)
+        print(f"$ {line}\n{done.out}{done.err}")  # noqa: T201  pytest shows it after a failure
+        assert code in (None, done.code)
+        return done
+
+    async def apply(self, command: str = "apply") -> Answer:
+        """Write the files, and apply or plan them."""
+        write(self.root / "project", project.files(self.models, self.jobs, self._targets))
+        return await self.typed(f"job {command} --python {self._python}")
+
+    async def night(self, days: int = 1) -> None:
+        """Move the clock to a later tick, and wait until its runs have done what they can."""
+        self.now = (self.now + timedelta(days)).replace(hour=2)
+        self._set_at_s = time.monotonic()
+        asleep = next(task for task in self.agent.tasks if task.get_name() == "schedules")
+        asleep.cancel()  # it would notice the time only after a minute
+        self.agent.tasks.remove(asleep)
+        self.agent.start("schedules")
+        records = self.agent.replica.table.rows.records
+        await self.agent.until(lambda: all(one.states.at(milliseconds(self.now)) != "none" for one in records.values()))
+        await self.rest()
+
+    async def rest(self) -> None:
+        """Wait until no run is at work."""
+        rows = self.agent.replica.table.rows
+        await self.agent.until(lambda: not any(run.begun for run in rows.runs.values()))
+
+    async def problems(self) -> Any:
+        """Return the present problems."""
+        return await self.agent.ok("GET", "/api/v1/problems?consistent=true")
+
+    async def outdated(self) -> dict[str, str]:
+        """Return the cause of each out-of-date model."""
+        return {one["id"].split(".")[2]: one["cause"] for one in (await self.problems())["outdated_models"]}
+
+    async def follow(self, *lists: str) -> None:
+        """Type the repairs that some lists of the problems have, until there are none."""
+        for _ in range(_ROUNDS_MAX):
+            await self.typed("problems")
+            found = await self.problems()
+            commands = [one["command"] for key in lists for one in found[key] if one.get("refreshable", True)]
+            if not commands:
+                return
+            await self.typed(f"{commands[0]} --yes --wait")
+            await self.rest()
+        raise AssertionError("the commands of `prime problems` do not end the problems")
+
+    # -- the oracle --------------------------------------------------------------------------------------------------
+
+    def build_oracle(self) -> None:
+        """Run a plain `dbt build` in an empty database with the present sources."""
+        (rows,) = self.sql("select * from shop.events")
+        self.sql(*_EMPTY, _insert(rows), target="oracle")
+        folder = str(self.root / "project/dbt")
+        arguments = ["build", "--target", "oracle", "--project-dir", folder, "--profiles-dir", folder]
+        paths = dict.fromkeys(("DBT_TARGET_PATH", "DBT_LOG_PATH"), str(self.root / "artifacts"))
+        assert self._ask(arguments=arguments, environment=paths) == 0, self._log()
+
+    def wrong(self) -> set[str]:
+        """Return the models and reports that differ from the oracle. Fail if the snapshot has lost a row."""
+        (versions,) = self.sql("select dbt_scd_id from shop.history")
+        history = {version for (version,) in versions}
+        assert history >= self._history
+        self._history = history
+
+        queries = [f"select id, day, cents from shop.{name} order by 1, 2, 3" for name in self.models]
+        queries += [_report(*key) for key in self._reports]
+        live = [*self.sql(*queries[: len(self.models)]), *self._reports.values()]
+        names = [*self.models, *(job for job, _day in self._reports)]
+        compared = zip(names, live, self.sql(*queries, target="oracle"), strict=True)
+        return {name for name, found, right in compared if found != right}
+
+    async def named(self) -> set[str]:
+        """Return the tables and jobs that prime shows as wrong."""
+        found = await self.problems()
+        tables = (await self.agent.ok("GET", "/api/v1/tables?only_problems=true"))["tables"]
+        return {
+            *(table["name"].rpartition(".")[2] for table in tables),
+            *(key.removeprefix("p/") for one in found["outdated_models"] for key in one["readers"]),
+            *(ticks["job"] for group in found["stale"] for ticks in group["ticks"]),
+        }
+
+    # -- attempts ----------------------------------------------------------------------------------------------------
+
+    def sql(self, *statements: str, target: str = "live") -> list[Any]:
+        """Return the rows of some statements."""
+        found = self._ask(target=self._targets[target], statements=statements)
+        assert isinstance(found, list), self._log()
+        return found
+
+    def attempted(self, spec: AttemptSpec) -> AttemptSpec:
+        """Do the work of an attempt, and return it with its result for the mock engine."""
+        values = dict(spec.environment)
+        if values["PRIME_INSTANCE"] == "dbt":
+            return replace(spec, environment=values | self._build(spec))
+        job = values["JOB_NAME"]
+        day = datetime.fromisoformat(values["DSTART"]).day
+        if job in project.REPORTS:
+            (self._reports[job, day],) = self.sql(_report(job, day))
+        elif day in self.down:
+            values["MOCK_EXIT_CODE"] = "1"
+        else:
+            self._loads += 1
+            count = self.sold.get(day, 2)
+            rows = [(100 * day + number, _date(day), count, self._loads) for number in range(count)]
+            self.sql(f"delete from shop.events where day = '{_date(day)}'", _insert(rows))
+        return replace(spec, environment=values)
+
+    def _build(self, spec: AttemptSpec) -> dict[str, str]:
+        variables = {**spec.environment, "JOB_DIR": str(spec.directory), CACHE_VARIABLE: str(self.root / "cache")}
+        code = self._ask(environment=variables, bad_batch=self.bad_batch, dies=self.dies)
+        log = self._log()
+        self.extras += [line for line in log.splitlines() if line.startswith(("full refresh", "further batches"))]
+        held = {"MOCK_DURATION_MS": "gate"} if self.holds else {}
+        return {"MOCK_EXIT_CODE": str(code), "MOCK_ERRORS": log, **held}
+
+    def _ask(self, **request: Any) -> Any:
+        assert self.server.stdout is not None
+        print(json.dumps({**request, "now": self.now.isoformat()}), file=self.server.stdin, flush=True)
+        assert self.server.stdout.readline()
+        return json.loads((self.root / "result").read_text())
+
+    def _log(self) -> str:
+        return (self.root / "dbt.log").read_text()
+
+
+def _date(day: int) -> str:
+    return f"2026-03-{day:02}"
+
+
+def _insert(rows: list[Any]) -> str:
+    return f"insert into shop.events values {', '.join(str(tuple(row)) for row in rows)}"
+
+
+def _report(job: str, day: int) -> str:
+    return f"select sum(cents) from shop.{project.REPORTS[job]} where day = '{_date(day)}'"
+
+
+@asynccontextmanager
+async def open_shop(root: Path, python: str, targets: dict[str, Any], mode: str) -> AsyncIterator[Shop]:
+    """A shop on 4 March, after a backfill of 2 and 3 March. python: an interpreter with dbt."""
+    shop = Shop(root, python, targets, mode)
+    command = [python, "-I", dbt_server.__file__, targets["live"]["type"], str(root / "dbt.log"), str(root / "result")]
+    pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    async with AsyncExitStack() as stack:
+        server = await asyncio.to_thread(subprocess.Popen, command, env={**os.environ, "DO_NOT_TRACK": "1"}, **pipes)
+        shop.server = stack.enter_context(server)
+        shop.sql(*_EMPTY)
+        shop.agent = await stack.enter_async_context(harness.prime(root, clock_ms=shop.clock_ms))
+        start = shop.agent.engine.start
+        shop.agent.engine.start = lambda spec: start(shop.attempted(spec))  # type: ignore[method-assign]
+        shop.agent.start("schedules", "stale ticks")
+        await shop.apply()
+        await shop.typed("backfill --from 2026-03-02 --to 2026-03-03 --yes --wait")
+        yield shop

@@ -1,0 +1,46 @@
+"""The config INCREMENTAL, and the warnings for jobs whose incremental models prime cannot follow."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.render.resources import job_resources
+from agent.jobspec.tables import dbt_models
+from agent.jobspec.tables.dbt_models import Graph, Model
+from prime._dbt_contract import LISTING
+from tests.jobspec.specs import AT, job
+
+EVENTS = Model("model.shop.events", "main.events", "01", instance="dbt", kind="microbatch")
+
+
+def dbt_job(needs: str, config: dict[str, str]) -> JobSpec:
+    task = {"name": "dbt", "config": {"MODELS": "true", **config}, "window": {"size": "1d"}}
+    keys = {"schedule": {"start_date": "2026-01-01", "interval": "0 3 * * *"}, "behavior": {"needs_ticks": needs}}
+    return job(json.dumps({"version": 3, "name": "models", "owner": "me", "task": task, **keys}))
+
+
+@pytest.mark.parametrize(
+    ("needs", "config", "warned"),
+    [
+        ("latest", {}, []),
+        ("latest", {"INCREMENTAL": "repair"}, []),
+        ("latest", {"INCREMENTAL": "repiar"}, ["INCREMENTAL"]),
+        ("latest", {"INCREMENTAL": "repair", "MODELS": "false"}, ["INCREMENTAL"]),
+        ("all", {"INCREMENTAL": "refresh"}, ["INCREMENTAL", "ARGS"]),
+        ("all", {"INCREMENTAL": "true", "ARGS": "build --event-time-start {{ .DSTART }}"}, []),
+        ("all", {"DBT_EVENT_TIME_START": "{{ .DSTART }}"}, []),
+    ],
+)
+def test_the_apply_warns_of_what_has_no_effect(needs: str, config: dict[str, str], warned: list[str]) -> None:
+    bundle = Bundle(job=dbt_job(needs, config), project="shop", namespace="n", plugins={})
+    found = job_resources(bundle, [], AT, {}, {LISTING: dbt_models.encode(Graph((EVENTS,)))})
+    assert [problem.key.removeprefix("task.config.") for problem in found.problems] == warned
+
+
+def test_another_value_of_the_config_counts_as_show() -> None:
+    modes = [dbt_models.mode_of_job(dbt_job("latest", {"INCREMENTAL": text})) for text in ("refresh", "true")]
+    assert modes == ["refresh", "show"]
