@@ -21,7 +21,7 @@ def test_schedules_are_seen_disabled_and_enabled(applied: Prime, folder: Path) -
     shell_job(folder, "two-job", "true", DAILY)
     shell_job(folder, "plain", "true")
     first = next(line for line in applied("job", "apply").err.splitlines() if "first runs" in line)
-    assert first.endswith("T00:00:00Z one-job, two-job"), "greet is not new"
+    assert (first.endswith(" one-job, two-job"), "greet" in first) == (True, False), "greet is not new"
     columns = [line.split() for line in applied("job", "list").out.splitlines()]
     assert [line[4] for line in columns] == ["STATE", "enabled", "enabled", "-", "enabled"]
     project = folder.parent.name

@@ -82,6 +82,8 @@ class Dangers:
         if doubt and not self._planning.is_named(tick):
             option = "--again" if self._rules.is_backfill else self._planning.plan.option_for(tick.key, tick.tick_ms)
             risks.append(Risk(LeftOut.NAMED, doubt, option))
+        elif repeats and self._is_once_only(case):
+            risks.append(Risk(LeftOut.NAMED, "its job has `on_stale: ignore`", f"the job's name {case.job.name}"))
         if repeats and not self._may_repeat(case.job):
             risks.append(Risk(LeftOut.STALE, _why_repeated(tick.state), "--stale"))
         if self.is_overtaken(case):
@@ -104,6 +106,10 @@ class Dangers:
         if job.latest and later_is_next:
             return True
         return has_newer_data(self._table, *job.key, tick.tick_ms)
+
+    def _is_once_only(self, case: Candidate) -> bool:
+        """Return whether `on_stale: ignore` protects the successful work of a tick. A mark as failed ends that."""
+        return case.tick.state is not TickState.MARKED_FAILED and self._planning.must_not_repeat(case.tick)
 
     def _may_repeat(self, job: PlannedJob) -> bool:
         """Return whether a job's successful task may run again: by request, or because it replaces all its data."""

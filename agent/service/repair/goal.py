@@ -89,7 +89,7 @@ class GoalWriter:
     def _shared_terms(self, plan: RepairPlan, replay_count: int) -> RepairTerms:
         """Return the terms that all replays of the repair share, with a new id for each replay."""
         replay_ids = tuple(f"{ids.REPLAY}{new_id()}" for _ in range(replay_count))
-        terms = RepairTerms(replay_ids, plan.index, self._rules.stale)
+        terms = RepairTerms(replay_ids, plan.index, self._rules.stale, automatic=self._rules.automatic)
         days = self._rules.backfill
         if days is None:
             return terms

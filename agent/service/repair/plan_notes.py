@@ -28,6 +28,9 @@ def notes_on(planning: Planning) -> Iterator[str]:
         yield f"{listed(need_older)}: if each run writes only its own day, {cure}"
     yield from _notes_on_unloaded_sources(planning)
     yield from _notes_on_new_ticks(plan, planning.finder)
+    ignoring = sorted(key[1] for key in plan.not_repeated if planning.caller_may_run(key))
+    if ignoring:
+        yield f"{listed(ignoring)}: not repeated, because of `on_stale: ignore`; to repeat such a job, name it"
     if plan.up_to_date:
         yield f"up to date, because their latest run covers all days: {listed(plan.up_to_date)}"
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from agent.jobspec.timeline import Timeline
 from agent.leader.repairs.goal_ticks import TickInputs
+from agent.lineage.changes import ignores_changes
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Run
@@ -71,6 +72,12 @@ class Planning:
     def is_named(self, tick: PlannedTick) -> bool:
         """Return whether the request names this very tick, as `--tick` does."""
         return self.selection.names(tick.key, tick.tick_ms)
+
+    def must_not_repeat(self, tick: PlannedTick) -> bool:
+        """Return whether a tick's job has `on_stale: ignore`, and the request names neither the job nor the tick."""
+        if not ignores_changes(self.table, tick.path):
+            return False
+        return tick.key not in self.selection.named_jobs and not self.is_named(tick)
 
     def planned_state(self, key: JobKey, tick_ms: int) -> TickState:
         """Return the state with which a tick enters the plan.

@@ -54,6 +54,8 @@ class Producers:
 
     async def plan(self, make: MakePlan, selection: Selection, rules: Rules, parallel: int) -> RepairPlan:
         """Return the plan that `make` gives, with notes on gone values. With `stale`, it also runs their producers."""
+        if rules.automatic:  # only an operator may mark a success as failed
+            return await make()
         if rules.stale:
             plan = await self._plan_with_producers(make, selection, parallel)
         else:

@@ -66,6 +66,7 @@ class RepairRequest:
         ticks: these also run if they were cancelled or dismissed, or if their work may have been done elsewhere.
         stale: a task that has succeeded may run again.
         older: a tick may run after a later one, if only the window of its job says that all are needed.
+        automatic: no operator asks for it (`on_stale: run`). It marks no run, and leaves new ticks to their schedules.
         key, body_hash, why: as in `RunRequest`.
         rights: the caller's.
     """
@@ -81,6 +82,7 @@ class RepairRequest:
     ticks: Sequence[NamedTick] = ()
     stale: bool = False
     older: bool = False
+    automatic: bool = False
     parallel: int = PARALLEL
     key: str = ""
     body_hash: str = ""
@@ -91,7 +93,7 @@ class RepairRequest:
     def rules(self) -> Rules:
         """What its plan may do."""
         again = self.backfill is not None and self.backfill.again
-        return Rules(stale=self.stale or again, older=self.older, backfill=self.backfill)
+        return Rules(stale=self.stale or again, older=self.older, backfill=self.backfill, automatic=self.automatic)
 
 
 Times = list[tuple[int, int]]  # (from, to), both included
@@ -146,13 +148,14 @@ class Rules:
     """What a plan may do.
 
     Args:
-        stale, older, backfill: as in `RepairRequest`.
+        stale, older, backfill, automatic: as in `RepairRequest`.
         retried: a tick that a retry runs again. The plan then has the ticks below it, and ends no waiting run.
         failed: with `retried`, also ticks that have failed on their own. Otherwise only those that it has held up.
     """
 
     stale: bool = False
     older: bool = False
+    automatic: bool = False
     backfill: Backfill | None = None
     retried: NamedTick | None = None
     failed: bool = True

@@ -6,12 +6,12 @@ from collections.abc import Mapping, Sequence
 from itertools import islice
 from typing import Final
 
-from agent.lineage.changes import can_be_stale, has_data
+from agent.lineage.changes import can_be_stale, has_data, ignores_changes
 from agent.runtable.commands import KeptInstance
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import InstanceState, Run
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.tick_rows import UNDER_WAY, TickState
 from agent.runtable.runs import past
 from agent.runtable.ticks.tick_data import awaited, is_stale, last_run
 from agent.runtable.ticks.tick_record import state_of
@@ -34,6 +34,7 @@ from agent.util.pacing import in_batches, in_slices
 from agent.util.text import listed
 
 AT_ONCE: Final = 100  # ticks whose runs are read from the history together
+_LEFT_TO_SCHEDULE: Final = UNDER_WAY | {TickState.NONE}  # by an automatic repair
 _NO_OWN_FAILURE: Final = frozenset({TickState.UPSTREAM_FAILED, TickState.BLOCKED, TickState.SUCCESS})
 _FIRST_LOAD: Final = "it has never loaded anything, so its tables may be empty; it runs once first"
 _WHY_IT_RUNS: Final = {
@@ -127,6 +128,8 @@ class TickPlanner:
 
     def _is_affected(self, case: Candidate) -> bool:
         """Return whether an unselected tick belongs to the plan, because of the planned ticks that it reads."""
+        if self._rules.automatic and case.tick.state in _LEFT_TO_SCHEDULE:
+            return False
         inputs = [upstream for upstream in case.tick.inputs if not upstream.only_for_readers]
         if self._rules.is_backfill:
             return self._follows_backfill(case, inputs)
@@ -177,10 +180,14 @@ class TickPlanner:
         job = case.job
         tick = case.tick
         is_fresh = tick.state is TickState.STALE and not is_stale(self._table, *tick.key, tick.tick_ms)
-        stays_fresh = is_fresh and not tick.is_below_change
+        turns_stale = tick.is_below_change and not ignores_changes(self._table, tick.path)
+        stays_fresh = is_fresh and not turns_stale
         why_anyway = self._why_fresh_tick_runs(job) if is_fresh else ""
         if stays_fresh and not why_anyway:
             self._note_fresh(job, tick)
+            return
+        if is_fresh and self._planning.must_not_repeat(tick):
+            self._plan.not_repeated.add(job.key)
             return
 
         job.ticks[tick.tick_ms] = tick

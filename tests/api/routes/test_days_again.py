@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.api.backfilling import daily, days, taken, weekly
+from tests.api.backfilling import ALL, daily, days, taken, weekly
 from tests.api.harness import in_loop
-from tests.api.repairing import BAD, LATEST, PLANS, day, warehouse
+from tests.api.repairing import BAD, LATEST, PLANS, day, hook, warehouse
 
 
 @in_loop
@@ -38,3 +38,30 @@ async def test_a_left_out_tick_has_its_options_and_its_advice_apart_from_its_cau
         assert (load["options"], load["include"]) == (["stale", "older"], "stale")
         assert load["why"] == f"{load['cause']}; {load['advice']}"
         assert "--" not in load["cause"]
+
+
+@in_loop
+async def test_a_job_that_ignores_changes_is_repeated_only_by_its_own_name(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.apply(daily("load"), daily("mail", "load", behavior={**ALL, "on_stale": "ignore"}))
+        await house.repair(**days(3, 3))
+        assert taken(house) == ["load 3", "mail 3"]
+        for jobs in (["load"], ["*"], []):
+            await house.repair(**days(3, 3, again=True, jobs=jobs, downstream=True))
+            assert taken(house) == ["load 3"]
+        await house.act("load", "mark", 3, **BAD)
+        await house.repair(stale=True)
+        assert (taken(house), await house.wrong()) == (["load 3"], (0, 0))
+        await house.repair(**days(3, 3, again=True, jobs=["load", "mail"]))
+        assert taken(house) == ["load 3", "mail 3"]
+
+
+@in_loop
+async def test_a_sent_mail_is_not_repeated_because_a_hook_after_it_has_failed(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        mail = daily("mail", "load", behavior={**ALL, "on_stale": "ignore"}, hooks=[hook("log", "post")])
+        await house.apply(daily("load"), mail)
+        house.down.add("mail.log")
+        await house.repair(**days(3, 3))
+        assert await house.plan(**days(3, 3, again=True)) == (["load 3"], {"mail 3": "named"})
+        assert await house.plan(**days(3, 3, again=True, jobs=["load", "mail"])) == (["load 3", "mail 3"], {})
