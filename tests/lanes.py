@@ -29,7 +29,7 @@ from tests.batches import Batch, batches_of
 MEMORY: Final = Path("/dev/shm")
 MEMORY_FREE_MIN: Final = 4 * 2**30
 FILLER_TIMEOUT_S: Final = 1800  # such a test can wait long for a processor
-FAILURE_LINES_MAX: Final = 60  # shown at once; the output of the batch has all
+FAILURE_LINES_MAX: Final = 10  # shown at once; the output of the batch has all
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,7 +195,8 @@ class Worker:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed:
-            lines = [f"\nFAILED {report.nodeid}", *report.longreprtext.splitlines()[-FAILURE_LINES_MAX:], ""]
+            causes = [line for line in report.longreprtext.splitlines() if line.startswith("E ")]
+            lines = [f"FAILED {report.nodeid}", *causes[:FAILURE_LINES_MAX], ""]
             os.write(self._terminal, "\n".join(lines).encode(errors="replace"))
 
     def pytest_sessionfinish(self) -> None:
