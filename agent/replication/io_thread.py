@@ -1,7 +1,7 @@
 """A thread for blocking disk operations, such as those of the log.
 
 It uses a queue and `call_soon_threadsafe`. `run_in_executor` would add a future, a lock and a wake-up to each batch.
-That would cost a third of the batches per second (docs/performance.md#the-raft-core).
+That would cost a third of the batches per second (consensus/DESIGN.md#speed).
 """
 
 from __future__ import annotations
