@@ -41,5 +41,8 @@ def test_ephemeral_parents_and_the_unique_key_are_a_part_of_the_code() -> None:
 
 def test_a_begin_that_moves_with_the_clock_is_not_listed() -> None:
     config = {"incremental_strategy": "microbatch", "batch_size": "day", "begin": "1970-01-02T00:00:00"}
-    found = [listed(sql, **config) for sql in (SQL, "{{ config(begin=modules.datetime.date.today()) }}")]
+    found = [
+        listed(sql, **config)
+        for sql in ("{{ config(begin='1970-01-02') }}", "{{ config(begin=modules.datetime.date.today()) }}")
+    ]
     assert [one["batching"]["begin_ms"] for one in found] == [86_400_000, 0]

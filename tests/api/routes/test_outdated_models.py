@@ -26,10 +26,7 @@ async def built(root: Path, mode: str = "show", **orders: Any) -> AsyncIterator[
         read = {"report": "m.margin", "other": "m.costs"}
         readers = [job(name, days=3, reads=[table], behavior={}) for name, table in read.items()]
         await dbt.apply(*readers, config={"INCREMENTAL": mode}, **BUILD)
-        await dbt.house.agent.ok(
-            "POST", "/api/v1/backfills", {"project": "p", "from": "2024-01-01", "to": "2024-01-03"}
-        )
-        await dbt.house.rest()
+        await dbt.house.repair(project="p", backfill={"from": "2024-01-01", "to": "2024-01-03"})
         assert await causes(dbt) == {}
         yield dbt
 

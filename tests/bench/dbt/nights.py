@@ -44,9 +44,7 @@ async def measure(root: Path) -> list[float]:
         lists_s = []
         for night in range(1, NIGHTS + 1):
             day = f"2024-01-{night:02}"
-            sent = {"project": "p", "jobs": ["load"], "except": ["models"], "from": day, "to": day}
-            await agent.ok("POST", "/api/v1/backfills", sent)
-            await dbt.house.rest()
+            await dbt.house.repair(project="p", backfill={"from": day, "to": day}, **{"except": ["models"]})
             stand_in_s.clear()
             gc.collect()
             began_s = time.process_time()

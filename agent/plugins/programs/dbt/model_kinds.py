@@ -17,7 +17,6 @@ _TOKEN: Final = re.compile(
     rf"|(?P<comment>--[^\n]*|/\*.*?\*/)|{_TEXT}|\$\$.*?\$\$|\w+|\S",
     re.DOTALL,
 )
-_READS_CLOCK: Final = re.compile(r"\bmodules\s*\.|\brun_started_at\b")
 _DECIDES_ROWS: Final = ("unique_key", "incremental_strategy", "event_time")  # keys of a model's config
 
 
@@ -36,6 +35,7 @@ def kind_of(node_id: str, nodes: Mapping[str, _Node], parents: Mapping[str, list
     if config.get("incremental_strategy") == "microbatch" and config.get("batch_size"):
         batching = {"size": config["batch_size"], "lookback": config.get("lookback", 1), "begin_ms": _begin_ms(node)}
         fields |= {"kind": "microbatch", "batching": batching}
+        parts.append(batching["begin_ms"])
     parts += (words_of(nodes[one]) for one in _with_ephemeral_parents(node_id, nodes, parents))
     fields["code"] = hashlib.blake2b(json.dumps(parts).encode(), digest_size=8).hexdigest()
     return fields
@@ -66,10 +66,11 @@ def _with_ephemeral_parents(node_id: str, nodes: Mapping[str, _Node], parents: M
 
 
 def _begin_ms(node: _Node) -> int:
-    """Return the `begin` of a microbatch model. It is 0 if it moves with the clock, so that the listing does not."""
-    written = f"{node.get('raw_code')} {node.get('unrendered_config')}"
-    begin = node["config"].get("begin")
-    if not begin or _READS_CLOCK.search(written):
+    """Return the `begin` of a microbatch model; 0 if a template computes it, because it may move with the clock."""
+    code = node.get("raw_code") or ""
+    written = code if re.search(r"\bbegin\s*=", code) else str(node.get("unrendered_config"))
+    begin = str(node["config"].get("begin") or "")[:10]
+    if not begin or begin not in written:
         return 0
-    day = datetime.fromisoformat(str(begin)[:10]).replace(tzinfo=timezone.utc)
+    day = datetime.fromisoformat(begin).replace(tzinfo=timezone.utc)
     return max(0, round(day.timestamp() * 1000))

@@ -27,7 +27,7 @@ from prime._dbt_contract import ORDERS, RESULTS, SELECT
 
 from .. import environment
 from ..file_locks import when_unlocked
-from ..reporting import Failure, encode_outputs, job_folder, masked, say, warn, write_outputs
+from ..reporting import FAILED, Failure, encode_outputs, job_folder, masked, say, warn, write_outputs
 from . import report
 from .arguments import option, with_utc_times
 from .incremental import IncrementalModels
@@ -217,7 +217,8 @@ class Attempt:
         if self._stop.is_set():
             raise KeyboardInterrupt
         if ending.exception is not None:
-            raise Failure(f"{command} failed: {str(ending.exception) or repr(ending.exception)}", WRONG_CONFIG)
+            code = FAILED if self._incremental.from_nothing else WRONG_CONFIG  # the ledger takes that for no work
+            raise Failure(f"{command} failed: {str(ending.exception) or repr(ending.exception)}", code)
         if not ending.success:
             raise Failure(f"{command} failed; its output has the reason")
 
