@@ -171,3 +171,21 @@ async def test_after_a_new_column_the_problem_has_the_advice_and_a_command_that_
         await shop.follow("problems", "stale")
         shop.build_oracle()
         assert shop.wrong() == await shop.named() == set()
+
+
+@only_long
+@pytest.mark.parametrize("dbt", [NEWER], indirect=True)
+@in_loop_for(800)
+async def test_a_retry_builds_all_below_a_failed_model_and_a_selection_the_dropped_views(
+    tmp_path: Path, dbt: tuple[str, Any]
+) -> None:
+    async with open_shop(tmp_path, *dbt, "repair") as shop:
+        fails_once = """{% if execute and env_var('PRIME_ATTEMPT', '') == '1' %} where misspelt {% endif %}"""
+        shop.models["plain"] += " {{ config(on_error='continue') }} " + fails_once
+        shop.models["sibling"] = "select * from {{ ref('plain') }}"
+        shop.jobs["models"]["behavior"]["retry"] = {"count": 1, "delay": "1s"}
+        await shop.apply()
+        await shop.night()
+        await shop.typed("job run models --select plain --wait")
+        shop.build_oracle()
+        assert shop.wrong() == set()
