@@ -314,6 +314,10 @@ async def test_p8_only_the_team_of_a_dbt_job_sees_the_model_of_its_table(tmp_pat
         assert await listed(world.agent, f"search={MARKER}", headers=await world.token("viewer@shop/pay")) == {}
         operator, sent = await world.token("operator@shop/ads"), {"select": [MARKER]}
         assert (await world.agent.ok("POST", f"{SHOP}/jobs/models/runs", sent, headers=operator))["run"]["id"]
+        refusal = await world.agent.refused(
+            "POST", f"{SHOP}/jobs/models/runs", {"full_refresh": True}, headers=operator
+        )
+        assert refusal == (403, "not_allowed")
 
 
 @in_loop

@@ -1,4 +1,4 @@
-"""A program for dbt's environment. It imports dbt once, and serves each line of its input in a fork.
+"""A program for dbt's environment. It serves all lines of its input in one process, which spares dbt's start.
 
 A request runs the task `dbt`, plain dbt, or SQL. dbt takes the time for its batches from the request.
 """
@@ -9,11 +9,21 @@ import gc
 import json
 import os
 import sys
-import traceback
+from contextlib import ExitStack, chdir
 from datetime import datetime
 from importlib import import_module
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import Any
+from unittest.mock import patch
+
+BATCH = "dbt.task.run.MicrobatchBatchRunner.execute"
+WRAPPED = (  # by the task, so they are restored after it
+    "dbt.graph.selector.NodeSelector.filter_selection",
+    "dbt.task.run.ModelRunner.execute",
+    "dbt.materializations.incremental.microbatch.MicrobatchBuilder.build_batches",
+    "jinja2.runtime.Context.resolve_or_missing",
+)
 
 
 def query(target: dict[str, Any], statements: list[str]) -> list[Any]:
@@ -28,57 +38,71 @@ def query(target: dict[str, Any], statements: list[str]) -> list[Any]:
     for statement in statements:
         cursor.execute(statement)
         found.append(cursor.fetchall() if cursor.description else [])
+    cursor.close()
     connection.close()
     return found
 
 
-def disturb(runner: Any, batch: str, *, dies: bool) -> None:
-    """Let a batch such as `micro 2026-03-02` fail, or end the process when it is due."""
-    original = runner.execute
+def disturbed(original: Any, batch: str) -> Any:
+    """Return a method of dbt with which a batch such as `micro 2026-03-02` fails."""
 
     def execute(self: Any, model: Any, manifest: Any) -> Any:
         if f"{model.name} {self.batches[self.batch_idx][0]:%Y-%m-%d}" == batch:
-            if dies:
-                os._exit(137)
             raise RuntimeError("the warehouse is down")
         return original(self, model, manifest)
 
-    runner.execute = execute
+    return execute
 
 
-def serve(request: dict[str, Any]) -> Any:
+def serve(request: dict[str, Any], adapter: str, stack: ExitStack) -> Any:
     if "statements" in request:
         return query(request["target"], request["statements"])
-    run: Any = import_module("dbt.task.run")
-    run.get_invocation_started_at = lambda: datetime.fromisoformat(request["now"])
-    os.environ.update(request["environment"])
+    stack.enter_context(chdir("/"))
+    stack.enter_context(patch.dict(os.environ, request["environment"]))
+    stack.enter_context(patch("dbt.task.run.get_invocation_started_at", lambda: datetime.fromisoformat(request["now"])))
+    if adapter == "duckdb":
+        stack.callback(resolve_name("dbt.adapters.duckdb.connections.DuckDBConnectionManager.close_all_connections"))
+        stack.enter_context(patch("duckdb.connect", resolve_name("duckdb.connect")))
     if "arguments" in request:
         return int(not import_module("dbt.cli.main").dbtRunner().invoke(request["arguments"]).success)
-    disturb(run.MicrobatchBatchRunner, request["bad_batch"], dies=request["dies"])
+
+    for name in WRAPPED:
+        stack.enter_context(patch(name, resolve_name(name)))
+    stack.enter_context(patch(BATCH, disturbed(resolve_name(BATCH), request["bad_batch"])))
     plugin = Path(os.environ["JOB_DIR"], "in/.prime-plugin")
-    sys.path[:0] = [str(plugin), str(plugin / "lib")]
+    stack.enter_context(patch("sys.path", [str(plugin), str(plugin / "lib"), *sys.path]))
     return import_module("programs.dbt.task").main()
 
 
-def main(adapter: str, log: str, result: str) -> None:
-    for module in ("dbt.cli.main", "dbt.task.build", f"dbt.adapters.{adapter}"):
-        import_module(module)
+def keep_compiled_templates() -> None:
+    """Let Jinja compile each text once. dbt would spend most of a build on that."""
+    environment = resolve_name("jinja2.Environment")
+    original = environment.compile
+    known: dict[object, Any] = {}
+
+    def compile_once(self: Any, source: str) -> Any:
+        key = (type(self), source)
+        if key not in known:
+            known[key] = original(self, source)
+        return known[key]
+
+    environment.compile = compile_once
+
+
+def main(adapter: str, log: str) -> None:
+    import_module("dbt.cli.main")
+    keep_compiled_templates()
     gc.freeze()
-    gc.disable()
+    responses = os.fdopen(os.dup(1), "w")
+    output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+    os.dup2(output, 1)
+    os.dup2(output, 2)
     for line in sys.stdin:
-        Path(result).write_text("137")
-        if os.fork() == 0:
-            output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
-            os.dup2(output, 1)
-            os.dup2(output, 2)
-            try:
-                Path(result).write_text(json.dumps(serve(json.loads(line)), default=str))
-            except BaseException:
-                traceback.print_exc()
-            sys.stdout.flush()
-            os._exit(0)
-        os.wait()
-        os.write(1, b"\n")
+        os.ftruncate(output, 0)
+        with ExitStack() as stack:
+            response = serve(json.loads(line), adapter, stack)
+        sys.stdout.flush()
+        print(json.dumps(response, default=str), file=responses, flush=True)
 
 
 if __name__ == "__main__":

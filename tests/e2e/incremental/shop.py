@@ -8,9 +8,9 @@ import os
 import shlex
 import subprocess
 import time
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import replace
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
@@ -22,7 +22,6 @@ from tests.api import harness
 from tests.cli.terminal import Answer, prime
 from tests.e2e.incremental import dbt_server, project
 from tests.plugins.attempts import write
-from tests.plugins.real_packages import CACHE
 
 _EMPTY: Final = [
     "drop schema if exists shop cascade",
@@ -32,21 +31,53 @@ _EMPTY: Final = [
 _ROUNDS_MAX: Final = 6  # commands after one incident
 
 
+@dataclass(frozen=True)
+class Dbt:
+    """A version of dbt with its databases, for several tests. folder: for its log and its caches."""
+
+    python: str
+    targets: dict[str, Any]
+    folder: Path
+    server: subprocess.Popen[str]
+
+    def ask(self, **request: Any) -> Any:
+        """Return the response of `dbt_server`."""
+        assert self.server.stdout is not None
+        print(json.dumps(request), file=self.server.stdin, flush=True)
+        response = self.server.stdout.readline()
+        assert response, self.log
+        return json.loads(response)
+
+    @property
+    def log(self) -> str:
+        """The output of the last request."""
+        return (self.folder / "dbt.log").read_text()
+
+
+@contextmanager
+def serving(python: str, targets: dict[str, Any], folder: Path) -> Iterator[Dbt]:
+    """A server on an interpreter with dbt. targets: `live` and `oracle` of the profile."""
+    command = [python, "-I", dbt_server.__file__, targets["live"]["type"], str(folder / "dbt.log")]
+    variables = {**os.environ, "DO_NOT_TRACK": "1"}
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables, text=True) as server:
+        yield Dbt(python, targets, folder, server)
+
+
 class Shop:
     """The project, its database and its agent. Days are those of March 2026.
 
     Attributes:
         sold: the number of rows that the source has for a day, if that is not 2.
         down: the days whose load fails.
-        bad_batch, dies: as for `dbt_server.disturb`.
+        bad_batch: as for `dbt_server.disturbed`.
+        dies: an attempt with that batch leaves no outputs, as if it were killed.
         holds: whether an attempt of dbt lasts until the test releases it.
         extras: the lines with which the task has announced a refresh or further batches.
     """
 
     agent: harness.Prime
-    server: subprocess.Popen[str]
 
-    def __init__(self, root: Path, python: str, targets: dict[str, Any], mode: str) -> None:
+    def __init__(self, root: Path, dbt: Dbt, mode: str) -> None:
         self.root = root
         self.models = dict(project.MODELS)
         self.jobs = project.jobs(mode)
@@ -58,8 +89,7 @@ class Shop:
         self.extras: list[str] = []
         self.now = datetime(2026, 3, 4, 3, tzinfo=UTC)
         self._set_at_s = time.monotonic()
-        self._python = python
-        self._targets = targets
+        self._dbt = dbt
         self._loads = 0
         self._reports: dict[tuple[str, int], Any] = {}
         self._history: set[str] = set()
@@ -73,7 +103,7 @@ class Shop:
     async def typed(self, line: str, code: int | None = 0) -> Answer:
         """Run a command of prime. code: the expected exit code; None = any."""
         words = ["--host", str(self.agent.client.make_url("")), *shlex.split(line.removeprefix("prime "))]
-        variables = {"PRIME_PYTHON_CACHE": str(CACHE)}
+        variables = {"PRIME_PYTHON_CACHE": str(self._dbt.folder / "listings")}
         done = await asyncio.to_thread(prime, *words, folder=self.root / "project", env=variables)
         print(f"$ {line}\n{done.out}{done.err}")  # noqa: T201  pytest shows it after a failure
         assert code in (None, done.code)
@@ -81,8 +111,8 @@ class Shop:
 
     async def apply(self, command: str = "apply") -> Answer:
         """Write the files, and apply or plan them."""
-        write(self.root / "project", project.files(self.models, self.jobs, self._targets))
-        return await self.typed(f"job {command} --python {self._python}")
+        write(self.root / "project", project.files(self.models, self.jobs, self._dbt.targets))
+        return await self.typed(f"job {command} --python {self._dbt.python}")
 
     async def night(self, days: int = 1) -> None:
         """Move the clock to a later tick, and wait until its runs have done what they can."""
@@ -129,8 +159,8 @@ class Shop:
         self.sql(*_EMPTY, _insert(rows), target="oracle")
         folder = str(self.root / "project/dbt")
         arguments = ["build", "--target", "oracle", "--project-dir", folder, "--profiles-dir", folder]
-        paths = dict.fromkeys(("DBT_TARGET_PATH", "DBT_LOG_PATH"), str(self.root / "artifacts"))
-        assert self._ask(arguments=arguments, environment=paths) == 0, self._log()
+        paths = dict.fromkeys(("DBT_TARGET_PATH", "DBT_LOG_PATH"), str(self._dbt.folder / "artifacts"))
+        assert self._dbt.ask(arguments=arguments, environment=paths, now=str(self.now)) == 0, self._dbt.log
 
     def wrong(self) -> set[str]:
         """Return the models and reports that differ from the oracle. Fail if the snapshot has lost a row."""
@@ -160,8 +190,7 @@ class Shop:
 
     def sql(self, *statements: str, target: str = "live") -> list[Any]:
         """Return the rows of some statements."""
-        found = self._ask(target=self._targets[target], statements=statements)
-        assert isinstance(found, list), self._log()
+        found: list[Any] = self._dbt.ask(target=self._dbt.targets[target], statements=statements)
         return found
 
     def attempted(self, spec: AttemptSpec) -> AttemptSpec:
@@ -183,21 +212,20 @@ class Shop:
         return replace(spec, environment=values)
 
     def _build(self, spec: AttemptSpec) -> dict[str, str]:
-        variables = {**spec.environment, "JOB_DIR": str(spec.directory), CACHE_VARIABLE: str(self.root / "cache")}
-        code = self._ask(environment=variables, bad_batch=self.bad_batch, dies=self.dies)
-        log = self._log()
+        variables = {
+            **spec.environment,
+            "JOB_DIR": str(spec.directory),
+            CACHE_VARIABLE: str(self._dbt.folder / "cache"),
+        }
+        code = self._dbt.ask(environment=variables, bad_batch=self.bad_batch, now=str(self.now))
+        if self.dies and self.bad_batch:
+            (spec.directory / "out/outputs.json").unlink()
+            (spec.directory / "out/value").unlink()
+            code = 137
+        log = self._dbt.log
         self.extras += [line for line in log.splitlines() if line.startswith(("full refresh", "further batches"))]
         held = {"MOCK_DURATION_MS": "gate"} if self.holds else {}
         return {"MOCK_EXIT_CODE": str(code), "MOCK_ERRORS": log, **held}
-
-    def _ask(self, **request: Any) -> Any:
-        assert self.server.stdout is not None
-        print(json.dumps({**request, "now": self.now.isoformat()}), file=self.server.stdin, flush=True)
-        assert self.server.stdout.readline()
-        return json.loads((self.root / "result").read_text())
-
-    def _log(self) -> str:
-        return (self.root / "dbt.log").read_text()
 
 
 def _date(day: int) -> str:
@@ -213,16 +241,11 @@ def _report(job: str, day: int) -> str:
 
 
 @asynccontextmanager
-async def open_shop(root: Path, python: str, targets: dict[str, Any], mode: str) -> AsyncIterator[Shop]:
-    """A shop on 4 March, after a backfill of 2 and 3 March. python: an interpreter with dbt."""
-    shop = Shop(root, python, targets, mode)
-    command = [python, "-I", dbt_server.__file__, targets["live"]["type"], str(root / "dbt.log"), str(root / "result")]
-    pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-    async with AsyncExitStack() as stack:
-        server = await asyncio.to_thread(subprocess.Popen, command, env={**os.environ, "DO_NOT_TRACK": "1"}, **pipes)
-        shop.server = stack.enter_context(server)
-        shop.sql(*_EMPTY)
-        shop.agent = await stack.enter_async_context(harness.prime(root, clock_ms=shop.clock_ms))
+async def open_shop(root: Path, dbt: Dbt, mode: str) -> AsyncIterator[Shop]:
+    """A shop on 4 March, after a backfill of 2 and 3 March."""
+    shop = Shop(root, dbt, mode)
+    shop.sql(*_EMPTY)
+    async with harness.prime(root, clock_ms=shop.clock_ms) as shop.agent:
         start = shop.agent.engine.start
         shop.agent.engine.start = lambda spec: start(shop.attempted(spec))  # type: ignore[method-assign]
         shop.agent.start("schedules", "stale ticks")

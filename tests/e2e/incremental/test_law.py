@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack
 from itertools import product
 from pathlib import Path
 from typing import Any
@@ -11,13 +12,14 @@ from typing import Any
 import pytest
 
 from tests.api.harness import in_loop_for
-from tests.e2e.incremental.shop import Shop, open_shop
+from tests.e2e.incremental.shop import Dbt, Shop, open_shop, serving
 from tests.effort import effort
 from tests.plugins.real_packages import dbt_python
 from tests.postgresql import USER, NoDatabase, own_server, without_database
 
 pytestmark = [pytest.mark.slow, pytest.mark.system, pytest.mark.timeout(900)]
 
+TARGET = {"schema": "shop", "threads": 4}
 REFRESH = "job run models --select micro --full-refresh --wait"
 
 
@@ -92,35 +94,44 @@ async def rename(shop: Shop) -> None:
 
 LATE = (failed_load, reload, older_backfill, missed_nights, load_during_a_build, rename)
 INCIDENTS = (*LATE, changed_sql, revision, failed_batch, lost_attempt)
-OLDER, NEWER = "duckdb-1.10", "postgres-1.12"
+OLDER, NEWER = "duckdb", "postgres"  # with dbt 1.10 and 1.12
 SAMPLE = [(reload, OLDER, "repair"), (failed_batch, NEWER, "repair")]
 ALL = [*product(INCIDENTS, (OLDER, NEWER), ["repair"]), (missed_nights, OLDER, "show")]
 only_long = pytest.mark.skipif(effort(short=True, long=False), reason="it starts dbt often; `make long` runs it")
 
 
+@pytest.fixture(scope="module")
+def duckdb(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Dbt]:
+    folder = tmp_path_factory.mktemp("duckdb")
+    targets = {name: TARGET | {"type": "duckdb", "path": f"{folder}/{name}.duckdb"} for name in ("live", "oracle")}
+    with serving(dbt_python("duckdb", "1.10", folder), targets, folder) as found:
+        yield found
+
+
+@pytest.fixture(scope="module")
+def postgres(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Dbt]:
+    folder = tmp_path_factory.mktemp("postgres")
+    with ExitStack() as stack:
+        try:
+            host = stack.enter_context(own_server()).url.partition("host=")[2]
+        except NoDatabase as reason:
+            without_database(reason)
+        target = TARGET | {"type": "postgres", "host": host, "port": 5432, "user": USER, "password": ""}
+        targets = {"live": target | {"dbname": "postgres"}, "oracle": target | {"dbname": "template1"}}
+        yield stack.enter_context(serving(dbt_python("postgres", "1.12", folder), targets, folder))
+
+
 @pytest.fixture
-def dbt(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str, dict[str, Any]]]:
-    """An interpreter with dbt, and the two targets of its profile."""
-    adapter, version = request.param.split("-")
-    python = dbt_python(adapter, version, tmp_path)
-    target = {"type": adapter, "schema": "shop", "threads": 4}
-    if adapter == "duckdb":
-        yield python, {name: target | {"path": f"{tmp_path}/{name}.duckdb"} for name in ("live", "oracle")}
-        return
-    try:
-        with own_server() as server:
-            target |= {"host": server.url.partition("host=")[2], "port": 5432, "user": USER, "password": ""}
-            yield python, {"live": target | {"dbname": "postgres"}, "oracle": target | {"dbname": "template1"}}
-    except NoDatabase as reason:
-        without_database(reason)
+def dbt(request: pytest.FixtureRequest) -> Any:
+    return request.getfixturevalue(request.param)
 
 
 @pytest.mark.parametrize(("incident", "dbt", "mode"), effort(short=SAMPLE, long=ALL), indirect=["dbt"])
 @in_loop_for(800)
 async def test_p13_wrong_data_is_named_and_the_printed_commands_mend_it(
-    tmp_path: Path, incident: Callable[[Shop], Awaitable[None]], dbt: tuple[str, Any], mode: str
+    tmp_path: Path, incident: Callable[[Shop], Awaitable[None]], dbt: Dbt, mode: str
 ) -> None:
-    async with open_shop(tmp_path, *dbt, mode) as shop:
+    async with open_shop(tmp_path, dbt, mode) as shop:
         await incident(shop)
         shop.extras.clear()
         await shop.night()
@@ -141,10 +152,8 @@ async def test_p13_wrong_data_is_named_and_the_printed_commands_mend_it(
 @only_long
 @pytest.mark.parametrize("dbt", [OLDER, NEWER], indirect=True)
 @in_loop_for(800)
-async def test_with_refresh_loads_in_order_cause_nothing_and_a_late_one_mends_itself(
-    tmp_path: Path, dbt: tuple[str, Any]
-) -> None:
-    async with open_shop(tmp_path, *dbt, "refresh") as shop:
+async def test_with_refresh_loads_in_order_cause_nothing_and_a_late_one_mends_itself(tmp_path: Path, dbt: Dbt) -> None:
+    async with open_shop(tmp_path, dbt, "refresh") as shop:
         await shop.night()
         await shop.night()
         assert (shop.extras, await shop.named()) == ([], set())
@@ -158,10 +167,8 @@ async def test_with_refresh_loads_in_order_cause_nothing_and_a_late_one_mends_it
 @only_long
 @pytest.mark.parametrize("dbt", [NEWER], indirect=True)
 @in_loop_for(800)
-async def test_after_a_new_column_the_problem_has_the_advice_and_a_command_that_works(
-    tmp_path: Path, dbt: tuple[str, Any]
-) -> None:
-    async with open_shop(tmp_path, *dbt, "repair") as shop:
+async def test_after_a_new_column_the_problem_has_the_advice_and_a_command_that_works(tmp_path: Path, dbt: Dbt) -> None:
+    async with open_shop(tmp_path, dbt, "repair") as shop:
         shop.models["appended"] = shop.models["appended"].replace("cents", "cents, 19 as tax")
         await shop.apply()
         await shop.night()
@@ -177,9 +184,9 @@ async def test_after_a_new_column_the_problem_has_the_advice_and_a_command_that_
 @pytest.mark.parametrize("dbt", [NEWER], indirect=True)
 @in_loop_for(800)
 async def test_a_retry_builds_all_below_a_failed_model_and_a_selection_the_dropped_views(
-    tmp_path: Path, dbt: tuple[str, Any]
+    tmp_path: Path, dbt: Dbt
 ) -> None:
-    async with open_shop(tmp_path, *dbt, "repair") as shop:
+    async with open_shop(tmp_path, dbt, "repair") as shop:
         fails_once = """{% if execute and env_var('PRIME_ATTEMPT', '') == '1' %} where misspelt {% endif %}"""
         shop.models["plain"] += " {{ config(on_error='continue') }} " + fails_once
         shop.models["sibling"] = "select * from {{ ref('plain') }}"
