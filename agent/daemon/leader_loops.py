@@ -42,6 +42,7 @@ def leader_loops(
         "http gates": HttpGates(replica, context.renderer, context.fetch_missing, context.proxy).run_forever,
         "planner": partial(lead, replica, silent),
         "repairs": partial(run_repairs, replica, service.repairs.ticks, service.stale.hurry, stock),
+        "automatic repairs": service.automatic_repairs.run_forever,
         "replays": partial(run_replays, replica, service.replays.gates_of),
         "schedules": partial(run_schedules, replica, service.scheduled_runs),
         "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),

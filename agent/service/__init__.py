@@ -45,6 +45,7 @@ from agent.service.problems.outlooks import Outlooks
 from agent.service.problems.problems import Problems
 from agent.service.problems.rerun_notes import RerunNotes
 from agent.service.queries import Page, Queries
+from agent.service.repair.automatic import AutomaticRepairs
 from agent.service.repair.repairs import Repairs
 from agent.service.repair.retries import Retries
 from agent.service.replays.replays import Replays
@@ -94,6 +95,7 @@ class Service:
         self.webhooks = Webhooks(context, self.catalog, self.runs)
         self.failed_events = FailedEvents(context, self.queries, self.run_actions, self.problems.endings)
         self.repairs = Repairs(context, self.catalog, self.queries, self.runs, self.problems, self.stale)
+        self.automatic_repairs = AutomaticRepairs(context, self.repairs, self.stale)
         self.retries = Retries(context, self.catalog, self.queries, self.runs, self.repairs)
         self.dismissals = Dismissals(context)
         self.run_plans = RunPlans(context, self.queries)

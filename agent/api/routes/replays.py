@@ -76,6 +76,7 @@ async def _view(request: web.Request, whole: Replay) -> r.ReplayView:
         audit=[views.audit(entry) for entry in row.audit],
         repair=None if plan.repair is None else row.parts[0],
         backfill=backfill_view(row),
+        automatic=row.automatic,
     )
 
 

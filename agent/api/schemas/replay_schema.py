@@ -113,6 +113,7 @@ class ReplayView(View, frozen=True):
     - `why`: what the replay waits for, since `since` and until `until` at the latest.
     - `repair`: the id of the repair of which it is a part, null if none.
     - `backfill`: null unless that repair is a backfill.
+    - `automatic`: the cluster has started that repair, for jobs with `on_stale: run` or `lookback`.
     """
 
     id: str
@@ -145,6 +146,7 @@ class ReplayView(View, frozen=True):
     repair: str | None = None
     backfill: BackfillView | None = None
     asking: list[str] = msgspec.field(default_factory=list)
+    automatic: bool = False
 
 
 class ReplayAnswer(View, frozen=True):

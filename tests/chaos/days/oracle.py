@@ -76,6 +76,13 @@ LATE_SHAPES = {name: automatic(jobs) for name, jobs in SHAPES.items() if name no
 LATE_SHAPES["mail"] = (*LATE_SHAPES["plain"], Job("mail", "report", 4, ("report",), on_stale="ignore"))
 LATE_SHAPES["two loads"] = automatic((Job("early", "load", 1.75), LOAD, Job("report", "report", 4, ("early", "load"))))
 
+CURSOR = Job("load", "cursor", 2)
+CLEAN = Job("clean", "batch", 2, ("load",), values=True)
+CURSOR_SHAPES = {
+    "batches": (CURSOR, CLEAN, Job("store", "batch", 2, ("clean",), values=True)),
+    "table": (CURSOR, BUILD, REPORT),
+}
+
 
 def cursor_rows(after, now):
     """Return the ids that a cursor finds after an id. One row arrives in each hour, and has that hour as its id."""

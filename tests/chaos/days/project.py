@@ -33,12 +33,15 @@ class Project:
         minutes: how long the tasks of a job take, if not one minute.
         begun: the job and the tick of each task so far.
         more: further keys of jobs.
+        namespaces: of the jobs that are not in `n`.
     """
 
     def __init__(self, jobs):
         self.world, self.jobs = World(jobs), {job.name: job for job in jobs}
         self.tables = {name: {} for name in self.jobs}
         self.fails, self.minutes, self.begun, self.more = lambda _job, _tick: False, {}, [], {}
+        self.namespaces = {}
+        self._read_values = {name for job in jobs if job.values for name in job.above}
         self.cluster = Cluster(round(FIRST_MS + APPLIED * HOUR), 8, 200_000, self, 0)
 
     def play(self, story):
@@ -76,7 +79,7 @@ class Project:
             if exit_code == 0:
                 self.tables[name] = rows if job.kind == "build" else self.tables[name] | rows
 
-        is_read = any(one.values and name in one.above for one in self.world.jobs)
+        is_read = name in self._read_values
         return Attempt(self.minutes.get(name, 1) * MINUTE, int(self.fails(name, tick)), rows if is_read else {}, ended)
 
     def _spec(self, job):
@@ -108,11 +111,21 @@ class Project:
             behavior["on_stale"] = job.on_stale
         return {**spec, "task": {**task, "window": window}, "behavior": behavior}
 
+    def files(self):
+        """Return the text of each job's file, by the job's name."""
+        return {name: json.dumps(self._spec(job) | self.more.get(name, {})) for name, job in self.jobs.items()}
+
     async def apply(self):
-        await self.api("putProject", {"namespaces": {"n": {}}})
-        specs = {name: self._spec(job) | self.more.get(name, {}) for name, job in self.jobs.items()}
-        files = [{"path": f"{name}/job.yaml", "yaml": json.dumps(spec)} for name, spec in specs.items()]
-        await self.api("applyJobs", {"specs": files}, namespace="n")
+        """Apply all jobs, and return the warnings."""
+        by_namespace = {}
+        for name, text in self.files().items():
+            files = by_namespace.setdefault(self.namespaces.get(name, "n"), [])
+            files.append({"path": f"{name}/job.yaml", "yaml": text})
+        await self.api("putProject", {"namespaces": {name: {} for name in by_namespace}})
+        warnings = []
+        for namespace, files in by_namespace.items():
+            warnings += (await self.api("applyJobs", {"specs": files}, namespace=namespace))["warnings"]
+        return warnings
 
     async def repair(self, **body):
         """Run a repair or backfill to its end. Return the job and the tick of its tasks."""

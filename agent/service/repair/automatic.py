@@ -1,0 +1,165 @@
+"""The leader's loop that repairs the stale ticks of jobs with `on_stale: run` (docs/design/late-rows.md).
+
+It starts ordinary repairs, one namespace at a time, with the rights of that namespace's operator.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Mapping, Sequence
+from itertools import chain
+from typing import Final
+
+from agent.errors import Refusal
+from agent.lineage import job_links
+from agent.runtable import levels
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.grant_rows import Grant
+from agent.runtable.rows.schedule_rows import OnStale
+from agent.runtable.table import Table
+from agent.service.auth.caller import Caller
+from agent.service.auth.rights import Rights
+from agent.service.context import Context
+from agent.service.jobs.job_choice import JobChoice
+from agent.service.problems.tick_ranges import Timelines
+from agent.service.repair.automatic_ticks import AutomaticJobs, DueTicks, place_of
+from agent.service.repair.repairs import Repairs
+from agent.service.repair.request import RepairRequest, TickRange
+from agent.service.stale.stale_ticks import StaleTicks
+from agent.store.errors import StoreError
+from agent.util.pacing import in_slices
+
+log = logging.getLogger(__name__)
+
+LOOK_S: Final = 30.0
+REQUESTER: Final = "automatic"  # in the audit log, and as `requested_by`
+_TOO_MUCH: Final = frozenset({"too_many_ticks", "too_large"})
+
+Place = tuple[str, str]  # a project and a namespace
+
+
+class AutomaticRepairs:
+    """The loop. What it remembers only saves time, so the next leader continues from the table."""
+
+    def __init__(self, context: Context, repairs: Repairs, stale: StaleTicks) -> None:
+        self._context = context
+        self._repairs = repairs
+        self._stale = stale
+        self._in_vain: dict[Place, object] = {}  # the situation in which a namespace last had nothing to run
+
+    async def run_forever(self) -> None:
+        """Start automatic repairs while this agent leads. Ends when cancelled."""
+        replica = self._context.replica
+        while True:
+            await asyncio.sleep(LOOK_S)
+            if not replica.leads_in_time or not replica.is_recent:
+                continue
+            changed = replica.changed()
+            if await self.look():
+                await asyncio.shield(changed)
+
+    async def look(self) -> bool:
+        """Start a repair in each namespace that has due ticks. Return False if that must be tried again."""
+        if not _is_used(self._context.replica.table):
+            return True
+        if not await self._stale.catch_up():
+            return False
+        places = await self._stale_jobs()
+        self._in_vain = {place: seen for place, seen in self._in_vain.items() if place in places}
+        is_done = True
+        for place, jobs in places.items():
+            details = {"namespace": "/".join(place)}
+            try:
+                await self._repair(place, jobs)
+            except (Refusal, StoreError) as error:
+                log.warning("an automatic repair cannot start", extra=details | {"error": str(error)})
+                is_done = False
+            except Exception:  # a job must not be able to stop the leader
+                log.exception("an automatic repair cannot be planned", extra=details)
+                is_done = False
+        return is_done
+
+    async def _stale_jobs(self) -> dict[Place, list[JobKey]]:
+        """Return by namespace the jobs that have stale ticks, and run them by themselves."""
+        table = self._context.replica.table
+        jobs = AutomaticJobs(table)
+        stale = [job_links.job_of(key) for key, record in table.rows.records.items() if record.stale.ends]
+        found: dict[Place, list[JobKey]] = {}
+        async for key in in_slices(stale):
+            if jobs.runs_by_itself(key):
+                found.setdefault(place_of(table, key), []).append(key)
+        return found
+
+    async def _repair(self, place: Place, stale_jobs: Sequence[JobKey]) -> None:
+        """Start a repair of the due ticks of some jobs of a namespace, if they have any."""
+        table = self._context.replica.table
+        jobs = AutomaticJobs(table)
+        ready = [key async for key in in_slices(stale_jobs) if jobs.may_run(key) and not jobs.awaits_root(key)]
+        situation = [_situation(table, key) async for key in in_slices(ready)]
+        if self._in_vain.get(place) == situation:
+            return
+
+        due = await self._due_ticks(table, ready)
+        if not due or not await self._start(place, due):
+            self._in_vain[place] = situation
+
+    async def _due_ticks(self, table: Table, jobs: Sequence[JobKey]) -> dict[JobKey, list[TickRange]]:
+        """Return the ticks that get an automatic run now, for each of some jobs that has any."""
+        timelines = Timelines(table)
+        found = {}
+        async for key in in_slices(jobs):
+            try:
+                ranges = await DueTicks(table, timelines, key).ranges(self._context.now_ms())
+            except ValueError as error:  # such as a time zone that this host does not know
+                details = {"job": "/".join(key), "error": str(error)}
+                log.warning("the stale ticks of a job cannot be computed", extra=details)
+                continue
+            if ranges:
+                found[key] = ranges
+        return found
+
+    async def _start(self, place: Place, due: Mapping[JobKey, list[TickRange]]) -> bool:
+        """Start a repair of some ticks, and return whether any of them runs. Raises Refusal, StoreError.
+
+        If they are too many for one repair, half of the jobs start. A later look finds the others.
+        """
+        table = self._context.replica.table
+        project, namespace = place
+        below = await AutomaticJobs(table).excepted_below(due)
+        excepted = ["/".join(key) for key in below if place_of(table, key) == place]
+        request = RepairRequest(
+            choice=JobChoice(project=project, namespace=namespace, excepted=excepted),
+            ranges=list(chain.from_iterable(due.values())),
+            stale=True,
+            automatic=True,
+        )
+        operator = Caller(name=REQUESTER, rights=Rights.of([Grant(Role.OPERATOR, project, namespace)]))
+        try:
+            started = await self._repairs.start(request, operator)
+        except Refusal as refusal:
+            if refusal.code not in _TOO_MUCH or len(due) == 1:
+                raise
+            jobs = list(due.items())
+            half = len(jobs) // 2
+            return await self._start(place, dict(jobs[:half])) or await self._start(place, dict(jobs[half:]))
+        return bool(started.parts)
+
+
+def _is_used(table: Table) -> bool:
+    """Return whether any job runs its stale ticks by itself."""
+    if table.rows.level < levels.ON_STALE:
+        return False
+    run = OnStale.RUN
+    return any(schedule.terms.on_stale is run for schedule in table.rows.schedules.values())
+
+
+def _situation(table: Table, key: JobKey) -> list[object]:
+    """Return what decides whether a job's stale ticks can run. While it stays equal, a new plan would be equal too."""
+    found: list[object] = [table.job_changes]
+    for job in (key, *job_links.across_builds(table, key, job_links.upstreams)):
+        path = "/".join(job)
+        replays = list(table.replaying.of_jobs.get(job, ()))
+        found += (table.rows.records.get(path), table.rows.schedules.get(path), table.changed.get(job), replays)
+    return found

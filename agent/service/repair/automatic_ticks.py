@@ -1,0 +1,241 @@
+"""Which jobs and ticks an automatic repair runs (docs/design/late-rows.md). Nothing here changes the table."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cached_property
+from typing import Final
+
+from agent.jobspec.lookback import DAY_MS, ticks_before
+from agent.jobspec.revisions import kept_through_ms
+from agent.leader.repairs.watermarks import MovingWork
+from agent.lineage import job_links
+from agent.lineage.builds import newest_tick
+from agent.lineage.changes import finished_run
+from agent.lineage.corrections import corrected_at
+from agent.lineage.job_links import job_of
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import NEVER
+from agent.runtable.rows.schedule_rows import OnStale, Schedule
+from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, Span, TickRecord, TickState
+from agent.runtable.runs.automatic_repairs import has_part_ended
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+from agent.service.auth.reach import namespace_of
+from agent.service.problems.tick_ranges import Timelines
+from agent.service.repair.dangers import ONLY_NAMED
+from agent.service.repair.request import TickRange
+from agent.service.stale.tick_links import parts
+from agent.util.pacing import in_slices
+
+AGE_MAX_MS: Final = 31 * DAY_MS  # older stale ticks are left to an operator (P12)
+_NO_RECORD: Final = TickRecord()
+_NEVER_SELECTED: Final = UNDER_WAY | ONLY_NAMED.keys()
+
+
+class AutomaticJobs:
+    """The jobs that an automatic repair may run. It caches what it finds, so make a new one for each repair."""
+
+    def __init__(self, table: Table) -> None:
+        self._table = table
+        self._moving = MovingWork(table, table.rows.results_count)
+        self._runs_by_itself: dict[JobKey, bool] = {}
+
+    def may_run(self, key: JobKey) -> bool:
+        """Return whether a job's stale ticks run by themselves, and nothing makes the job wait now."""
+        if not self.runs_by_itself(key) or self._is_busy(key):
+            return False
+        inputs = job_links.across_builds(self._table, key, job_links.upstreams)
+        return not any(map(self._is_building, inputs))
+
+    def awaits_root(self, key: JobKey) -> bool:
+        """Return whether a repair or backfill still changes a job that has made ticks of this one stale."""
+        return not self._in_repair.isdisjoint(_roots(self._table, key))
+
+    def runs_by_itself(self, key: JobKey) -> bool:
+        """Return whether an enabled job has `on_stale: run`, or is a written build between two jobs that have it."""
+        if key not in self._runs_by_itself:
+            self._runs_by_itself[key] = self._has_key(key) or self._is_build_between(key)
+        return self._runs_by_itself[key]
+
+    async def excepted_below(self, selected: Iterable[JobKey]) -> list[JobKey]:
+        """Return the jobs downstream of the selected ones that the repair must not run."""
+        queue = list(selected)
+        seen = set(queue)
+        async for key in in_slices(queue):  # grows in the loop
+            below = [job for job in job_links.downstreams(self._table, key) if job not in seen]
+            seen.update(below)
+            queue += below
+        return [key async for key in in_slices(queue) if not self.may_run(key)]
+
+    def _enabled_schedule(self, key: JobKey) -> Schedule | None:
+        """Return the schedule of an applied job if its ticks get runs now, or else None."""
+        project, name = key
+        if name not in self._table.rows.jobs.get(project, ()):
+            return None
+        schedule = self._table.rows.schedules.get(f"{project}/{name}")
+        return schedule if schedule is not None and schedule.runs else None
+
+    def _has_key(self, key: JobKey) -> bool:
+        """Return whether a job is enabled, and has `on_stale: run` or a `lookback`."""
+        schedule = self._enabled_schedule(key)
+        return schedule is not None and schedule.terms.on_stale is OnStale.RUN
+
+    def _is_build_between(self, key: JobKey) -> bool:
+        """Return whether a build with `needs_ticks: latest` has a job with the key above it, and one below it.
+
+        One of them must be in its namespace, so that other teams alone cannot make it run.
+        """
+        schedule = self._enabled_schedule(key)
+        if schedule is None or schedule.terms.on_stale is OnStale.IGNORE:
+            return False
+        if not job_links.is_written_build(self._table, key):
+            return False
+        above = list(filter(self._has_key, job_links.across_builds(self._table, key, job_links.upstreams)))
+        below = list(filter(self._has_key, job_links.across_builds(self._table, key, job_links.downstreams)))
+        if not above or not below:
+            return False
+        return any(place_of(self._table, job) == place_of(self._table, key) for job in above + below)
+
+    def _is_busy(self, key: JobKey) -> bool:
+        """Return whether a job is in another repair or backfill, or is a build that runs right now."""
+        return key in self._in_repair or self._is_building(key)
+
+    def _is_building(self, key: JobKey) -> bool:
+        """Return whether a job is a build with a run in progress.
+
+        That run may have begun before the reloads, and a repair could not repeat it. So the build and its readers wait
+        for the next repair.
+        """
+        return job_links.may_be_build(self._table, key) and self._moving.earliest_ms(key) != FOR_EVER
+
+    @cached_property
+    def _in_repair(self) -> set[JobKey]:
+        """The jobs for which a repair or backfill has ticks left to start, or unfinished runs."""
+        found = set()
+        for replay in self._table.rows.replays.values():
+            if replay.final or replay.plan.repair is None:
+                continue
+            for position, job in enumerate(replay.plan.jobs):
+                if not has_part_ended(replay, position):
+                    found.add((job.project, job.job))
+        return found
+
+
+class DueTicks:
+    """The stale ticks of one job that get an automatic run now. Its methods raise ValueError for an unknown zone."""
+
+    def __init__(self, table: Table, timelines: Timelines, key: JobKey) -> None:
+        self._table = table
+        self._timelines = timelines
+        self._key = key
+        self._record = _record(table, key)
+        self._timeline = timelines.of("/".join(key))
+        self._roots = _roots(table, key)
+
+    async def ranges(self, now_ms: int) -> list[TickRange]:
+        """Return the stale ticks of the last 31 days that have had no try since the last change, oldest first."""
+        retries_failures = self._has_changed_since_last_try()
+        if not retries_failures and not self._has_changed_since_last_plan():
+            return []
+        found = []
+        for after_ms, through_ms in parts(self._record.stale, now_ms - AGE_MAX_MS, now_ms):
+            for span in self._record.states.within(after_ms, through_ms):
+                gets_try = retries_failures or span.state is TickState.SUCCESS
+                if gets_try and span.state not in _NEVER_SELECTED:
+                    found += await self._ranges_within(span)
+        return found
+
+    async def _ranges_within(self, span: Span) -> list[TickRange]:
+        """Return the ticks in a span that need no operator. Successive ticks form one range."""
+        found = []
+        first_ms = None
+        async for tick_ms in in_slices(self._timeline.within(span.after_ms, span.through_ms)):
+            if self._needs_operator(tick_ms):
+                first_ms = None
+            elif first_ms is None:
+                first_ms = tick_ms
+                found.append(TickRange(*self._key, first_ms, tick_ms))
+            else:
+                found[-1] = TickRange(*self._key, first_ms, tick_ms)
+        return found
+
+    def _has_changed_since_last_try(self) -> bool:
+        """Return whether the job or a root has got other data since the job's last automatic repair ended.
+
+        A reload that fails on 6 March thus gets its next try when the tick of 7 March has succeeded.
+        """
+        return _last_change(self._table, (self._key, *self._roots)) > self._record.refreshed_index
+
+    def _has_changed_since_last_plan(self) -> bool:
+        """Return whether a root or an input has got other data since the job's last automatic repair was planned.
+
+        A second load that ends during the repair of a report makes ticks stale which that repair does not have.
+        """
+        inputs = job_links.across_builds(self._table, self._key, job_links.upstreams)
+        return _last_change(self._table, (*self._roots, *inputs)) > self._record.covered_index
+
+    def _needs_operator(self, tick_ms: int) -> bool:
+        """Return whether a stale tick is left alone, because it was dismissed or a revision has outdated it.
+
+        After a revision on 6 March, the lookback of 7 March still loads its three days, and their readers follow.
+        """
+        if self._record.dismissed.at(tick_ms) is not TickState.NONE:
+            return True
+        revised_ms = self._revised_ms(tick_ms)
+        if revised_ms == NEVER:
+            return False
+        return not any(newest_ms > revised_ms and tick_ms >= first_ms for first_ms, newest_ms in self._lookbacks)
+
+    def _revised_ms(self, tick_ms: int) -> int:
+        """Return the time of the last revision that has outdated a tick since its last run, or NEVER."""
+        run = finished_run(self._table, self._key, tick_ms)
+        ran_ms = tick_ms if run is None else run.finished_at_ms
+        found = NEVER
+        for entry in self._record.stale_by:
+            if entry.ticks.at(tick_ms) is TickState.NONE:
+                continue
+            root = job_of(job_names.meant(self._table, entry.root))
+            for former in _record(self._table, root).revisions:
+                if former.until_ms >= ran_ms and tick_ms > kept_through_ms(self._timeline, former.since):
+                    found = max(found, former.until_ms)
+        return found
+
+    @cached_property
+    def _lookbacks(self) -> list[tuple[int, int]]:
+        """For each root with `lookback`, the oldest tick that its newest success loads again, and that success."""
+        found = []
+        for root in self._roots:
+            schedule = self._table.rows.schedules.get("/".join(root))
+            if schedule is None or not schedule.terms.lookback_ms:
+                continue
+            timeline = self._timelines.of("/".join(root))
+            newest_ms = newest_tick(self._table, root, timeline)
+            if newest_ms is not None:
+                reloaded = ticks_before(timeline, newest_ms, schedule.terms.lookback_ms)
+                found.append((min(reloaded, default=newest_ms), newest_ms))
+        return found
+
+
+def place_of(table: Table, key: JobKey) -> tuple[str, str]:
+    """Return the project and the namespace of a job."""
+    project, _name = key
+    return project, namespace_of(table, key)
+
+
+def _record(table: Table, key: JobKey) -> TickRecord:
+    """Return the tick record of a job, or an empty one."""
+    return table.rows.records.get("/".join(key), _NO_RECORD)
+
+
+def _roots(table: Table, key: JobKey) -> list[JobKey]:
+    """Return the jobs whose changes have made ticks of a job stale, by their present names."""
+    return [job_of(job_names.meant(table, entry.root)) for entry in _record(table, key).stale_by]
+
+
+def _last_change(table: Table, jobs: Iterable[JobKey]) -> int:
+    """Return the log index at which one of some jobs last got other data, also by a refresh of dbt models, or 0."""
+    index = 0
+    for key in jobs:
+        index = max(index, table.changed.get(key, 0), corrected_at(table, key))
+    return index

@@ -1,0 +1,48 @@
+"""Each shape with `lookback` and each of its incidents. CI has a sample, and `make days` has all."""
+
+from functools import partial
+
+import pytest
+
+from agent.runtable.runs import automatic_repairs
+from agent.service.stale import lookback
+from tests.chaos.days.incidents import applies
+from tests.chaos.days.late_incidents import LATE_INCIDENTS, late_story
+from tests.chaos.days.oracle import LATE_SHAPES
+from tests.chaos.days.project import Project
+from tests.effort import effort
+
+BY_NAME = {incident.__name__: incident for incident in LATE_INCIDENTS}
+CASES = [(shape, name) for shape, jobs in LATE_SHAPES.items() for name, one in BY_NAME.items() if applies(one, jobs)]
+SAMPLE = [
+    ("mail", "rows_too_late"),
+    ("plain", "reload_always_fails"),
+    ("plain", "backfill_during_a_build"),
+    ("values", "failover"),
+    ("two builds", "revision"),
+    ("build and load", "cancel"),
+    ("due later", "new_tick_fails"),
+    ("two loads", "slow_tasks"),
+]
+
+
+@pytest.mark.parametrize(("shape", "incident"), effort(short=SAMPLE, long=CASES))
+def test_late_rows_reach_all_tables_without_a_command_p13(shape, incident):
+    Project(LATE_SHAPES[shape]).play(partial(late_story, BY_NAME[incident]))
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(
+    ("patch", "incident", "failure"),
+    [
+        ((automatic_repairs, "note_progress", lambda *_arguments: None), "reload_always_fails", "has not one try"),
+        ((lookback, "ticks_to_reload", lambda *_arguments: []), "rows_just_in_time", "no problem at"),
+    ],
+    ids=["one try for each change", "the lookback"],
+)
+def test_a_case_fails_without_each_rule(monkeypatch, patch, incident, failure):
+    monkeypatch.setattr(*patch)
+    project = Project(LATE_SHAPES["plain"])
+    project.minutes["load"] = 50  # so that a loop has few runs
+    with pytest.raises(AssertionError, match=failure):
+        project.play(partial(late_story, BY_NAME[incident]))
