@@ -576,7 +576,7 @@ class HandOverView(TypedDict, closed=True):
     waits: list[str]
     warnings: list[str]
 
-Including: TypeAlias = Literal["name", "older", "stale"]
+Including: TypeAlias = Literal["full_refresh", "name", "older", "stale"]
 
 class InputsAnswer(TypedDict, closed=True):
     files: dict[str, str]
@@ -750,7 +750,7 @@ class LeasesBody(TypedDict):
     kill: NotRequired[float | None]
     rho: NotRequired[float | None]
 
-LeftOut: TypeAlias = Literal["below", "excepted", "in_repair", "invalid", "named", "older", "running", "stale", "superseded"]
+LeftOut: TypeAlias = Literal["below", "excepted", "in_repair", "invalid", "named", "older", "outdated_model", "running", "stale", "superseded"]
 
 class LeftOutRangeView(TypedDict, closed=True):
     first: LeftOutTickView
@@ -873,12 +873,19 @@ class MirrorView(TypedDict, closed=True):
     behind: int | None
     error: str | None
 
+ModelAction: TypeAlias = Literal["batches", "none", "refresh"]
+
 class ModelBuildView(TypedDict, closed=True):
     run: str
     finished_at: str
     result: str
     seconds: float | None
     rows: int | None
+
+ModelDaysView = TypedDict("ModelDaysView", {
+    "from": str,
+    "to": str,
+}, closed=True)
 
 class ModelTestView(TypedDict, closed=True):
     id: str
@@ -1101,6 +1108,16 @@ class PlannedJobView(TypedDict, closed=True):
     outdated_models: list[ChangedModelView]
     unused_state: list[UnusedStateView]
 
+class PlannedModelView(TypedDict, closed=True):
+    project: str
+    job: str
+    id: str
+    table: str
+    action: ModelAction
+    cause: OutdatedCause | None
+    days: list[ModelDaysView]
+    refreshable: bool
+
 class PlannedRevisionView(TypedDict, closed=True):
     job: str
     ticks: int
@@ -1309,6 +1326,7 @@ RepairBody = TypedDict("RepairBody", {
     "backfill": NotRequired[BackfillBody | None],
     "from": NotRequired[str | None],
     "to": NotRequired[str | None],
+    "full_refresh": NotRequired[bool],
 })
 
 class RepairPlanAnswer(TypedDict, closed=True):
@@ -1330,6 +1348,7 @@ class RepairPlanView(TypedDict, closed=True):
     notes: list[str]
     more_ticks: list[RepairedRangeView]
     more_left_out: list[LeftOutRangeView]
+    models: list[PlannedModelView]
 
 class RepairRangeBody(TypedDict):
     project: str

@@ -19,16 +19,19 @@ from agent.api.server import sse
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.jobspec.data_windows import data_of
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Replay, ReplayState
 from agent.service.data_days import DaySpan
 from agent.service.jobs.job_choice import JobChoice
+from agent.service.repair.model_work import ModelWork
 from agent.service.repair.plan import INCLUDED_BY, Hold, Including, PlannedTick, RepairPlan
 from agent.service.repair.request import Backfill, NamedTick, RepairRequest, TickRange
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
 
+_LATER_KEYS: Final = ("reason", "upstream", "downstream", "backfill", "from", "to", "full_refresh")  # see `body_hash`
 _STATES: Final = (ReplayState.RUNNING, ReplayState.CANCELLED, ReplayState.FAILED, ReplayState.SUCCESS)
 """A repair has the first of these that one of its replays has."""
 
@@ -56,9 +59,10 @@ def _repair_request(request: web.Request, sent: r.RepairBody) -> RepairRequest:
         ticks=[NamedTick(one.project or "", one.job, milliseconds(one.scheduled_at)) for one in sent.ticks],
         stale=sent.stale,
         older=sent.older,
+        full_refresh=sent.full_refresh,
         parallel=sent.parallel,
         key=idempotency_key(request),
-        body_hash=body_hash(request.path, sent, ("reason", "upstream", "downstream", "backfill", "from", "to")),
+        body_hash=body_hash(request.path, sent, _LATER_KEYS),
         why=sent.reason,
         rights=caller(request).rights,
     )
@@ -109,6 +113,21 @@ def _left_out(plan: RepairPlan, tick: PlannedTick) -> r.LeftOutTickView:
     )
 
 
+def _model(key: JobKey, work: ModelWork) -> r.PlannedModelView:
+    project, job = key
+    days = [r.ModelDaysView(first=moment(start).date(), last=moment(end - 1).date()) for start, end in work.days]
+    return r.PlannedModelView(
+        project=project,
+        job=job,
+        id=work.model.id,
+        table=work.model.table,
+        action=work.action,
+        cause=work.cause,
+        days=days,
+        refreshable=work.refreshable,
+    )
+
+
 async def _alike(ticks: Sequence[PlannedTick]) -> list[list[PlannedTick]]:
     """Return ticks in groups of one job that the plan treats alike."""
     groups: dict[tuple[object, ...], list[PlannedTick]] = {}
@@ -141,6 +160,7 @@ async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
             r.LeftOutRangeView(first=_left_out(plan, some[0]), last=_left_out(plan, some[-1]), count=len(some))
             async for some in in_slices(await _alike(left_out[r.LISTED_MAX :]))
         ],
+        models=[_model(key, work) for key, of_job in plan.models.items() async for work in in_slices(of_job)],
         others=list(plan.others),
         notes=plan.notes,
     )

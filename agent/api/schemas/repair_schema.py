@@ -10,7 +10,9 @@ import msgspec
 from agent.api.schemas.replay_schema import BackfillView
 from agent.api.schemas.schema import MetaView, Moment, Name, Request, View, Words
 from agent.jobspec.data_windows import DataDays
+from agent.lineage.ledger_rows import OutdatedCause
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState
+from agent.service.repair.model_work import ModelAction
 from agent.service.repair.plan import Including, LeftOut, RepairAction
 from agent.service.repair.request import PARALLEL
 
@@ -68,6 +70,8 @@ class RepairBody(Request, frozen=True):
     - `from`, `to`: narrow it in the same way to the ticks with data of these days, both included.
     - `stale`: a task that has succeeded may run again.
     - `older`: a tick may run after a later one, if only the window of its job says that it needs all ticks.
+    - `full_refresh`: rebuild the out-of-date incremental models of the dbt jobs that it selects or whose sources it
+      loads. That needs the role `user` for these jobs.
     - `parallel`: how many runs may be active at a time.
     - `reason`: why, for the audit log of its replays.
     """
@@ -91,6 +95,7 @@ class RepairBody(Request, frozen=True):
     backfill: BackfillBody | None = None
     first: date | None = msgspec.field(default=None, name="from")
     last: date | None = msgspec.field(default=None, name="to")
+    full_refresh: bool = False
 
     def __post_init__(self) -> None:
         times = self.since, self.until, self.first, self.last
@@ -174,6 +179,33 @@ class LeftOutRangeView(View, frozen=True):
     count: int
 
 
+class ModelDaysView(View, frozen=True):
+    """Successive days of a model's event times, both included. They are in UTC, as dbt's batches are."""
+
+    first: date = msgspec.field(name="from")
+    last: date = msgspec.field(name="to")
+
+
+class PlannedModelView(View, frozen=True):
+    """An incremental dbt model in a plan. A model that gets batches and stays out of date has two entries.
+
+    - `action`: `refresh` builds it from nothing, `batches` replaces the rows of `days`, and with `none` it is out of
+      date afterwards. The batches that each run of dbt builds are not listed.
+    - `cause`: why it is out of date once the loads of the plan have run, or null.
+    - `days`: those that it gets or lacks. An empty list means all.
+    - `refreshable`: whether `full_refresh` can mend it.
+    """
+
+    project: str
+    job: str
+    id: str
+    table: str
+    action: ModelAction
+    cause: OutdatedCause | None
+    days: list[ModelDaysView]
+    refreshable: bool
+
+
 class RepairPlanView(View, frozen=True):
     """What a repair does. The jobs are in the order of their dependencies.
 
@@ -184,6 +216,7 @@ class RepairPlanView(View, frozen=True):
     - `unloaded_total`: how many of them a backfill leaves out because a load has had no run: one behind a job that
       rebuilds all its data, or one with state.
     - `done_total`: how many ticks of a backfill have succeeded already.
+    - `models`: the incremental dbt models that it refreshes, gives past batches, or leaves out of date.
     - `others`: the ids of unfinished repairs and replays that have some of the selected ticks.
     """
 
@@ -202,6 +235,7 @@ class RepairPlanView(View, frozen=True):
     notes: list[str]
     more_ticks: list[RepairedRangeView] = []
     more_left_out: list[LeftOutRangeView] = []
+    models: list[PlannedModelView] = []
 
 
 class RepairView(View, frozen=True):

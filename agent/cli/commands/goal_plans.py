@@ -18,6 +18,12 @@ if TYPE_CHECKING:
     Tick = api.RepairedTickView | api.LeftOutTickView
 
 ROWS_MAX: Final = 100  # of each table; beyond that, a row has all ticks of a job with one reason
+_CAUSES: Final = {
+    "late": "a day is loaded late",
+    "changed": "its SQL has changed, or that of a model above",
+    "revision": "the job has a new revision",
+    "interrupted": "a build from nothing was interrupted",
+}
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(T[\d:.]+Z| \d\d:\d\d)?")
 
 
@@ -49,6 +55,7 @@ def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     if plan["ticks"] and left_out:
         click.echo()
     _table("LEFT OUT", "WHY", [_Line(tick, tick["why"], _topic(tick)) for tick in left_out])
+    _show_models(plan.get("models", []), is_first=not ticks and not left_out)
     formatting.note(_summary(plan, kind))
     if plan.get("done_total"):
         formatting.note(f"loaded already: {count(plan['done_total'], 'run')}; --again repeats them")
@@ -85,6 +92,31 @@ def _what(tick: api.RepairedTickView) -> str:
     action = tick["action"].replace("_", " ")
     keeps = f", keeping {', '.join(kept) if len(kept) <= 3 else count(len(kept), 'instance')}" if kept else ""
     return f"{action}{keeps}: {tick['why']}{'; the job has changed since' if tick['changed'] else ''}"
+
+
+def _show_models(models: Sequence[api.PlannedModelView], *, is_first: bool) -> None:
+    """Print each incremental dbt model that a plan changes or leaves out of date. is_first: no table precedes it."""
+    if not models:
+        return
+    if not is_first:
+        click.echo()
+    rows = []
+    for model in models:
+        spans = ["..".join(dict.fromkeys((days["from"], days["to"]))) for days in model["days"]]
+        job = f"{model['project']}/{model['job']}"
+        rows.append((model["table"], job, ", ".join(spans) or "all", _what_of_model(model)))
+    formatting.table(["MODEL", "JOB", "DAYS", "WHAT"], rows)
+
+
+def _what_of_model(model: api.PlannedModelView) -> str:
+    """Return what a plan does for a model and why, or else what the user can do."""
+    if model["action"] == "batches":
+        return "the rows of these days are replaced"
+    cause = _CAUSES.get(model["cause"] or "", model["cause"])
+    if model["action"] == "refresh":
+        return f"full refresh: {cause}"
+    cure = "it needs a run with --full-refresh" if model["refreshable"] else "prime must not refresh it"
+    return f"stays out of date: {cause}; {cure}"
 
 
 def _topic(tick: api.LeftOutTickView) -> str:

@@ -42,6 +42,11 @@ def goal_options(command: F) -> F:
         ),
         click.option("--older", is_flag=True, help="Also run days that are older than a success of their job."),
         click.option(
+            "--full-refresh",
+            is_flag=True,
+            help="Rebuild out-of-date incremental dbt models. They lose rows that their sources no longer have.",
+        ),
+        click.option(
             "--parallel", default=10, show_default=True, type=click.IntRange(1, 100), help="Number of runs at once."
         ),
         click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing."),
@@ -67,10 +72,13 @@ def start(
     reason: str,
     stale: bool,
     older: bool,
+    full_refresh: bool,
     parallel: int,
 ) -> None:
     """Plan and start a repair or backfill. body: its selection. The other arguments are those of `goal_options`."""
     body |= {"stale": stale, "older": older, "parallel": parallel}
+    if full_refresh:  # agents before 0.25.0 refuse the key
+        body["full_refresh"] = True
     shown = None
     kind = "backfill" if "backfill" in body else "repair"
     wait_for_dev(client)

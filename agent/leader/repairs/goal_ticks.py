@@ -26,6 +26,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
 from agent.runtable.ticks.tick_data import awaited, is_stale
 from agent.runtable.ticks.tick_record import state_of
+from prime._dbt_contract import DAYS, REFRESH
 
 
 class TickInputs(NamedTuple):
@@ -85,7 +86,7 @@ async def judge(
 
     `above` has the inputs of the tick. The caller sets the time of the command.
     """
-    if not _needs_run(table, replay, position, tick_ms, source):
+    if not _needs_run(table, replay, position, tick_ms, above, source):
         return NoStart.NOTHING_TO_DO
     if is_overtaken(table, replay, position, tick_ms):  # it would overwrite the data of a later tick
         needs_only_latest = position in terms_of(replay).latest
@@ -110,21 +111,27 @@ async def judge(
     return StartRepairTick(0, replay.id, position, replay.round, tick_ms, above.gates, before_ms, inheritance)
 
 
-def _needs_run(table: Table, replay: Replay, position: int, tick_ms: int, source: TickSource) -> bool:
+def _needs_run(
+    table: Table, replay: Replay, position: int, tick_ms: int, above: TickInputs, source: TickSource
+) -> bool:
     """Return whether a planned tick still needs a run. Since the plan, it may have succeeded or been dismissed."""
     job = replay.plan.jobs[position]
     tick = (job.project, job.job, tick_ms)
     is_fresh = state_of(table, *tick) is TickState.SUCCESS and not is_stale(table, *tick)
-    if is_fresh and not _runs_if_fresh(table, replay, position, source):
+    if is_fresh and not _runs_if_fresh(table, replay, position, above, source):
         return False
     return is_wanted(table, replay, position, tick_ms)
 
 
-def _runs_if_fresh(table: Table, replay: Replay, position: int, source: TickSource) -> bool:
+def _runs_if_fresh(table: Table, replay: Replay, position: int, above: TickInputs, source: TickSource) -> bool:
     """Return whether a job's planned ticks run although they have succeeded and are not stale.
 
-    Only a backfill does that: with `--again`, or for a job that needs only its latest tick and has got new input.
+    A dbt job does if the plan has given it models to refresh or days to load. Otherwise only a backfill does that: with
+    `--again`, or for a job that needs only its latest tick and has got new input.
     """
+    added_config = above.reader.own.bundle.overrides
+    if REFRESH in added_config or DAYS in added_config:
+        return True
     terms = terms_of(replay)
     if terms.backfill is None:
         return False

@@ -81,7 +81,8 @@ def _input_from_build(build: PlannedJob, read: Read, *, reads_all: bool) -> Plan
     last = build.writing[-1] if build.writing else build.ticks[max(build.ticks)]
     if reads_all:
         return last if last.tick_ms <= read.until_ms else None
-    is_awaited = last.state is not TickState.STALE and last.tick_ms in read.ticks
+    only_ends_staleness = last.state is TickState.STALE and not last.repeats_fresh
+    is_awaited = last.tick_ms in read.ticks and not only_ends_staleness
     return last if is_awaited else None
 
 

@@ -16,10 +16,13 @@ from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_data import awaited
 from agent.runtable.ticks.tick_record import state_of
+from agent.service.auth.reach import ask_owner
+from agent.service.jobs.dependencies import relative_name
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.repair.advice import below_input, name_of_input
 from agent.service.repair.cursors import needs_first_load
 from agent.service.repair.dangers import Dangers
+from agent.service.repair.dbt_jobs import DbtJobs
 from agent.service.repair.missing_inputs import MissingInputs
 from agent.service.repair.other_work import OtherWork
 from agent.service.repair.plan import ELSEWHERE, INCLUDED_BY, Exclusion, Hold, Including, LeftOut, PlannedTick, Unread
@@ -29,7 +32,8 @@ from agent.service.repair.planning import Candidate, Planning, Tick
 class Exclusions:
     """Decides which ticks of one plan are left out. A tick must be decided after those that it reads."""
 
-    def __init__(self, planning: Planning, other_work: OtherWork) -> None:
+    def __init__(self, planning: Planning, other_work: OtherWork, dbt: DbtJobs) -> None:
+        self._dbt = dbt
         self._planning = planning
         self._table = planning.table
         self._plan = planning.plan
@@ -48,7 +52,7 @@ class Exclusions:
             self._leave_out(case, reason, lacks_input=missing is not None)
             tick.unloaded_source = self._unloaded_source(case, missing)
             return
-        request_allows_repeats = self._rules.stale or self._rules.is_backfill
+        request_allows_repeats = self._rules.stale or self._rules.is_backfill or bool(case.job.why_forced)
         if repeats and not request_allows_repeats and tick.unread is Unread.RUNS:
             tick.unread = Unread.NEEDS_STALE  # a build, which repeats its success only if one of its readers runs
 
@@ -62,6 +66,8 @@ class Exclusions:
         if reason := self._excepted(tick):
             return reason
         if reason := self._dangers.superseded(case):
+            return reason
+        if reason := self._would_read_outdated_model(case, repeats=repeats):
             return reason
         if reason := self._too_risky(case, repeats=repeats):
             return reason
@@ -95,7 +101,7 @@ class Exclusions:
         tick = case.tick
         if self._rules.is_retry and self._follows_retry(case):
             return Exclusion(LeftOut.RUNNING, "it follows the retry by itself")
-        if self._planning.runs_input_of(tick):
+        if case.job.why_forced or self._planning.runs_input_of(tick):
             return None
         run = case.unfinished_run
         if run is not None:
@@ -145,6 +151,31 @@ class Exclusions:
         if tick.key in self._planning.selection.excepted or not self._planning.caller_may_run(tick.key):
             return Exclusion(LeftOut.EXCEPTED, "its job is excepted")
         return None
+
+    def _would_read_outdated_model(self, case: Candidate, *, repeats: bool) -> Exclusion | None:
+        """Return a reason if a tick would read a dbt model that lacks data of its day, and that the plan leaves so.
+
+        A tick that the request names runs anyway. So does a build, which also serves other days.
+        """
+        tick = case.tick
+        if case.job.is_build or self._planning.is_named(tick):
+            return None
+        wrong = self._dbt.wrong_input(tick.key, case.above.reader, tick.tick_ms)
+        if wrong is None:
+            return None
+        reason = LeftOut.OUTDATED_MODEL
+        path = "/".join(wrong.job)
+        cause = f"it would read an out-of-date model of {relative_name(tick.key[0], wrong.job)}"
+        if not self._planning.caller_may_run(wrong.job):
+            return Exclusion(reason, f"{cause}; {ask_owner(self._table, wrong.job)}")
+        if not wrong.refreshable:
+            return Exclusion(reason, f"{cause}, which prime must not refresh", f"see `prime problems --job {path}`")
+        if not self._dbt.would_refresh(wrong.job):
+            return Exclusion(reason, cause, f"first run `prime repair {path} --full-refresh --stale`")
+        risks = self._dangers.risks(case, repeats=repeats)
+        flags = " ".join(["--full-refresh", *(risk.option for risk in risks)])
+        options = (Including.FULL_REFRESH, *(INCLUDED_BY[risk.reason] for risk in risks))
+        return Exclusion(reason, cause, f"add {flags} to run it", options)
 
     def _too_risky(self, case: Candidate, *, repeats: bool) -> Exclusion | None:
         """Return a reason if a run could damage data. It names all options that the operator must add to run anyway."""
@@ -246,9 +277,9 @@ class Exclusions:
             tick.add_to_cause("its waiting run goes on by itself, with the job as it was")
 
     def _would_write_old_data(self, case: Candidate) -> bool:
-        """Return whether a waiting run would start after a later tick, or with an old spec and stale input."""
+        """Return whether a waiting run would follow a later tick, read a wrong model, or have old spec and input."""
         tick = case.tick
-        if tick.left is LeftOut.SUPERSEDED or self._dangers.is_overtaken(case):
+        if tick.left in {LeftOut.SUPERSEDED, LeftOut.OUTDATED_MODEL} or self._dangers.is_overtaken(case):
             return True
         is_outdated = bool(tick.changed) and tick.stale_input is not None
         return self._rules.stale and is_outdated

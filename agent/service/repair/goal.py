@@ -27,8 +27,10 @@ from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.plan import Hold, PlannedJob, PlannedTick, RepairPlan, stretches
 from agent.service.repair.request import Rules
 from agent.service.replays.plans import replay_job
+from agent.service.submit.selections import check_refresh
 from agent.util import ids
 from agent.util.pacing import in_slices
+from prime._dbt_contract import REFRESH
 
 
 class _GoalJob(NamedTuple):
@@ -58,8 +60,9 @@ class GoalWriter:
         return self._blank.request in self._context.replica.table.rows.requests
 
     async def command(self, plan: RepairPlan, finder: OpenTickFinder) -> CreateRepair:
-        """Store what the runs of a plan need, and return the command that starts it. Raises Refusal("too_large")."""
+        """Store what the runs of a plan need, and return the command that starts it. Raises Refusal."""
         planned = [job for job in plan.jobs.values() if any(tick.in_goal for tick in job.ticks.values())]
+        self._check_refreshes(planned)
         jobs = [_GoalJob(job, self._replay_job(job)) async for job in in_slices(planned)]
         batches = list(_batches(jobs))
         terms = self._shared_terms(plan, len(batches))
@@ -69,6 +72,14 @@ class GoalWriter:
         refuse_large(command, "repair fewer jobs at once")
         await self._store_bundles(planned)
         return command
+
+    def _check_refreshes(self, jobs: Sequence[PlannedJob]) -> None:
+        """Raise Refusal("not_allowed") unless the caller is a user of each job whose models the request refreshes."""
+        for job in jobs:
+            assert job.prepared is not None
+            bundle = job.prepared.bundle
+            if job.ticks_to_run and REFRESH in bundle.overrides:
+                check_refresh(self._context, self._caller, bundle.project, bundle.namespace)
 
     def _replay_job(self, job: PlannedJob) -> ReplayJob:
         """Return a job as a replay stores it: its ticks, the model for their runs, and how many may run at once."""

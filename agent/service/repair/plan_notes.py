@@ -31,6 +31,9 @@ def notes_on(planning: Planning) -> Iterator[str]:
     ignoring = sorted(key[1] for key in plan.not_repeated if planning.caller_may_run(key))
     if ignoring:
         yield f"{listed(ignoring)}: not repeated, because of `on_stale: ignore`; to repeat such a job, name it"
+    if planning.rules.full_refresh and not any(plan.models.values()):
+        anyway = "`prime job run JOB --select MODEL+ --full-refresh` refreshes one anyway"
+        yield f"no dbt model of these jobs is out of date, so none is refreshed; {anyway}"
     if plan.up_to_date:
         yield f"up to date, because their latest run covers all days: {listed(plan.up_to_date)}"
 

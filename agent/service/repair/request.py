@@ -67,6 +67,7 @@ class RepairRequest:
         stale: a task that has succeeded may run again.
         older: a tick may run after a later one, if only the window of its job says that all are needed.
         automatic: no operator asks for it (`on_stale: run`). It marks no run, and leaves new ticks to their schedules.
+        full_refresh: dbt jobs may rebuild their out-of-date incremental models from nothing.
         key, body_hash, why: as in `RunRequest`.
         rights: the caller's.
     """
@@ -82,6 +83,7 @@ class RepairRequest:
     ticks: Sequence[NamedTick] = ()
     stale: bool = False
     older: bool = False
+    full_refresh: bool = False
     automatic: bool = False
     parallel: int = PARALLEL
     key: str = ""
@@ -93,7 +95,13 @@ class RepairRequest:
     def rules(self) -> Rules:
         """What its plan may do."""
         again = self.backfill is not None and self.backfill.again
-        return Rules(stale=self.stale or again, older=self.older, backfill=self.backfill, automatic=self.automatic)
+        return Rules(
+            stale=self.stale or again,
+            older=self.older,
+            full_refresh=self.full_refresh,
+            backfill=self.backfill,
+            automatic=self.automatic,
+        )
 
 
 Times = list[tuple[int, int]]  # (from, to), both included
@@ -148,13 +156,14 @@ class Rules:
     """What a plan may do.
 
     Args:
-        stale, older, backfill, automatic: as in `RepairRequest`.
+        stale, older, full_refresh, backfill, automatic: as in `RepairRequest`.
         retried: a tick that a retry runs again. The plan then has the ticks below it, and ends no waiting run.
         failed: with `retried`, also ticks that have failed on their own. Otherwise only those that it has held up.
     """
 
     stale: bool = False
     older: bool = False
+    full_refresh: bool = False
     automatic: bool = False
     backfill: Backfill | None = None
     retried: NamedTick | None = None

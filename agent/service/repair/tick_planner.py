@@ -19,6 +19,7 @@ from agent.service.jobs.dependencies import relative_name
 from agent.service.repair.builds import HELD_UP, planned_builds, planned_inputs
 from agent.service.repair.cursors import needs_first_load
 from agent.service.repair.dangers import ONLY_NAMED
+from agent.service.repair.dbt_jobs import DbtJobs
 from agent.service.repair.exclusions import Exclusions
 from agent.service.repair.inheritance import EarlierRuns
 from agent.service.repair.kept_work import KEEP_NOTHING, repeats_task
@@ -55,15 +56,16 @@ _WHY_IT_RUNS: Final = {
 class TickPlanner:
     """Adds ticks to one plan. A job must come after the jobs that it reads."""
 
-    def __init__(self, planning: Planning, earlier: EarlierRuns, builds: PartialBuilds) -> None:
+    def __init__(self, planning: Planning, dbt: DbtJobs, earlier: EarlierRuns, builds: PartialBuilds) -> None:
         self._planning = planning
         self._table = planning.table
         self._rules = planning.rules
         self._plan = planning.plan
+        self._dbt = dbt
         self._earlier = earlier
         self._builds = builds
         self._other_work = OtherWork(planning)
-        self._exclusions = Exclusions(planning, self._other_work)
+        self._exclusions = Exclusions(planning, self._other_work, dbt)
 
     async def add(self, job: PlannedJob, upstreams: Upstreams, found: FoundTicks) -> None:
         """Add those of a job's found ticks that are selected, affected by the plan, or may be needed by readers."""
@@ -99,12 +101,14 @@ class TickPlanner:
         own_past = self._own_past(job, tick_ms)
         reads_all = above.reader.reads_all_earlier and self._planning.has_no_later_success(job.key, tick_ms)
         run_id, _row = last_run(self._table, *job.key, tick_ms)
+        inputs = planned_inputs(self._plan, above, own_past, reads_all=reads_all)
+        inputs += self._dbt.correcting_ticks(job.key, above.reader, tick_ms)
         tick = PlannedTick(
             job.key,
             tick_ms,
             self._planning.planned_state(job.key, tick_ms),
             run_id,
-            inputs=planned_inputs(self._plan, above, own_past, reads_all=reads_all),
+            inputs=inputs,
             builds=planned_builds(self._plan, above),
         )
         return Candidate(job, tick, runs.get(run_id), above, own_past)
@@ -191,6 +195,7 @@ class TickPlanner:
             return
 
         job.ticks[tick.tick_ms] = tick
+        tick.repeats_fresh = stays_fresh and bool(job.why_forced)
         tick.changed = _has_job_changed(case)
         kept = await self._kept(case)
         repeats = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept)
@@ -211,7 +216,7 @@ class TickPlanner:
             return "it gets new input"
         if self._rules.again:
             return "it runs again"
-        return ""
+        return job.why_forced
 
     def _note_fresh(self, job: PlannedJob, tick: PlannedTick) -> None:
         """Record that a requested tick needs no run. A repair names the tick, and a backfill counts it."""
@@ -297,6 +302,8 @@ class TickPlanner:
 
     def _why_all_models(self, case: Candidate) -> str:
         """Return what else in the plan keeps a dbt run from continuing where it has failed, or ""."""
+        if case.job.why_forced:
+            return case.job.why_forced
         if self._gets_new_input(case.tick):
             return "an input runs again"
         earlier_ticks = islice(reversed(case.job.ticks.values()), 1, AT_ONCE)  # the last one is this tick
@@ -310,7 +317,7 @@ def _has_job_changed(case: Candidate) -> bool | None:
     assert case.job.prepared is not None
     if case.run is None or not case.run.bundle:
         return None
-    return case.run.bundle != case.job.prepared.digest
+    return case.run.bundle not in (case.job.applied_digest, case.job.prepared.digest)
 
 
 def _why_it_runs(state: TickState, edits: str) -> str:

@@ -14,6 +14,7 @@ from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.replay_rows import TICKS_MAX
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
 from agent.runtable.runs import past
+from agent.service.repair.dbt_jobs import DbtJobs
 from agent.service.repair.plan import PlannedJob, stretches
 from agent.service.repair.planning import Planning
 from agent.service.repair.request import Times
@@ -57,7 +58,8 @@ class FoundTicks:
 class TickSearch:
     """Finds the ticks of one plan, job by job. Raises Refusal("too_many_ticks") if they exceed `TICKS_MAX` in all."""
 
-    def __init__(self, planning: Planning) -> None:
+    def __init__(self, planning: Planning, dbt: DbtJobs) -> None:
+        self._dbt = dbt
         self._planning = planning
         self._finder = planning.finder
         self._count = 0
@@ -106,6 +108,8 @@ class TickSearch:
             timeline = self._planning.timeline(upstream.key)
             for first_ms, last_ms in stretches(timeline, upstream.ticks.values()):
                 periods += readers(reader, upstream.key, first_ms - 1, last_ms, now_ms)
+        if not self._planning.rules.is_backfill:  # a backfill stays within its days
+            periods += self._dbt.corrected_periods(job.key, reader)
         affected = [*selected, *job.ticks]
         affected += (first_ms for first_ms, _last_ms in periods)
         if affected and past.is_needed(self._planning.table, job.path):

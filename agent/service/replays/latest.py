@@ -96,14 +96,14 @@ class LatestJobs:
         return tuple(jobs)
 
     async def _prepared(self, changed: ChangedJob, scope: Callable[[str, str], Scope], caller: Caller) -> Prepared:
-        """Prepare the applied job. A plain replay keeps the config and the params of its request."""
+        """Prepare the applied job. It keeps the config and the params of the request, such as a full refresh."""
         own = changed.bundle
         job = changed.replay.plan.jobs[changed.position]
         row = self._catalog.job(job.project, job.job)
         blob = await self._catalog.job_blob(row)
         within = scope(job.project, row.namespace)
         if changed.replay.plan.repair is not None:
-            return await self._runs.prepare_scheduled(within, blob)
+            return await self._runs.prepare_scheduled(within, blob, own.overrides)
         set_params = {name: value for name, value in own.params.items() if value != own.job.params[name].default}
         request = RunRequest(config=own.overrides, params=set_params, origin=Origin.REPLAY)
         require_user(caller, job.project, row.namespace, blob.job, request)

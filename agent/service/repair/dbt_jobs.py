@@ -1,0 +1,240 @@
+"""The dbt jobs of a plan: the config of their runs, and the ticks that read their out-of-date models."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from agent.jobspec.reads import Reader
+from agent.jobspec.tables.dbt_models import Incremental
+from agent.lineage import ledger_rows, periods
+from agent.lineage.corrections import has_days, spans_of_days
+from agent.lineage.ledger_sources import can_have_ledger
+from agent.lineage.periods import Periods
+from agent.lineage.standing import Standing
+from agent.runtable.indexes.dependencies import JobKey
+from agent.service.repair.model_work import corrected_tables, work_of_run, work_without_run
+from agent.service.repair.plan import PlannedJob, PlannedTick
+from agent.service.repair.planning import Planning
+from agent.service.repair.request import Times
+from agent.service.submit.selections import days_config, refresh_config
+from agent.service.tables.ledgers import Ledgers
+from agent.util.text import listed
+
+
+class WrongDays(NamedTuple):
+    """Out-of-date models of a dbt job that lack the same days, and the jobs that read them or a table below."""
+
+    job: JobKey
+    days: Periods
+    refreshable: bool
+    readers: frozenset[JobKey]
+
+    def reach(self, key: JobKey, reader: Reader) -> bool:
+        """Return whether a job reads these models, directly or through a further build."""
+        return key in self.readers or not self.readers.isdisjoint(reader.builds)
+
+
+@dataclass(slots=True)
+class DbtRun:
+    """A dbt job with incremental models, as it will be when the loads of the plan have run.
+
+    Attributes:
+        in_request: the request selects it or writes one of its sources, so that `--full-refresh` applies to it.
+        config: what its run gets in addition to the job's own.
+        why_forced: why its newest tick runs even if that is a fresh success; "" = it does not.
+        corrected: what its planned run puts right.
+        remaining: what is still out of date after the plan.
+    """
+
+    standing: Standing
+    in_request: bool = False
+    config: dict[str, str] = field(default_factory=dict)
+    why_forced: str = ""
+    corrected: Sequence[WrongDays] = ()
+    remaining: Sequence[WrongDays] = ()
+
+
+class DbtJobs:
+    """The dbt jobs that one plan runs or reads. Its coroutines raise BlobError, Refusal and ValueError."""
+
+    def __init__(self, planning: Planning, ledgers: Ledgers) -> None:
+        self._planning = planning
+        self._plan = planning.plan
+        self._rules = planning.rules
+        self._ledgers = ledgers
+        self._runs: dict[JobKey, DbtRun | None] = {}
+
+    # -- the dbt job itself --------------------------------------------------------------------------------------------
+
+    def is_in_request(self, key: JobKey, above: Sequence[PlannedJob]) -> bool:
+        """Return whether a job may have incremental models, and the request selects it or writes one of its sources."""
+        if not can_have_ledger(self._planning.table, key):
+            return False
+        selection = self._planning.selection
+        is_named = key in selection.named_jobs or key in selection.named
+        if is_named or selection.times.get(key):
+            return True
+        return any(upstream.writing for upstream in above)
+
+    async def examine(self, key: JobKey, above: Sequence[PlannedJob]) -> DbtRun | None:
+        """Return what a run of a job must do after the planned jobs `above`; None = it has no incremental models."""
+        if not can_have_ledger(self._planning.table, key):
+            return None
+        standing = await self._standing(key, above)
+        if standing is None:
+            return None
+        run = DbtRun(standing, self.is_in_request(key, above))
+        self._runs[key] = run
+        days = self._backfilled_days(key, standing)
+        if days is not None:
+            run.standing = await self._standing(key, above, days) or standing
+            run.config |= days_config(days)
+            run.why_forced = "its microbatch models get these days"
+        if self._rules.full_refresh and run.in_request and run.standing.refresh_ids:
+            run.config |= refresh_config(run.standing.refresh_ids)
+            if corrected_tables(run.standing, full_refresh=True):
+                run.why_forced = "it has out-of-date models"
+        return run
+
+    def settle(self, job: PlannedJob) -> None:
+        """Note which models of a dbt job will be right, now that the plan has decided whether the job runs."""
+        run = self._runs.get(job.key)
+        if run is None:
+            return
+        corrected: set[str] = set()
+        if job.writing:
+            corrected = corrected_tables(run.standing, full_refresh=self._is_refreshed(job, run))
+        run.corrected = _wrong_days(run.standing, corrected)
+        run.remaining = _wrong_days(run.standing, run.standing.outdated.keys() - corrected)
+
+    def describe(self) -> None:
+        """Enter the models of the caller's dbt jobs into the finished plan, with notes."""
+        plan = self._plan
+        now_ms = self._planning.finder.now_ms
+        for key, run in self._runs.items():
+            if run is None or not run.in_request or not self._planning.caller_may_run(key):
+                continue
+            job = plan.jobs.get(key)
+            if job is not None and any(tick.writes for tick in job.ticks.values()):
+                plan.models[key] = list(work_of_run(run.standing, now_ms, full_refresh=self._is_refreshed(job, run)))
+                plan.notes += self._notes_on_readers(run)
+            else:
+                plan.models[key] = list(work_without_run(run.standing))
+
+    async def _standing(
+        self, key: JobKey, above: Sequence[PlannedJob], days: ledger_rows.Backfill | None = None
+    ) -> Standing | None:
+        """Return the state of a job's models after the planned loads and refreshes above it, and with some `days`."""
+        loads = {}
+        refreshed = {}
+        for upstream in above:
+            if upstream.writing:
+                loads[upstream.key] = [tick.tick_ms for tick in upstream.writing]
+            run = self._runs.get(upstream.key)
+            if run is not None and run.corrected:
+                refreshed[upstream.key] = run.standing
+        return await self._ledgers.of_job(key, loads=loads, refreshed=refreshed, backfill=days)
+
+    def _backfilled_days(self, key: JobKey, standing: Standing) -> ledger_rows.Backfill | None:
+        """Return the days of a backfill, if they give batches to a job's models below sources that no job writes."""
+        backfill = self._rules.backfill
+        if backfill is None or not self._planning.selection.times.get(key):
+            return None
+        if standing.mode is Incremental.SHOW and not self._rules.full_refresh:
+            return None
+        start_ms, end_ms = standing.job.reader.own.period(backfill.first, backfill.last)
+        past_period = (start_ms, min(end_ms, self._planning.finder.now_ms))
+        days = ledger_rows.Backfill((past_period,), backfill.again)
+        return days if standing.backfilled(days) else None
+
+    def _is_refreshed(self, job: PlannedJob, run: DbtRun) -> bool:
+        """Return whether `--full-refresh` takes effect for a job. A run outside the plan does not have the option."""
+        return self._rules.full_refresh and run.in_request and bool(job.ticks_to_run)
+
+    def _notes_on_readers(self, run: DbtRun) -> Iterator[str]:
+        """Name the readers that a backfill outdates without running them: other jobs, or other days than its own."""
+        backfill = self._rules.backfill
+        if backfill is None:
+            return
+        start_ms, end_ms = run.standing.job.reader.own.period(backfill.first, backfill.last)
+        outdated: set[JobKey] = set()
+        for wrong in run.corrected:
+            is_within_backfill = bool(wrong.days) and not periods.without(wrong.days, ((start_ms, end_ms),))
+            outdated |= wrong.readers - self._plan.jobs.keys() if is_within_backfill else wrong.readers
+        names = sorted(key[1] for key in outdated if self._planning.caller_may_run(key))
+        if names:
+            yield f"the corrected models outdate further days of {listed(names)}; then run `prime repair --stale`"
+
+    # -- its readers ---------------------------------------------------------------------------------------------------
+
+    async def read_builds_of(self, reader: Reader) -> None:
+        """Read the present state of the dbt jobs above a reader that are not in the plan."""
+        for key in reader.builds:
+            if key in self._runs:
+                continue
+            standing = await self._ledgers.of_job(key)
+            if standing is None:
+                self._runs[key] = None
+            else:
+                self._runs[key] = DbtRun(standing, remaining=_wrong_days(standing, standing.outdated))
+
+    def corrected_periods(self, key: JobKey, reader: Reader) -> Times:
+        """Return the periods of a job's ticks that have read what the plan corrects.
+
+        If a refresh gives a model the late rows of March 3, that is the report of March 3. After new SQL it is all.
+        """
+        found = Times()
+        for wrong in self._corrected_for(key, reader):
+            for after_ms, through_ms in spans_of_days(reader.own, wrong.days, self._planning.finder.now_ms):
+                found.append((after_ms + 1, through_ms))
+        return found
+
+    def correcting_ticks(self, key: JobKey, reader: Reader, tick_ms: int) -> list[PlannedTick]:
+        """Return the planned ticks of dbt jobs that correct rows which one tick of a job reads."""
+        corrections = self._corrected_for(key, reader)
+        jobs = {wrong.job for wrong in corrections if has_days(reader.own, tick_ms, wrong.days)}
+        return [self._plan.jobs[job].writing[-1] for job in sorted(jobs)]
+
+    def wrong_input(self, key: JobKey, reader: Reader, tick_ms: int) -> WrongDays | None:
+        """Return models that a tick would read while they are out of date. With `INCREMENTAL: show` it may do so."""
+        for run in self._above(reader):
+            if run.standing.mode is Incremental.SHOW:
+                continue
+            for wrong in run.remaining:
+                if wrong.reach(key, reader) and has_days(reader.own, tick_ms, wrong.days):
+                    return wrong
+        return None
+
+    def would_refresh(self, key: JobKey) -> bool:
+        """Return whether adding `--full-refresh` to the request would refresh a dbt job."""
+        run = self._runs[key]
+        if self._rules.full_refresh or key in self._planning.selection.excepted:
+            return False
+        return run is not None and run.in_request
+
+    def _corrected_for(self, key: JobKey, reader: Reader) -> Iterator[WrongDays]:
+        """Yield what the plan corrects among the models that a job reads."""
+        for run in self._above(reader):
+            yield from (wrong for wrong in run.corrected if wrong.reach(key, reader))
+
+    def _above(self, reader: Reader) -> Iterator[DbtRun]:
+        """Yield the dbt jobs with incremental models among the builds that a job reads."""
+        for key in reader.builds:
+            run = self._runs.get(key)
+            if run is not None:
+                yield run
+
+
+def _wrong_days(standing: Standing, tables: Iterable[str]) -> list[WrongDays]:
+    """Group some out-of-date models by their days, and find the readers of each group. Protected ones come first."""
+    groups = defaultdict[tuple[bool, Periods], list[str]](list)
+    for table in tables:
+        outdated = standing.outdated[table]
+        groups[outdated.refreshable, outdated.days].append(table)
+    return [
+        WrongDays(standing.job.key, days, refreshable, frozenset(standing.readers(group)))
+        for (refreshable, days), group in sorted(groups.items())
+    ]

@@ -1,0 +1,87 @@
+"""What the run of a dbt job in a repair does for its incremental models (docs/design/ledger.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import StrEnum
+from typing import NamedTuple
+
+from agent.jobspec.tables.dbt_models import Incremental, Model
+from agent.lineage import periods
+from agent.lineage.ledger_rows import OutdatedCause
+from agent.lineage.periods import Periods
+from agent.lineage.standing import Standing
+
+
+class ModelAction(StrEnum):
+    """What a repair does for an incremental dbt model."""
+
+    REFRESH = "refresh"  # it is built from nothing
+    BATCHES = "batches"  # the rows of some days are replaced
+    NONE = "none"  # it is out of date afterwards
+
+
+class ModelWork(NamedTuple):
+    """An incremental model in a plan.
+
+    Attributes:
+        cause: why it is out of date, once the loads of the plan have run; None = it is not.
+        days: the batches that it gets, or else the days that it lacks; () = all.
+        refreshable: `--full-refresh` can mend it.
+    """
+
+    model: Model
+    action: ModelAction
+    cause: OutdatedCause | None
+    days: Periods
+    refreshable: bool
+
+
+def corrected_tables(standing: Standing, *, full_refresh: bool) -> set[str]:
+    """Return the out-of-date models that are right after one successful run.
+
+    A refresh corrects all that prime may refresh. Without one, `INCREMENTAL: repair` corrects those that lack only
+    batches, unless a model above them stays out of date.
+    """
+    outdated = standing.outdated
+    if full_refresh or standing.mode is Incremental.REFRESH:
+        return {table for table, model in outdated.items() if model.refreshable}
+    if standing.mode is Incremental.SHOW:
+        return set()
+    remaining = [table for table, model in outdated.items() if model.needs_refresh]
+    return outdated.keys() - standing.job.listing.flow.below(remaining)
+
+
+def work_of_run(standing: Standing, now_ms: int, *, full_refresh: bool) -> Iterator[ModelWork]:
+    """Yield the models that a run refreshes, those whose past batches it replaces, and those that it leaves wrong."""
+    corrected = corrected_tables(standing, full_refresh=full_refresh)
+    flow = standing.job.listing.flow
+    for table, model in flow.incremental.items():
+        outdated = standing.outdated.get(table)
+        cause = None if outdated is None else outdated.cause
+        if outdated is not None and outdated.needs_refresh and table in corrected:
+            yield ModelWork(model, ModelAction.REFRESH, cause, (), refreshable=True)
+            continue
+        may_refresh = flow.may_refresh(table)
+        adds_batches = standing.mode is not Incremental.SHOW or (full_refresh and may_refresh)
+        batches = _beyond_usual(model, standing.batches.get(table, ()), now_ms)
+        if batches and adds_batches:
+            yield ModelWork(model, ModelAction.BATCHES, cause, batches, may_refresh)
+        if outdated is not None and table not in corrected:
+            yield ModelWork(model, ModelAction.NONE, cause, outdated.days, outdated.refreshable)
+        elif batches and not adds_batches:
+            yield ModelWork(model, ModelAction.NONE, OutdatedCause.LATE, batches, may_refresh)
+
+
+def work_without_run(standing: Standing) -> Iterator[ModelWork]:
+    """Yield the models that stay out of date because their job does not run."""
+    for outdated in standing.outdated.values():
+        yield ModelWork(outdated.model, ModelAction.NONE, outdated.cause, outdated.days, outdated.refreshable)
+
+
+def _beyond_usual(model: Model, batches: Periods, now_ms: int) -> Periods:
+    """Return those of some batches that dbt would not build by itself. On March 10 it builds March 9 and 10."""
+    if not batches:
+        return ()
+    usual_from_ms = periods.batch_start(now_ms, model.batching.size, -model.batching.lookback)
+    return periods.before(batches, usual_from_ms)
