@@ -151,8 +151,9 @@ def _with_answers(client: api.Client, body: api.RepairBody, planned: api.RepairP
 
 def _is_included_by(tick: api.LeftOutTickView, flag: str) -> bool:
     """Return whether a left-out tick needs an option. Agents before 0.25.0 list all options only in their sentence."""
-    options = tick.get("options")
-    return f"--{flag}" in tick["why"] if options is None else flag in options
+    if tick.get("cause"):
+        return flag in tick["options"]
+    return f"--{flag}" in tick["why"]
 
 
 def _left_out(plan: api.RepairPlanView, flag: str) -> int:
