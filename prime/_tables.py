@@ -340,9 +340,10 @@ def _frame(decoder: Decoder, pandas: Any, tags: list[Tag], length: int) -> Any:
     for number, tag in enumerate(tags):
         if mapped is not None and _is_large_array(tag):
             values = _mapped_column(decoder, tag["npy"], mapped)
-            columns[number] = pandas.Series(values, dtype=values.dtype, copy=False)
         else:
-            columns[number] = _series(decoder, pandas, tag)
+            values = _values(decoder, pandas, tag)
+        has_own_type = values.dtype.kind in _PLAIN_KINDS or isinstance(values, pandas.api.extensions.ExtensionArray)
+        columns[number] = values if has_own_type else pandas.Series(values, dtype=values.dtype, copy=False)
     return pandas.DataFrame(columns, index=pandas.RangeIndex(length), copy=True)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection, Iterable, Mapping
+from functools import lru_cache
 from pathlib import PurePosixPath
 from typing import Final
 
@@ -37,7 +38,7 @@ def warm_start(
         return None
     if DAG_SERVER in compiled.programs:
         files = sorted({*_OWN_FILES, *compiled.files} - {DAG_FILE})  # the only asset that a server reads
-        key = _hash(project, namespace, compiled.archives, compiled.programs)
+        key = _hash(project, namespace, compiled.archives, _hash_of_programs(*compiled.programs.items()))
         return WarmStart(key, _own_variables(variables, config, _OF_ONE_TASK), files)
     if SERVER not in compiled.programs or not (own := _own_config(config, command)):
         return None
@@ -45,7 +46,7 @@ def warm_start(
     packages = [(compiled.files.get(path), compiled.archives.get(path)) for path in declaring]
     has_sources = any(entry.partition("/")[0] == "src" for entry in compiled.archives)  # that changes `sys.path`
     return WarmStart(
-        _hash(project, namespace, packages, has_sources, compiled.programs),
+        _hash(project, namespace, packages, has_sources, _hash_of_programs(*compiled.programs.items())),
         _own_variables(variables, config, own),
         sorted({*_OWN_FILES, names.VALUES_FOLDER, *compiled.files} - {*declaring}),
         imports=config.get(names.IMPORTS, "").split(),
@@ -72,6 +73,12 @@ def _declaring(requirements: str) -> list[str]:
     file = PurePosixPath(requirements)
     beside = (str(file.parent / name) for name in ("pyproject.toml", "uv.lock", "uv.toml"))
     return [*beside, *((str(file), f"{file}.lock") if requirements else ())]
+
+
+@lru_cache(maxsize=8)
+def _hash_of_programs(*programs: tuple[str, bytes]) -> str:
+    """Return the hash of a plugin's programs. They are most of a key, and the same for nearly all attempts."""
+    return _hash(programs)
 
 
 def _hash(*parts: object) -> str:

@@ -30,6 +30,7 @@ MOUNTED: Final[list[str]] = []  # further folders with files of the job, each wi
 _REQUESTS_FD: Final = 3
 _FILE: Final = io.IOBase.__mro__[1]  # the real base class. A check against the abstract one would fill its caches
 _libc: Final = ctypes.CDLL(None)
+_fork: Final = ctypes.PyDLL(None, use_errno=True).fork  # keeps the lock of the interpreter
 
 
 def end(why: str, code: int = 1) -> NoReturn:
@@ -99,7 +100,7 @@ class Import:
                 if not mark:
                     os._exit(0)
                 if not select.select(lines, [], [], 0)[0]:  # else the attempt has ended
-                    if (pid := os.fork()) == 0:
+                    if (pid := _bare_fork()) == 0:
                         return int(mark), lines[0]
                     os.waitpid(pid, 0)
                 os.close(lines[0])
@@ -253,6 +254,17 @@ def _change_ns(path: str) -> int | None:
         return None
 
 
+def _bare_fork() -> int:
+    """Fork without Python's handlers of a fork, for a child that only calls `os.fork`, which runs them. Raises OSError.
+
+    That is safe because a server has no other thread of Python.
+    """
+    pid: int = _fork()
+    if pid < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return pid
+
+
 def _become_copy(mark: int, line_fd: int) -> dict[str, str]:
     """Become a child of the supervisor, wait until it lets this process begin, and return the variables it sends."""
     # The mark comes first: an orphan without one would count as part of every attempt.
@@ -276,9 +288,12 @@ def _become_copy(mark: int, line_fd: int) -> dict[str, str]:
 
 def set_variables(variables: Mapping[str, str]) -> None:
     """Replace the environment of this process."""
-    for name in os.environ.keys() - variables.keys():
+    before = os.environ.copy()  # each look-up in `os.environ` encodes and decodes
+    for name in before.keys() - variables.keys():
         del os.environ[name]
-    os.environ.update(variables.items() - os.environ.items())
+    for name, value in variables.items():
+        if before.get(name) != value:
+            os.environ[name] = value
 
 
 def run_and_exit(main: Callable[[], object], *, tidy: bool) -> NoReturn:

@@ -1,7 +1,7 @@
 """The fork server of functions and of `sql`. It imports libraries and these programs, and has no file of a job.
 
 A copy runs the same start as a cold task. Where that would execute an interpreter, the copy continues in its own
-process, unless a new interpreter could give another result (docs/design/warm-starts.md).
+process, unless a new interpreter could give another result (docs/design/tasks.md).
 """
 
 from __future__ import annotations
@@ -110,7 +110,8 @@ def _rehearse() -> None:
     with suppress(Exception):  # as with a pyarrow that is too old. A task that passes a frame reports the same error
         for _ in range(_REHEARSALS):
             sent = pandas.DataFrame({"text": ["a", "b"], "number": [1, 2]})
-            values.load(io.BytesIO(b"".join(values.pack(sent))))
+            frame = values.load(io.BytesIO(b"".join(values.pack(sent))))
+            frame.assign(number=frame["number"] + 1)  # most functions read and set a column
 
 
 @contextmanager
