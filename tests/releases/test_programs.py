@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.agents import AgentProcess
-from tests.releases.programs import COMMITS, HERE, apply_as_released, ask, installed, written
+from tests.releases.programs import APPLY, COMMITS, HERE, apply_as_released, ask, installed, written
 
 pytestmark = [pytest.mark.e2e, pytest.mark.system]
 
@@ -26,5 +26,5 @@ def test_jobs_write_the_same_before_and_after_a_new_apply(release: str, agent: A
     then = (HERE / release / "written.txt").read_text()
     apply_as_released(release, installed(release, tmp_path / "release"), agent)
     assert written(release, agent) == then
-    ask(release, agent, "job", "apply")
+    ask(release, agent, *APPLY)
     assert written(release, agent) == then

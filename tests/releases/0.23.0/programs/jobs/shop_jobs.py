@@ -36,6 +36,6 @@ def export(described, place: str = PLACE):
     return file, {2: (1,)}
 
 
-@prime.job(needs=[export])
+@prime.job(needs=[export, "site", "purge", "load-orders", "check-orders", "vendored", "ordered"])
 def report(export):
     print("wrote file", export[0].path.name, export[0].path.read_text(), export[1])

@@ -1,0 +1,2 @@
+project: {name: programs-24}
+namespaces: [{name: main, job: {path: jobs}}]
