@@ -24,6 +24,7 @@ CONTEXT = {"DSTART": "2026-03-01T00:00:00Z"}
 
 _FUNCTIONS = TEMPLATES[TEMPLATES.index("## Functions") :]
 _ROW = re.compile(r"^\| `(?P<name>\w+)[^`]*` \|[^|]*\| `(?P<source>\{\{.*?\}\})` \| `(?P<text>.*)` \|$", re.MULTILINE)
+_PAGE = re.compile(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?")
 _METRIC = re.compile(r"\bprime_[a-z_]+[a-z]\b")
 
 
@@ -99,6 +100,29 @@ def test_every_metric_that_is_told_of_is_one() -> None:
     pages = ("monitoring", "troubleshooting", "install", "notifications", "reference/limits")
     texts = [(ROOT / "docs" / f"{name}.md").read_text() for name in pages]
     assert {name for text in texts for name in _METRIC.findall(text)} <= MEASURES.keys()
+
+
+def test_source_and_messages_name_only_pages_that_exist() -> None:
+    folders = ("agent", "consensus", "deploy", "examples", "executors", "prime", "scripts", "transport")
+    dead = []
+    for folder in folders:
+        for file in (ROOT / folder).rglob("*"):
+            is_generated = not {"__pycache__", ".prime", "node_modules"}.isdisjoint(file.parts)
+            if is_generated or file.suffix == ".zip" or not file.is_file():
+                continue
+            for page, anchor in _PAGE.findall(file.read_text(errors="replace")):
+                if not _has_place(ROOT / page, anchor):
+                    dead.append(f"{file.relative_to(ROOT)}: {page}#{anchor}")
+    assert dead == []
+
+
+def _has_place(page: Path, anchor: str) -> bool:
+    """Return whether a page exists, and has the heading that an anchor names."""
+    if not page.exists():
+        return False
+    headings = re.findall(r"^#+ (.+)", page.read_text().lower(), re.MULTILINE)
+    anchors = {re.sub(r"[^\w -]", "", heading).replace(" ", "-") for heading in headings}
+    return not anchor or anchor in anchors
 
 
 @pytest.mark.slow
