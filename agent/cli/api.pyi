@@ -1376,6 +1376,7 @@ class RepairView(TypedDict, closed=True):
     created_at: str
     finished_at: str | None
     backfill: BackfillView | None
+    automatic: bool
 
 class RepairedRangeView(TypedDict, closed=True):
     first: RepairedTickView
@@ -1470,6 +1471,7 @@ class ReplayView(TypedDict, closed=True):
     repair: str | None
     backfill: BackfillView | None
     asking: list[str]
+    automatic: bool
 
 class ReplayedJobView(TypedDict, closed=True):
     project: str

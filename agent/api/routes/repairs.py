@@ -189,6 +189,7 @@ async def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
         created_at=moment(first.created_at_ms),
         finished_at=None if state is ReplayState.RUNNING else moment(max(part.finished_at_ms or 0 for part in whole)),
         backfill=backfill_view(first),
+        automatic=first.automatic,
     )
 
 

@@ -245,6 +245,7 @@ class RepairView(View, frozen=True):
     - `passed`: the number of ticks that got no run.
     - `blocked`: how many of these still need one, mostly because an upstream tick has failed again.
     - `backfill`: null if it is no backfill.
+    - `automatic`: the cluster has started it, for jobs with `on_stale: run` or `lookback`.
     """
 
     id: str
@@ -261,6 +262,7 @@ class RepairView(View, frozen=True):
     created_at: datetime
     finished_at: datetime | None
     backfill: BackfillView | None
+    automatic: bool = False
 
 
 class RepairPlanAnswer(View, frozen=True):
