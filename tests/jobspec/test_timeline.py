@@ -225,3 +225,9 @@ def test_the_bundle_of_a_job_that_has_had_one_timetable_does_not_repeat_it() -> 
     bundle = Bundle(job=follower, project="p", namespace="n", plugins={})
     assert b"timetables" not in bundles.encode(bundle)
     assert bundles.decode(bundles.encode(bundle)).timeline == timeline
+
+
+def test_a_timetable_that_began_at_a_known_time_does_not_reach_back() -> None:
+    first = Part(ScheduleSpec(start_date="2026-03-01", interval="0 2 * * *"), HOUR_MS, 2 * HOUR_MS)
+    later = Part(ScheduleSpec(start_date="2026-01-01", interval="0 3 * * *"), 2 * HOUR_MS)
+    assert reaching_back([first, later]).parts == (first, later)

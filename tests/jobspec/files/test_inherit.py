@@ -273,3 +273,8 @@ def test_items_that_are_no_mappings_are_kept_for_the_reader_to_refuse() -> None:
     ]
     both = "behavior: {notify: [{on: failure, channels: [[a]]}]}\n"
     assert len(errors(MINIMAL + both, both)) == 2
+
+
+def test_steps_that_are_no_mapping_are_an_error_also_below_a_this_yaml() -> None:
+    found = errors("version: 3\nname: sample-job\nsteps: [load]\n", "owner: me\n")
+    assert "steps" in found[0]
