@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 import msgspec
 from aiohttp import web
@@ -12,6 +12,7 @@ from agent.api.schemas import schema as s
 from agent.api.server.auth import reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
+from agent.service.tables.model_graph import JobModelsView
 from agent.service.tables.tables import TableFilter
 from agent.service.tables.views import TableDetails, TableSqlView, TableView
 
@@ -23,6 +24,8 @@ class TablesQuery(s.ReadQuery, frozen=True):
     - `search`: words, each of which is in the name or names a column. A word that is in no table's name also finds
       parts of columns' names.
     - `only_problems`: only open and stale tables.
+    - `kind`: only the dbt models that are materialized so, such as `incremental`.
+    - `by`: the order. With `job` it is that of their first writers, and tables without a writer come last.
     - `cursor`: the `next_cursor` of the previous page.
     """
 
@@ -30,12 +33,14 @@ class TablesQuery(s.ReadQuery, frozen=True):
     namespace: s.Name | None = None
     search: Annotated[str, msgspec.Meta(max_length=200)] = ""
     only_problems: bool = False
+    kind: Annotated[str, msgspec.Meta(max_length=200)] = ""
+    by: Literal["name", "job"] = "name"
     limit: Annotated[int, msgspec.Meta(ge=1, le=500)] = 100
     cursor: str = ""
 
 
 class TablesAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """A page of tables, by name. `next_cursor` is null on the last one."""
+    """A page of tables. `next_cursor` is null on the last one."""
 
     tables: list[TableView]
     next_cursor: str | None
@@ -67,6 +72,27 @@ class TableAnswer(TableDetails, frozen=True, kw_only=True):
     meta: s.MetaView
 
 
+class RunSqlQuery(s.ReadQuery, frozen=True, kw_only=True):
+    """A dbt model or test of a run, by an id such as `model.shop.orders`."""
+
+    node: Annotated[str, msgspec.Meta(min_length=1, max_length=2000)]
+
+
+class ModelGraphQuery(s.ReadQuery, frozen=True, kw_only=True):
+    """The dbt jobs of a project. `folded`, `unfolded`: names of jobs, with commas. Others fold above 40 models."""
+
+    project: s.Name
+    folded: Annotated[str, msgspec.Meta(max_length=4000)] = ""
+    unfolded: Annotated[str, msgspec.Meta(max_length=4000)] = ""
+
+
+class ModelGraphAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """The dbt jobs of a project, with at most 400 models in all."""
+
+    jobs: list[JobModelsView]
+    meta: s.MetaView
+
+
 async def _list(request: web.Request, sent: TablesQuery) -> TablesAnswer:
     context = context_of(request)
     wanted = TableFilter(
@@ -74,6 +100,8 @@ async def _list(request: web.Request, sent: TablesQuery) -> TablesAnswer:
         namespace=sent.namespace,
         search=sent.search,
         only_problems=sent.only_problems,
+        kind=sent.kind,
+        by_job=sent.by == "job",
         reach=reach(request),
     )
     await context.service.stale.catch_up()
@@ -90,6 +118,19 @@ async def _show(request: web.Request, sent: TableDetailsQuery) -> TableAnswer:
 
 async def _sql(request: web.Request, sent: TableSqlQuery) -> TableSqlView:
     return await context_of(request).service.tables.sql(sent.name, sent.project, sent.test, reach(request))
+
+
+async def _run_sql(request: web.Request, sent: RunSqlQuery) -> TableSqlView:
+    return await context_of(request).service.tables.sql_of_run(request.match_info["run"], sent.node)
+
+
+async def _model_graph(request: web.Request, sent: ModelGraphQuery) -> ModelGraphAnswer:
+    context = context_of(request)
+    await context.service.stale.catch_up()
+    folded = sent.folded.split(",")
+    unfolded = sent.unfolded.split(",")
+    jobs = await context.service.tables.model_graph(sent.project, folded, unfolded, reach(request))
+    return ModelGraphAnswer(jobs=jobs, meta=views.meta(context))
 
 
 ROUTES: Final = (
@@ -121,6 +162,26 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_sql,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/runs/{run}/sql",
+        name="showRunSql",
+        summary="The compiled SQL of a dbt model or a failed test in one run",
+        role=Role.VIEWER,
+        scope=Within.RUN,
+        handler=_run_sql,
+        refusals=(404,),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/model-graph",
+        name="showModelGraph",
+        summary="The models of a project's dbt jobs, with their states and links",
+        role=Role.VIEWER,
+        scope=Within.FILTERED,
+        handler=_model_graph,
         refusals=(404, 409),
     ),
 )

@@ -1,5 +1,6 @@
 // The nodes of an attempt of the task `dbt`, from its output `details`. It has the failed ones first.
 import { get } from "./api.js";
+import { showCompiled } from "./compiled-sql.js";
 import { el } from "./dom.js";
 import { count, span } from "./format.js";
 import { session } from "./session.js";
@@ -27,15 +28,24 @@ export function nodeName(id) {
   return { kind: kind.replace("_", " "), name: name || id };
 }
 
-/** @param {Node} node */
-function row([id, status, seconds, message]) {
+/** Whether a node has failed or warned, and is of a kind whose SQL prime keeps. @param {Node} node */
+const hasFaultySql = ([id, status]) => /^(model|snapshot|test)\./.test(id) && (status === "warn" || !STATES.has(status));
+/** @param {string} run @param {string} node its id @param {string} text */
+export function sqlButton(run, node, text) {
+  const click = () => showCompiled(nodeName(node).name, get(`/runs/${run}/sql`, { node }));
+  return el("button", { type: "button", class: "link", on: { click } }, text);
+}
+
+/** @param {Node} node @param {string} run which has its SQL; "" = none */
+function row(node, run) {
+  const [id, status, seconds, message] = node;
   const [state, text] = STATES.get(status) ?? ["failed", "Failed"];
   const { kind, name } = nodeName(id);
   return el(
     "li",
     { key: id },
     badge(state, text),
-    el("span", { "data-hint": id }, name, " ", el("span", { class: "quiet small" }, kind)),
+    el("span", { "data-hint": id }, name, " ", el("span", { class: "quiet small" }, kind), run && hasFaultySql(node) && [" ", sqlButton(run, id, "SQL")]),
     el("span", { class: "quiet" }, seconds === null ? "" : span(Math.max(seconds, 0.1))),
     message && el("samp", { class: `wide is-${state}` }, message),
   );
@@ -53,6 +63,7 @@ export function dbtNodes() {
   let asked = "";
   /** @type {any} */
   let outputs = null;
+  let runWithSql = ""; // only a job with MODELS keeps its SQL
   let title = "";
   let wanted = "";
   let most = FIRST;
@@ -84,8 +95,14 @@ export function dbtNodes() {
       const found = query ? await get(`/runs/${run}/outputs`, query).catch(() => null) : null;
       if (key !== asked) return;
       outputs = found?.outputs[0]?.outputs ?? null;
+      runWithSql = outputs?.results ? run : "";
       title = query && shown.instance.attempts.length > 1 ? `dbt nodes, attempt ${query.attempt}` : "dbt nodes";
       if (before || nodesIn(outputs)) session.redraw();
+    },
+    /** Return a link to the SQL of the first failed node, if the page shows this instance. @param {string} instance */
+    failedSql(instance) {
+      const node = asked.startsWith(`${runWithSql}/${instance}/`) && nodesIn(outputs)?.find(hasFaultySql);
+      return node && el("span", { class: "place" }, sqlButton(runWithSql, node[0], `SQL of ${nodeName(node[0]).name}`));
     },
     view() {
       const nodes = nodesIn(outputs);
@@ -119,7 +136,7 @@ export function dbtNodes() {
             ),
             found.length > most && showMore(() => (most += PAGE)),
           ),
-        el("ul", { class: "list" }, found.slice(0, most).map(row)),
+        el("ul", { class: "list" }, found.slice(0, most).map((node) => row(node, runWithSql))),
       );
     },
   };

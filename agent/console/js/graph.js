@@ -1,13 +1,15 @@
-// The dependencies of a project's jobs, with their states now or at an earlier time, and their last days.
+// The dependencies of a project's jobs and dbt models, with their states now or at an earlier time, and their last days.
 import { get, getNewer, part } from "./api.js";
 import { CELLS, stateOf } from "./days.js";
 import { say } from "./dialogs.js";
 import { el, svg, thead } from "./dom.js";
 import { DAY, ZONE, count, dated, during, now, when } from "./format.js";
+import { foldButton, readFrames, tableOf, toggle, withModels, withRelatedModels } from "./frames.js";
 import { fold, suggested } from "./groups.js";
 import { parameters, remember, session } from "./session.js";
 import { linksOf, reached, stageView } from "./stage.js";
 import { WORDS, badge, icon, isForeign, jobPath, otherTeam, runPath, word } from "./states.js";
+import { tablePath } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /**
@@ -35,7 +37,15 @@ export default function graph() {
   /** The last days of the drawn jobs. @type {Map<string, NonNullable<import("./stage.js").Box["days"]>>} */
   let days = new Map();
   let dates = "";
-  const stage = stageView("Dependency graph", (id) => pick(id));
+  /** @type {Map<string, import("./frames.js").Frame>} */
+  let frames = new Map();
+  const stage = stageView("Dependency graph", (id) => {
+    const table = tableOf(id);
+    const frame = frames.get(id);
+    if (table) session.go(tablePath(table));
+    else if (frame && !frame.models.length) toggle(frame);
+    else pick(id);
+  });
 
   const chosen = () => items.get(`${project}/${parameters().get("job")}`) ?? null;
   /** @param {Item} item */
@@ -138,8 +148,10 @@ export default function graph() {
     const unread = stage.node.isConnected ? dayJobs().filter((item) => !days.has(item.id)) : [];
     if (unread.length) readDays(unread, days).then(session.redraw, session.soon);
     const { job, near, only, shown, between } = selection();
-    const boxes = shown.map((item) => ({ ...item, title: item.job, told: described(item), days: days.get(item.id) }));
-    stage.show(boxes, between, job?.id ?? null, only ? null : near, only);
+    const jobs = shown.map((item) => ({ ...item, title: item.job, told: described(item), days: days.get(item.id) }));
+    const whole = withModels(jobs, between, frames);
+    const lit = job && near && !only ? withRelatedModels(job.id, near, whole.boxes, whole.edges) : null;
+    stage.show(whole.boxes, whole.edges, job?.id ?? null, lit, only);
   }
 
   return {
@@ -153,9 +165,12 @@ export default function graph() {
       if (!project) return;
       const at = parameters().get("at");
       const found = await get(`/projects/${part(project)}/graph`, { at });
+      frames = at ? new Map() : await readFrames(project); // models are known only as they are now
       ({ edges, truncated } = found);
       links = linksOf(edges);
       items = new Map(found.nodes.map((/** @type {Schemas["NodeView"]} */ node) => [node.id, itemOf(node, project)]));
+      for (const item of items.values())
+        if (item.state === "success" && frames.get(item.id)?.outdated_count) item.state = "stale";
       const read = new Map();
       if (at) dates = "";
       await readDays(stage.node.isConnected || items.size <= LARGE ? dayJobs() : [], read);
@@ -265,6 +280,7 @@ export default function graph() {
           ),
           !overview && [
             stage.sizes(),
+            shown.flatMap((item) => frames.get(item.id) ?? []).map(foldButton),
             el(
               "div",
               { class: "legend" },

@@ -111,5 +111,5 @@ export function pagedList(Thing, ask, take, changed = () => {}) {
     );
   }
 
-  return { read, change, filters, pages, close: () => clearTimeout(typing) };
+  return { read, change, filter, filters, pages, close: () => clearTimeout(typing) };
 }

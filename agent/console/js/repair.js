@@ -3,6 +3,7 @@ import { get, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
 import { count, listed, period, sentence, withCode, withCommands } from "./format.js";
+import { planModels } from "./plan-models.js";
 import { may } from "./rights.js";
 import { session } from "./session.js";
 import { fullName, projectMark } from "./states.js";
@@ -126,6 +127,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
   /** What each option includes, as the plans have told it. @type {Map<string, LeftOut[]>} */
   const options = new Map();
   const chosen = new Set(selection.stale ? ["stale"] : []);
+  let refreshes = Boolean(selection.full_refresh);
   if (closed.length === selection.problems?.length) chosen.add(CLOSED);
   const ready = Promise.all(closed.map(closedRoots)).then((found) => {
     const once = new Map(found.flat().map((tick) => [`${tick.project}/${tick.job}@${tick.scheduled_at}`, tick]));
@@ -152,6 +154,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
       ticks,
       stale: chosen.has("stale"),
       older: chosen.has("older"),
+      full_refresh: refreshes || undefined, // an older agent refuses the key
       parallel: Number(form.parallel.value) || 1,
     };
   }
@@ -287,6 +290,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
         selection.stale &&
           plan.total > 0 &&
           el("p", {}, "Their tasks have succeeded before. A load that appends would double its rows."),
+        planModels(plan.models ?? [], refreshes, (isChosen) => (refreshes = isChosen)),
         excluded > 0 && el("p", { key: "left" }, el("b", {}, `Leaves out ${count(excluded, "run")}.`)),
         el(
           "ul",

@@ -197,6 +197,7 @@ export default function run(id) {
     return [
       line && el("samp", {}, line),
       place && el("button", { type: "button", class: "link place", on: { click } }, place.path, at),
+      nodes.failedSql(name),
     ];
   }
   /** Look for a traceback in a log. The code opens on that of the first failure. @param {string} path */

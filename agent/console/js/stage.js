@@ -1,18 +1,20 @@
 // A graph of boxes and arrows that scrolls and zooms: the jobs of a project, or the steps of a run.
 import { draw, el, own, roving, svg } from "./dom.js";
 import { shortened } from "./format.js";
-import { PAD, STEP, TALL, WIDE, place } from "./layout.js";
+import { FRAME_PAD, PAD, STEP, TALL, WIDE, place } from "./layout.js";
 import { icon, looks } from "./states.js";
 
 /** @typedef {import("./layout.js").Edge} Edge */
 /**
  * A box. `title` is its whole name, `told` its state in words, and `members` those that it stands for. A `round` one
  * is of another kind than the rest. `days` are its last days of data, each with its class, sign and words.
+ * A box within the `frame` of another has a `note` as its second line.
  * @typedef {{id: string, lane: string, name: string, title: string, state: string, told: string, members?: unknown[],
- * round?: boolean, days?: {kind: string, sign: string, told: string}[]}} Box
+ * round?: boolean, frame?: string, note?: string, days?: {kind: string, sign: string, told: string}[]}} Box
  */
 
 export const LETTERS = 22;
+const NOTE_LETTERS = 26;
 const DAYS_TALL = 20; // what the days add to the height of a box
 
 /**
@@ -58,6 +60,16 @@ export function stageView(title, pick, keepsSize = false) {
         svg("text", { x: PAD, y: top + 17 }, lane),
       ];
     });
+    const frames = [...plan.frames.values()].map((frame) =>
+      svg("rect", {
+        class: "frame",
+        x: PAD + frame.first * STEP - FRAME_PAD,
+        y: frame.top,
+        width: (frame.last - frame.first) * STEP + WIDE + 2 * FRAME_PAD,
+        height: frame.bottom - frame.top,
+        rx: 8,
+      }),
+    );
     const lines = plan.paths.map((path) => {
       const [start, ...rest] = path.whole;
       let from = [x(start) + WIDE, start.y + start.tall / 2];
@@ -94,9 +106,10 @@ export function stageView(title, pick, keepsSize = false) {
           "data-hint": `${item.title}\n${item.told}`,
         },
         item.members && svg("rect", { class: "box", x: 3.5, y: 3.5, width: WIDE - 1, height: tall - 1, rx: 5 }),
-        svg("rect", { class: "box", x: 0.5, y: 0.5, width: WIDE - 1, height: tall - 1, rx: item.round ? TALL / 2 : 5 }),
+        svg("rect", { class: "box", x: 0.5, y: 0.5, width: WIDE - 1, height: spot.tall - 1, rx: item.round ? TALL / 2 : 5 }),
         icon(item.state || "none", { x: 7, y: 7, width: 14, height: 14 }),
         svg("text", { x: 28, y: 18.5 }, label),
+        item.note && svg("text", { class: "note", x: 28, y: 33 }, shortened(item.note, NOTE_LETTERS)),
         item.days?.map(({ kind, sign, told }, place) =>
           svg(
             "g",
@@ -117,6 +130,7 @@ export function stageView(title, pick, keepsSize = false) {
           "aria-label": `${title}. The arrow keys follow dependencies.`,
         },
         lanes,
+        frames,
         lines,
         nodes,
       ),

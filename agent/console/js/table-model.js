@@ -1,13 +1,14 @@
 // The parts of a table's page about its content: its columns, and the tests, builds and compiled SQL of its dbt model.
 import { get, part, postOnce } from "./api.js";
+import { showCompiled } from "./compiled-sql.js";
 import { nodeName } from "./dbt.js";
 import { ask, check } from "./dialogs.js";
 import { el, thead } from "./dom.js";
-import { count, sentence, withCode } from "./format.js";
-import { highlighted } from "./highlight.js";
+import { count, withCode } from "./format.js";
+import { may } from "./rights.js";
 import { session } from "./session.js";
 import { badge, runPath } from "./states.js";
-import { jobOf, resultWord, shortName } from "./table-names.js";
+import { addsRows, jobOf, resultWord, shortName } from "./table-names.js";
 import { buildChart } from "./table-ticks.js";
 import { PAGE, showMore } from "./tabs.js";
 
@@ -40,22 +41,32 @@ const section = (title, remark, ...content) =>
 export function build(table, model) {
   const { project, job } = jobOf(model.job);
   /** `form.children` is the DOM's. @param {HTMLFormElement} form @param {string} name */
-  const plus = (form, name) => (new FormData(form).has(name) ? "+" : "");
+  const has = (form, name) => new FormData(form).has(name);
+  /** @param {HTMLFormElement} form @param {string} name */
+  const selector = (form, name) => {
+    const withChildren = has(form, "below") || has(form, "refresh");
+    return `${has(form, "above") ? "+" : ""}${name}${withChildren ? "+" : ""}`;
+  };
+  const namespace = table.jobs.find((one) => one.job === model.job)?.namespace;
+  const isIncremental = table.kind === "incremental" || table.kind === "microbatch";
   ask({
     title: `Build ${shortName(table.name)}`,
     word: "Build",
     body: [
       check({ name: "above" }, "With its parents", `All models of ${job} above it`),
-      check({ name: "below" }, "With its children", "In PostgreSQL, a build drops the views below it"),
+      check({ name: "below" }, "With its children"),
+      isIncremental &&
+        may("user", { project, namespace }) &&
+        check({ name: "refresh" }, "Full refresh", "Rebuilds all rows. Those that the sources no longer have are lost"),
     ],
     effect: (form) => [
       `Starts a run of ${job} that builds and tests `,
-      el("code", {}, plus(form, "above") + nodeName(model.id).name + plus(form, "below")),
+      el("code", {}, selector(form, nodeName(model.id).name)),
       ". Does not affect the schedule.",
     ],
     act: async (form) => {
-      const select = [plus(form, "above") + model.id + plus(form, "below")];
-      const answer = await postOnce(`/projects/${part(project)}/jobs/${part(job)}/runs`, { select });
+      const sent = { select: [selector(form, model.id)], full_refresh: has(form, "refresh") || undefined };
+      const answer = await postOnce(`/projects/${part(project)}/jobs/${part(job)}/runs`, sent);
       session.go(runPath(answer.run.id));
       return answer.notes.length > 0 && withCode(answer.notes.join(" "));
     },
@@ -63,45 +74,8 @@ export function build(table, model) {
 }
 
 /** Show the compiled SQL of a table's model, or of one of its tests. @param {Table} table @param {string} [test] */
-export async function showSql(table, test) {
-  /** @type {Schemas["TableSqlView"] | Error} */
-  const found = await get("/table/sql", { name: table.name, test }).catch((error) => error);
-  const title = `Compiled SQL of ${test ? nodeName(test).name : shortName(table.name)}`;
-  /** @param {import("./highlight.js").Piece[]} pieces @param {number} place */
-  const line = (pieces, place) => {
-    const parts = pieces.map(({ kind, text }) => (kind ? el("span", { class: kind }, text) : text));
-    return el("div", { "data-line": place + 1 }, el("span", {}, parts));
-  };
-  /** @param {Schemas["TableSqlView"]} compiled */
-  const content = ({ sql, run, cut }) => [
-    el(
-      "p",
-      { class: "quiet" },
-      "From the run ",
-      el("a", { href: runPath(run), on: { click: () => box.close() } }, run.slice(0, 8)),
-      cut && ", cut after 64 KiB",
-    ),
-    el(
-      "div",
-      { class: "log" },
-      el("div", { class: "code", tabindex: 0, role: "group", "aria-label": "SQL" }, highlighted(sql, "sql").map(line)),
-    ),
-  ];
-  /** @type {HTMLDialogElement} */
-  const box = el(
-    "dialog",
-    { class: "sql", "aria-label": title },
-    el(
-      "form",
-      { method: "dialog" },
-      el("h2", {}, title),
-      found instanceof Error ? el("p", {}, sentence(found.message)) : content(found),
-      el("div", { class: "last" }, el("button", { autofocus: true }, "Close")),
-    ),
-  );
-  box.addEventListener("close", () => box.remove());
-  document.body.append(box);
-  box.showModal();
+export function showSql(table, test) {
+  showCompiled(test ? nodeName(test).name : shortName(table.name), get("/table/sql", { name: table.name, test }));
 }
 
 /** Return a function that draws the sections. It remembers how much of each the user has opened. */
@@ -164,13 +138,13 @@ export function tableContent() {
       more("tests", all),
     );
   }
-  /** @param {Model["builds"]} all */
-  function builds(all) {
+  /** @param {Model["builds"]} all @param {string | null} kind */
+  function builds(all, kind) {
     const newest = el("a", { href: runPath(all[0].run) }, "the newest run");
-    return section("Builds", [resultWord(all[0].result), " in ", newest], buildChart(all));
+    return section("Builds", [resultWord(all[0].result), " in ", newest], buildChart(all, addsRows(kind)));
   }
   return (/** @type {Table} */ table) => {
     const [tested, built] = [table.model?.tests ?? [], table.model?.builds ?? []];
-    return [built.length > 0 && builds(built), tested.length > 0 && tests(table, tested), columns(table)];
+    return [built.length > 0 && builds(built, table.kind), tested.length > 0 && tests(table, tested), columns(table)];
   };
 }

@@ -14,6 +14,17 @@ export const STATES = {
   unscheduled: ["disabled", "Unscheduled", "Its writer has no schedule, so prime cannot say how complete it is."],
   external: ["none", "External", "No job writes it, so prime cannot say how complete it is."],
 };
+/** Why a dbt model is out of date. @type {Record<string, string>} */
+export const CAUSES = {
+  late: "rows were loaded late, and it may lack them",
+  changed: "its SQL has changed since its rows were built",
+  revision: "its job has a new revision",
+  interrupted: "its first build or its refresh did not finish",
+};
+/** The usual materializations of dbt models. */
+export const KINDS = ["view", "table", "incremental", "microbatch", "snapshot", "seed", "materialized_view"];
+/** Whether a build writes only the new rows of a model, which can be none. @param {string | null} kind */
+export const addsRows = (kind) => ["incremental", "microbatch", "snapshot"].includes(kind ?? "");
 /** @param {string} state */
 export const tableBadge = (state) => badge(STATES[state][0], STATES[state][1]);
 /** The result of a dbt model. @param {string} result */
@@ -55,5 +66,5 @@ function dataEnd(day, until) {
 }
 /** @param {import("./session.js").Schemas["TableView"]} table */
 export const completeThrough = (table) => dataEnd(table.complete_day, table.complete_until ?? table.complete_through);
-/** @param {number | null} rows */
-export const rowCount = (rows) => (rows === null ? "" : rows.toLocaleString("en-GB"));
+/** @param {number | null} [rows] */
+export const rowCount = (rows) => rows?.toLocaleString("en-GB") ?? "";

@@ -7,7 +7,11 @@ import { runPath } from "./states.js";
 import { rowCount } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas["TableTickView"]} Tick */
-/** @typedef {Pick<Tick, "scheduled_at" | "data" | "state" | "cell" | "rows" | "seconds"> & {told?: string}} Point */
+/**
+ * `adds`: it wrote only the new rows of a model, or all in a refresh, so that no number of rows is unusual.
+ * @typedef {Pick<Tick, "scheduled_at" | "data" | "state" | "cell" | "rows" | "seconds"> &
+ * {told?: string, adds?: boolean}} Point
+ */
 /** @typedef {"rows" | "seconds"} Measure */
 
 const TICKS = 20;
@@ -27,6 +31,7 @@ function oddity(tick, measure, median) {
   if (value === null || !median || tick.state !== "success") return "";
   const times = `${Math.round(value / median).toLocaleString("en-GB")} times`;
   if (measure === "seconds") return value >= Math.max(SECONDS_MIN, median * FACTOR) ? `${times} as long as usual` : "";
+  if (tick.adds) return "";
   if (value === 0) return "no rows";
   if (value >= median * FACTOR) return `${times} the usual rows`;
   return value <= median / FACTOR ? `${Math.ceil((100 * value) / median)} % of the usual rows` : "";
@@ -88,7 +93,7 @@ export function tickChart(newest, label = "Rows and durations by tick") {
     el(
       "tbody",
       {},
-      bars(ticks, "rows", "Rows"),
+      bars(ticks, "rows", "Written"),
       bars(ticks, "seconds", "Duration"),
       el("tr", { key: "state" }, el("th", { scope: "row" }, el("b", {}, "State")), ticks.map(state), filler(ticks)),
       el("tr", { class: "axis" }, el("td"), el("td", { colspan: ticks.length }, el("div", {}, ends))),
@@ -96,21 +101,24 @@ export function tickChart(newest, label = "Rows and durations by tick") {
   );
 }
 
-/** @param {import("./session.js").Schemas["ModelBuildView"][]} builds of a dbt model, the newest first */
-export function buildChart(builds) {
+/**
+ * @param {import("./session.js").Schemas["ModelBuildView"][]} builds of a dbt model, the newest first
+ * @param {boolean} adds as in a Point
+ */
+export function buildChart(builds, adds) {
   const points = builds.map(({ finished_at, result, rows, seconds }) => {
     const [state, cell] = result === "built" ? ["success", "complete"] : ["", result === "failed" ? "missing" : "gap"];
-    return { scheduled_at: finished_at, data: null, state, cell, rows, seconds, told: result };
+    return { scheduled_at: finished_at, data: null, state, cell, rows, seconds, told: result, adds };
   });
   return tickChart(points, "Rows and durations by build");
 }
 
-/** @param {Tick[]} ticks those of one job, the newest first */
-export function tickList(ticks) {
+/** @param {Tick[]} ticks those of one job, the newest first @param {boolean} adds as in a Point */
+export function tickList(ticks, adds) {
   const [rows, seconds] = [usual(ticks, "rows"), usual(ticks, "seconds")];
   /** @param {Tick} tick */
   const line = (tick) => {
-    const odd = [oddity(tick, "rows", rows), oddity(tick, "seconds", seconds)].filter(Boolean).join(", ");
+    const odd = [!adds && oddity(tick, "rows", rows), oddity(tick, "seconds", seconds)].filter(Boolean).join(", ");
     const [sign, word] = CELLS[tick.cell];
     const name = tickTime(tick.scheduled_at, tick.data);
     return el(
@@ -134,7 +142,7 @@ export function tickList(ticks) {
     ["sign"],
     ["", "Data of"],
     ["spare", "Tick"],
-    ["right", "Rows"],
+    ["right", "Written"],
     ["spare right", "Duration"],
     ["remark", "Remark"],
   ];

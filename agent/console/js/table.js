@@ -2,14 +2,17 @@
 import { get, query } from "./api.js";
 import { crown, el } from "./dom.js";
 import { count, withCommands } from "./format.js";
+import { refreshButton } from "./outdated.js";
 import { repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { parameters, session } from "./session.js";
 import { LETTERS, stageView } from "./stage.js";
-import { fullName, fullyNamed } from "./states.js";
+import { badge, fullName, fullyNamed } from "./states.js";
 import { build, showSql, tableContent } from "./table-model.js";
 import {
+  CAUSES,
   STATES,
+  addsRows,
   completeThrough,
   firstOf,
   jobOf,
@@ -48,9 +51,10 @@ function lineageOf(table, whole) {
   return { boxes, edges: edges.map((edge) => ({ on: edge.from, job: edge.to, inferred: false })) };
 }
 
-/** All neighbours, if they are many. @param {string} word @param {string[]} names */
+const isNarrow = () => innerWidth < 700;
+/** All neighbours, if they do not fit into the picture. @param {string} word @param {string[]} names */
 const allOf = (word, names) =>
-  names.length > 2 * NAMED &&
+  names.length > (isNarrow() ? 0 : 2 * NAMED) &&
   el(
     "details",
     { key: word },
@@ -104,7 +108,8 @@ export default function table() {
       model.builds.some((one) => one.result !== "skipped") &&
         !model.id.startsWith("seed.") &&
         el("button", { type: "button", key: "sql", on: { click: () => showSql(found) } }, "Compiled SQL"),
-      lacksData ? repairButton() : el("button", { ...builds, key: "build" }, "Build"),
+      el("button", { ...builds, key: "build" }, "Build"),
+      found.outdated && state === "stale" ? jobsOf([model.job]).map(refreshButton) : lacksData && repairButton(),
     ];
   }
   function lineageHead() {
@@ -127,11 +132,12 @@ export default function table() {
     const [through, { model, rows }] = [completeThrough(found), found];
     const failed = model?.failed_tests.length ?? 0;
     const error = model && found.ticks.find((tick) => tick.cell === "missing")?.output;
-    const why = error || STATES[found.state][2];
+    const outdated = found.outdated && `This model is out of date: ${CAUSES[found.outdated]}.`;
+    const why = error || outdated || STATES[found.state][2];
     const owners = [...new Set(jobsOf(found.writers).map((one) => one.owner))].join(", ");
     return crown(
       [el("a", { href: `/ui/tables${query({ project: session.chosen })}` }, "Tables"), found.name],
-      [el("h1", {}, shortName(found.name)), tableBadge(found.state)],
+      [el("h1", {}, shortName(found.name)), outdated && !error ? badge("stale", "Out of date") : tableBadge(found.state)],
       [
         found.description && el("p", { class: "prose" }, found.description),
         why && el("p", { class: `prose ${error ? "is-failed" : "soft"}` }, withCommands(why)),
@@ -139,12 +145,14 @@ export default function table() {
           "ul",
           { class: "facts" },
           through && el("li", { key: "through" }, "Complete through ", el("b", {}, through)),
+          found.kind && el("li", { key: "kind" }, "Materialized as ", el("b", {}, found.kind)),
+          typeof found.total_rows === "number" && el("li", { key: "size" }, el("b", {}, count(found.total_rows, "row"))),
           rows !== null &&
             el(
               "li",
               { key: "rows" },
               el("b", {}, rowCount(rows)),
-              ` row${rows === 1 ? "" : "s"} in its last ${model ? "build" : "tick with data"}`,
+              ` row${rows === 1 ? "" : "s"} ${model ? "written by its last build" : "in its last tick with data"}`,
             ),
           jobFact("Written by ", found.writers),
           jobFact("Lacks data of ", found.causes?.filter((key) => !found.writers.includes(key)) ?? []),
@@ -187,7 +195,7 @@ export default function table() {
             { key },
             el("div", { class: "head" }, el("h2", {}, `Last ticks of ${fullName(jobOf(key))}`)),
             !found.model?.builds?.length && tickChart(ticks),
-            tickList(ticks),
+            tickList(ticks, addsRows(found.kind)),
           ),
         ),
       ),

@@ -3,11 +3,15 @@ import { getNewer } from "./api.js";
 import { el, thead } from "./dom.js";
 import { pagedList } from "./paged-list.js";
 import { parameters } from "./session.js";
-import { completeThrough, firstOf, jobLink, resultWord, rowCount, tableBadge, tableLink } from "./table-names.js";
+import { badge } from "./states.js";
+import { KINDS, completeThrough, firstOf, jobLink, resultWord, rowCount, tableBadge, tableLink } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas["TablesAnswer"]} Answer */
 
 const NAMED = 2; // jobs in a cell
+const HEADS = ["State", "Table", "Complete through", "Rows", "Written", "Written by", "Read by"];
+/** What the columns of numbers mean. @type {Record<string, string>} */
+const NUMBERS = { Rows: "The size of the table, if dbt has counted it", Written: "The rows that its last run wrote" };
 
 /** @param {string[]} keys */
 const jobs = (keys) => firstOf(keys.slice(0, NAMED).map(jobLink), keys.length);
@@ -18,20 +22,32 @@ const line = (table) =>
   el(
     "tr",
     { key: table.name },
-    el("td", { class: "status" }, tableBadge(table.state)),
+    el("td", { class: "status" }, table.outdated ? badge("stale", "Out of date") : tableBadge(table.state)),
     el(
       "td",
       { class: "what" },
       tableLink(table.name),
+      table.kind && el("span", { class: "quiet small kind" }, " ", table.kind),
       (table.result === "failed" || table.result === "skipped") &&
         el("div", { class: "quiet small" }, "Model ", resultWord(table.result)),
       table.matched_columns?.length > 0 && el("div", { class: "quiet small" }, table.matched_columns.join(", ")),
     ),
     cell("through", "Complete through", completeThrough(table)),
-    cell("right", "Rows", rowCount(table.rows)),
+    cell("right", "Rows", rowCount(table.total_rows)),
+    cell("right", "Written", rowCount(table.rows)),
     cell("soft", "Written by", jobs(table.writers)),
     cell("soft", "Read by", jobs(table.readers)),
   );
+
+/** @param {string} text */
+const head = (text) => el("th", { scope: "col", class: text in NUMBERS && "right", "data-hint": NUMBERS[text] }, text);
+/** Return the tables in groups, by their first writers. @param {Answer["tables"]} all */
+function byJob(all) {
+  return [...Map.groupBy(all, (table) => table.writers[0] ?? "")].map(([key, own]) => {
+    const title = el("th", { scope: "rowgroup", colspan: HEADS.length }, key ? jobLink(key) : "Written by no job");
+    return el("tbody", { key }, el("tr", { class: "of-job" }, title), own.map(line));
+  });
+}
 
 /** @returns {import("./session.js").Screen} */
 export default function tables() {
@@ -39,13 +55,27 @@ export default function tables() {
   let answer = null;
   const list = pagedList(
     "Table",
-    (wanted) => getNewer("/tables", wanted),
+    (wanted) => getNewer("/tables", { ...wanted, kind: parameters().get("kind"), by: parameters().get("by") }),
     (found) => (answer = found),
   );
 
+  const isGrouped = () => parameters().get("by") === "job";
+  function ownFilters() {
+    const kind = parameters().get("kind") ?? "";
+    const kinds = new Set(["", ...KINDS, kind, ...(answer?.tables.map((table) => table.kind ?? "") ?? [])]);
+    const click = () => list.filter({ by: isGrouped() ? null : "job" });
+    return [
+      el("button", { type: "button", class: "chip", "aria-pressed": String(isGrouped()), on: { click } }, "Group by job"),
+      el(
+        "select",
+        { key: "kind", "aria-label": "Kind", on: { change: (event) => list.filter({ kind: event.target.value }) } },
+        [...kinds].map((value) => el("option", { value, selected: value === kind }, value || "All kinds")),
+      ),
+    ];
+  }
   function nothing() {
     if (parameters().has("only_problems")) return "No data of these tables is missing or stale.";
-    if (parameters().has("search") || parameters().has("namespace")) return "No tables match.";
+    if (["search", "namespace", "kind"].some((name) => parameters().has(name))) return "No tables match.";
     const [reads, writes] = ["reads", "writes"].map((key) => el("code", {}, key));
     return [
       "No job has a table yet. SQL jobs have those of their queries; others name them in ",
@@ -63,19 +93,17 @@ export default function tables() {
       const title = el("h1", {}, "Tables");
       if (!answer)
         return el("div", { class: "sheet" }, title, el("p", { class: "soft" }, "This view needs upgraded agents."));
-      const heads = ["State", "Table", "Complete through", "Rows", "Written by", "Read by"];
-      const head = (/** @type {string} */ text) => el("th", { scope: "col", class: text === "Rows" && "right" }, text);
       return el(
         "div",
         { class: "sheet" },
         title,
-        list.filters(),
+        list.filters(ownFilters()),
         answer.tables.length
           ? el(
               "table",
               { class: "tables", "aria-label": "Tables" },
-              thead(heads.map(head)),
-              el("tbody", {}, answer.tables.map(line)),
+              thead(HEADS.map(head)),
+              isGrouped() ? byJob(answer.tables) : el("tbody", {}, answer.tables.map(line)),
             )
           : el("div", { class: "empty" }, nothing()),
         list.pages(answer.next_cursor),

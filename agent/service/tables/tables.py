@@ -7,12 +7,13 @@ import math
 from bisect import bisect_right
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from msgspec.structs import asdict
 
 from agent.errors import Refusal
+from agent.jobspec.tables.dbt_models import Model, Node
 from agent.runtable.rows.model import NEVER, RunState
 from agent.service.auth.reach import UNLIMITED, Reach, namespace_of
 from agent.service.context import Context, not_found
@@ -26,6 +27,8 @@ from agent.service.tables.index import Entry, place_of
 from agent.service.tables.last_ticks import LastTicks
 from agent.service.tables.lineage import Lineage
 from agent.service.tables.look import Look, Shared
+from agent.service.tables.model_graph import JobModelsView, model_graph
+from agent.service.tables.model_history import History
 from agent.service.tables.progress import LACKING, TableState, complete_ticks
 from agent.service.tables.row_counts import Written
 from agent.util.pacing import in_batches, in_slices
@@ -38,6 +41,7 @@ LINKS_MAX: Final = 200  # P12: neighbours of a table that have their state
 WRITERS_MAX: Final = 10  # P12: of one table, whose ticks are shown
 SERIES_MAX: Final = 1000  # P12: tables in the metrics
 MATCHED_MAX: Final = 5  # columns that a search names
+_NO_WRITER: Final = "~"  # sorts after all jobs
 _URGENCY: Final = {state: place for place, state in enumerate(TableState)}
 
 
@@ -46,12 +50,15 @@ class TableFilter:
     """Which tables to list: those that a job of the project and namespace writes or reads. None = all.
 
     search: words that are all in the name, or name a column. only_problems: only open and stale ones.
+    kind: only dbt models of this materialization. by_job: the order is that of their first writers, and then of names.
     """
 
     project: str | None = None
     namespace: str | None = None
     search: str = ""
     only_problems: bool = False
+    kind: str = ""
+    by_job: bool = False
     reach: Reach = UNLIMITED
 
 
@@ -73,11 +80,13 @@ class Tables:
         words = wanted.search.lower().split()
         found = dict[Entry, list[str]]()
         entries = look.index.entries
-        start = bisect_right(entries, place_of(cursor), key=lambda entry: place_of(entry.name)) if cursor else 0
+        remaining = await _by_job(entries, cursor) if wanted.by_job else _by_name(entries, cursor)
         in_names = {word async for one in in_slices(entries if words else ()) for word in _in_name(look, one, words)}
         columns = Columns(look, written := dict[str, Written]())
-        async for batch in in_batches(islice(entries, start, None)):
+        async for batch in in_batches(remaining):
             some = [entry for entry in batch if _is_wanted(look, entry, wanted)]
+            if wanted.kind:
+                some = await _of_kind(look, some, wanted.kind)
             await look.read(some if wanted.only_problems else ())
             written |= await self._written(look, some if words else ())
             async for entry in in_slices(some):
@@ -88,7 +97,9 @@ class Tables:
                 if rest and not matched:
                     continue
                 if len(found) == limit:
-                    return await self._views(look, found), [*found][-1].name
+                    last = [*found][-1]
+                    next_cursor = f"{_group_of(last)} {last.name}" if wanted.by_job else last.name
+                    return await self._views(look, found), next_cursor
                 found[entry] = matched
         return await self._views(look, found), None
 
@@ -109,6 +120,26 @@ class Tables:
         if test and not chosen:
             raise not_found("unknown_test", "test", test, (one.id for one in tests))
         return await history.sql(chosen or listing.of[entry.identity])
+
+    async def sql_of_run(self, run_id: str, node_id: str) -> v.TableSqlView:
+        """Return the compiled SQL of a dbt model or test in one run. Raises Refusal("unknown_run", "no_sql")."""
+        run = await self._shared.queries.run(run_id)
+        try:
+            listing = await self._shared.listings.of_run(run)
+        except ValueError as error:
+            raise Refusal("no_sql", f'{error}; only a dbt job with MODELS: "true" keeps its SQL', 404) from error
+        nodes: list[Model | Node] = [*listing.graph.models, *listing.graph.all_tests]
+        chosen = [node for node in nodes if node.id == node_id]
+        if not chosen:
+            raise Refusal("no_sql", f"the run {run.id} has no model or test with the id {node_id!r}", 404)
+        return await History(listing, [run], self._shared.outcomes, self._shared.reports).sql(chosen)
+
+    async def model_graph(
+        self, project: str, folded: Collection[str], unfolded: Sequence[str], reach: Reach = UNLIMITED
+    ) -> list[JobModelsView]:
+        """Return the dbt jobs of a project with their models. Raises Refusal("unknown_project")."""
+        reach.require_project(self._context.replica.table, project)
+        return await model_graph(await self._look(reach), project, folded, unfolded)
 
     async def one(
         self, name: str, project: str | None, reach: Reach = UNLIMITED, *, with_lineage: bool = False
@@ -222,6 +253,37 @@ class Tables:
         return v.TableJobView(
             job=key, namespace=job.namespace if job else "", owner=job.owner if job else "", state=state
         )
+
+
+def _by_name(entries: Sequence[Entry], after: str) -> Iterable[Entry]:
+    """Return the tables after the one with a name; "" = all."""
+    start = bisect_right(entries, place_of(after), key=lambda entry: place_of(entry.name)) if after else 0
+    return islice(entries, start, None)
+
+
+async def _by_job(entries: Sequence[Entry], cursor: str) -> Iterable[Entry]:
+    """Return the tables in the order of their first writers, after a cursor such as `shop/load sql://shop/orders`."""
+    groups: dict[str, list[Entry]] = {}
+    async for entry in in_slices(entries):
+        groups.setdefault(_group_of(entry), []).append(entry)
+    last_group, _, last_name = cursor.partition(" ")
+    later = (groups[group] for group in sorted(groups) if group > last_group)
+    return chain(_by_name(groups.get(last_group, ()), last_name), *later)
+
+
+def _group_of(entry: Entry) -> str:
+    return entry.writers[0] if entry.writers else _NO_WRITER
+
+
+async def _of_kind(look: Look, entries: Sequence[Entry], kind: str) -> list[Entry]:
+    """Return the tables that the caller's dbt jobs materialize in one way."""
+    listings = await look.listings(look.own({key for entry in entries for key in entry.writers}))
+
+    def has_kind(entry: Entry) -> bool:
+        models = (model for key in look.own(entry.writers) for model in listings[key].of.get(entry.identity, ()))
+        return any(model.kind == kind for model in models)
+
+    return list(filter(has_kind, entries))
 
 
 def _is_wanted(look: Look, entry: Entry, wanted: TableFilter) -> bool:

@@ -88,6 +88,8 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
         "searchLogs": {"q": "error"},
         "showTable": {"name": f"of.{job}", "lineage": "true"},
         "showTableSql": {"name": f"of.{job}"},
+        "showRunSql": {"node": "model.shop.orders"},
+        "showModelGraph": {"project": project},
         "listDays": {"until": "2024-01-05"},
     }
 

@@ -27,6 +27,7 @@ LEFT_OUT: Final = {
     "submitEvent": "needs the secret of a webhook; it reads one job, and does less than `submitRun`",
     **dict.fromkeys(("runInputs", "runValue"), "needs the run of a Python function, and reads only that run"),
     "showTableSql": "needs a run of dbt; it reads the runs of one job, and one file in a thread",
+    "showRunSql": "needs a run of dbt; it reads that run, and one file in a thread",
     "airflowLogin": "reads one token, as every request does",
     "retryEvent": "needs a notification that was given up, and reads no job or run",
     **dict.fromkeys(
@@ -116,6 +117,8 @@ class Tour:
         self.call("listTables", search="customer_id")
         for table in self.call("listTables", limit=500)["tables"][:3]:
             self.call("showTable", name=table["name"], lineage="true")
+        self.call("listTables", by="job", kind="incremental")
+        self.call("showModelGraph", project="shop")
         self.call("listRuns", limit=1000)
         self.call("listRuns", project="shop", namespace="raw", origin="manual")
         self.call("listSchedules", limit=1000)

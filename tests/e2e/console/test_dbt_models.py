@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -12,29 +11,25 @@ from playwright.sync_api import Page, expect
 
 from tests.api.dbt_jobs import Dbt, dbt_house
 from tests.e2e.console.browser import cramped
+from tests.e2e.console.threaded import in_thread
 
 SQL = "select '<b>' as misspelt"
 
 
+@asynccontextmanager
+async def with_failed_costs(root: Path) -> AsyncIterator[Dbt]:
+    async with dbt_house(root) as dbt:
+        dbt.broken = {"costs"}
+        dbt.code = {"a_macro.sql": "", "costs": SQL}
+        await dbt.apply(config={"MOCK_ERRORS": "Database Error in model costs (costs)"})
+        await dbt.ended(1)
+        yield dbt
+
+
 @pytest.fixture
 def dbt(tmp_path: Path) -> Iterator[Dbt]:
-    """An agent in another thread, on which the model `costs` has failed."""
-    ready, done = Future[Dbt](), Future[None]()
-
-    async def serve() -> None:
-        async with dbt_house(tmp_path) as found:
-            found.broken, found.code = {"costs"}, {"a_macro.sql": "", "costs": SQL}
-            await found.apply(config={"MOCK_ERRORS": "Database Error in model costs (costs)"})
-            await found.ended(1)
-            ready.set_result(found)
-            await asyncio.wrap_future(done)
-
-    with ThreadPoolExecutor(1) as thread:
-        serving = thread.submit(asyncio.run, serve())
-        serving.add_done_callback(lambda one: ready.done() or ready.set_exception(one.exception()))
-        yield ready.result()
-        done.set_result(None)
-        serving.result()
+    with in_thread(with_failed_costs(tmp_path)) as found:
+        yield found
 
 
 def test_a_failed_model_leads_to_its_sql_and_its_repair(dbt: Dbt, page: Page) -> None:
@@ -49,6 +44,9 @@ def test_a_failed_model_leads_to_its_sql_and_its_repair(dbt: Dbt, page: Page) ->
     page.get_by_role("button", name="Compiled SQL").click()
     expect(page.get_by_role("group", name="SQL")).to_have_text(SQL)
     page.get_by_role("dialog").get_by_role("link").click()
+    page.get_by_role("button", name="SQL of costs").click()
+    expect(page.get_by_role("group", name="SQL")).to_have_text(SQL)
+    page.get_by_role("dialog").get_by_role("button", name="Close").click()
     page.get_by_role("button", name="lib/costs").click()
     expect(page.get_by_role("group", name="Source text")).to_have_text(SQL)
 

@@ -1,0 +1,49 @@
+// The dialog with the compiled SQL of a dbt model or test.
+import { el } from "./dom.js";
+import { sentence } from "./format.js";
+import { highlighted } from "./highlight.js";
+import { runPath } from "./states.js";
+
+/** @typedef {import("./session.js").Schemas} Schemas */
+
+/** @param {string} name of the model or test @param {Promise<Schemas["TableSqlView"]>} request */
+export async function showCompiled(name, request) {
+  /** @type {Schemas["TableSqlView"] | Error} */
+  const found = await request.catch((error) => error);
+  const title = `Compiled SQL of ${name}`;
+  /** @param {import("./highlight.js").Piece[]} pieces @param {number} place */
+  const line = (pieces, place) => {
+    const parts = pieces.map(({ kind, text }) => (kind ? el("span", { class: kind }, text) : text));
+    return el("div", { "data-line": place + 1 }, el("span", {}, parts));
+  };
+  /** @param {Schemas["TableSqlView"]} compiled */
+  const content = ({ sql, run, cut }) => [
+    el(
+      "p",
+      { class: "quiet" },
+      "From the run ",
+      el("a", { href: runPath(run), on: { click: () => box.close() } }, run.slice(0, 8)),
+      cut && ", cut after 64 KiB",
+    ),
+    el(
+      "div",
+      { class: "log" },
+      el("div", { class: "code", tabindex: 0, role: "group", "aria-label": "SQL" }, highlighted(sql, "sql").map(line)),
+    ),
+  ];
+  /** @type {HTMLDialogElement} */
+  const box = el(
+    "dialog",
+    { class: "sql", "aria-label": title },
+    el(
+      "form",
+      { method: "dialog" },
+      el("h2", {}, title),
+      found instanceof Error ? el("p", {}, sentence(found.message)) : content(found),
+      el("div", { class: "last" }, el("button", { autofocus: true }, "Close")),
+    ),
+  );
+  box.addEventListener("close", () => box.remove());
+  document.body.append(box);
+  box.showModal();
+}
