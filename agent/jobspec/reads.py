@@ -154,15 +154,15 @@ def doubt_of_build(build: Reader) -> str:
     job = build.own.bundle.job
     if job.behavior.needs_ticks:  # the user has decided what the job is
         return ""
-    names = []
-    for project, name in build.valued:
+    partial_inputs = []
+    for project, name in build.valued:  # the dependencies whose returned values it takes
         windows = build.links[project, name].windows
-        if windows is not None and not windows.latest:
-            names.append(name)
-    if not names:
+        if windows is not None and not windows.latest:  # that job needs all its ticks, so each has a part of the data
+            partial_inputs.append(name)
+    if not partial_inputs:
         return ""
     return (
-        f"{job.name} has no window, but gets only the newest ticks of {listed(names)} as its input; "
+        f"{job.name} has no window, but gets only the newest ticks of {listed(partial_inputs)} as its input; "
         "give it a `window`, or write `behavior.needs_ticks: latest` if each run replaces all data"
     )
 
@@ -194,7 +194,7 @@ def direct_read(reader: Reader, key: JobKey, tick_ms: int, at_most: int) -> Read
     """
     link = reader.links[key]
     until_ms = _until_ms(reader, link, tick_ms)
-    awaits_later_tick = until_ms != tick_ms
+    awaits_later_tick = until_ms != tick_ms  # as a report at 02:00 awaits the load of its day at 03:00
     by_time = () if awaits_later_tick else awaited_ticks(reader.own.bundle, link.timeline, tick_ms, at_most)
     by_window = _ticks_by_window(reader.own, link.windows, tick_ms, until_ms, at_most)
     ticks = tuple(sorted({*by_time, *by_window}))
@@ -204,11 +204,16 @@ def direct_read(reader: Reader, key: JobKey, tick_ms: int, at_most: int) -> Read
         return Read(key, ticks, awaited, of_window=by_window or ticks, until_ms=until_ms)
     if reader.waits_for_window:
         raise ValueError(f"the window of {timestamp(tick_ms)} has the data of more than {at_most} of its ticks")
+    # There are too many ticks, but the run does not await those of its window, so leave these out.
     return Read(key, by_time, awaited=by_time, of_window=by_time, until_ms=until_ms)
 
 
 def value_ticks(reader: Reader, read: Read) -> tuple[int, ...]:
-    """Return the ticks of a direct dependency whose returned values a run gets as its input."""
+    """Return the ticks of a direct dependency whose returned values a run gets as its input.
+
+    With `wait_for_window`, these are the ticks with data of its window. Otherwise they are those that it awaits by
+    time.
+    """
     return read.of_window if reader.waits_for_window else read.awaited
 
 
@@ -219,11 +224,11 @@ def sources(reader: Reader, tick_ms: int, at_most: int, jobs: Container[JobKey] 
     """
     for key, until_ms in _horizons_behind_builds(reader, tick_ms).items():
         is_wanted = jobs is None or key in jobs
-        if not is_wanted or key not in reader.behind:
+        if not is_wanted or key not in reader.behind:  # `behind` has only the jobs with a schedule
             continue
         link = reader.behind[key]
         windows = _source_windows(reader, key)
-        if windows is None:
+        if windows is None:  # the windows cannot be compared, so the times of the ticks decide
             after_ms = _by_time_after_ms(reader, link, tick_ms, until_ms)
             ticks = link.timeline.listed(after_ms, until_ms, at_most + 1)
         else:
@@ -255,11 +260,11 @@ def readers(reader: Reader, key: JobKey, after_ms: int, through_ms: int, until_m
         Pairs of a first and a last downstream tick. A tick between the two may read none of the upstream ticks.
     """
     found: list[Bounds | None] = []
-    if key in reader.links:
+    if key in reader.links:  # a direct dependency
         link = reader.links[key]
         found.append(_readers_by_time(reader, link, after_ms, through_ms, until_ms))
         found.append(_readers_by_window(reader, link, after_ms, through_ms, until_ms))
-    if key in reader.behind:
+    if key in reader.behind:  # read through a build; both can hold
         source_ticks = reader.behind[key].timeline.bounds(after_ms, through_ms)
         if source_ticks is not None:
             found.append(_readers_of_source(reader, key, source_ticks, until_ms))
@@ -300,7 +305,7 @@ def _ticks_by_window(
     The result has up to `at_most + 1` ticks, so that the caller can see that the limit is exceeded.
     """
     upstream = _comparable(own, upstream)
-    if upstream is None:
+    if upstream is None:  # a window is unknown, or has no length
         return ()
     start_ms, end_ms = own.at(tick_ms)
     bounds = upstream.overlapping(start_ms, end_ms, until_ms)
@@ -318,6 +323,7 @@ def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
     """
     own = reader.own
     upstream = _comparable(own, link.windows)
+    # `all_rules` is False only while some agent has a release without rule 2.
     may_await_later_tick = reader.all_rules and reader.waits_for_window
     if upstream is None or not may_await_later_tick:
         return tick_ms
@@ -326,14 +332,14 @@ def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
     last_due_ms = link.timeline.latest_ms(tick_ms)
     if last_due_ms is not None:
         _loaded_from_ms, loaded_until_ms = upstream.at(last_due_ms)
-        if loaded_until_ms >= end_ms:
+        if loaded_until_ms >= end_ms:  # the upstream ticks that are due cover the whole window
             return tick_ms
 
     length_ms = end_ms - start_ms
     next_tick_ms = own.timeline.next_ms(tick_ms) or tick_ms + length_ms  # the last tick of a schedule has no next
     deadline_ms = min(next_tick_ms, END_MS) - 1
     with_end_of_window = upstream.overlapping(end_ms - 1, end_ms, deadline_ms)
-    if with_end_of_window is None:
+    if with_end_of_window is None:  # no upstream tick completes the window in time
         return tick_ms
     return max(tick_ms, with_end_of_window[0])
 
@@ -357,7 +363,7 @@ def _readers_by_window(reader: Reader, link: Link, after_ms: int, through_ms: in
     """
     own = reader.own
     upstream = _comparable(own, link.windows)
-    if upstream is None:
+    if upstream is None:  # a window is unknown, or has no length
         return None
     upstream_ticks = link.timeline.bounds(after_ms, through_ms)
     if upstream_ticks is None:
@@ -366,7 +372,7 @@ def _readers_by_window(reader: Reader, link: Link, after_ms: int, through_ms: in
     earliest_ms = upstream_ticks[0]
     tick_before_ms = own.timeline.latest_ms(earliest_ms - 1)
     if tick_before_ms and _until_ms(reader, link, tick_before_ms) >= earliest_ms:
-        earliest_ms = tick_before_ms
+        earliest_ms = tick_before_ms  # it was due before the span, but has waited for it
 
     bounds = _ticks_with_same_data(own, upstream, upstream_ticks, until_ms)
     if bounds is None:
@@ -393,7 +399,7 @@ def _horizons_behind_builds(reader: Reader, tick_ms: int) -> dict[JobKey, int]:
     for the load is 03:00. If several paths lead to a job, the latest time counts.
     """
     found: dict[JobKey, int] = {}
-    for build_key, build in reader.upwards:
+    for build_key, build in reader.upwards:  # nearest first, so the builds below this one are in `found`
         horizon_ms = found.get(build_key, _BEFORE_ALL_MS)
         if build_key in reader.links:
             direct_ms = _until_ms(reader, reader.links[build_key], tick_ms)
@@ -413,11 +419,11 @@ def _awaits_source(reader: Reader, key: JobKey) -> bool:
     Both jobs must need each of their ticks, and no dependency between them may accept failures.
     """
     source = reader.behind[key].windows
-    if source is None:
+    if source is None:  # the windows of that job are unknown
         return False
-    if source.latest or reader.own.latest:
+    if source.latest or reader.own.latest:  # one of the two needs only its latest tick
         return False
-    return key in reader.needed
+    return key in reader.needed  # the jobs whose failure blocks the reader
 
 
 def _source_windows(reader: Reader, key: JobKey) -> DataWindows | None:
@@ -459,7 +465,7 @@ def _readers_of_source(reader: Reader, key: JobKey, source_ticks: Bounds, until_
         return after_ms < last_source_ms
 
     source = _source_windows(reader, key)
-    if source is None:
+    if source is None:  # the reader chooses these ticks by time, not by window
         last_reaching_ms = last_where(timeline, reaches_back, until_ms)
         candidates = timeline.bounds(_BEFORE_ALL_MS, last_reaching_ms)
     else:

@@ -41,7 +41,11 @@ def newest_tick(
 
 
 def changed_inputs(table: Table, reader: Reader, tick_ms: int, index: int) -> list[JobKey]:
-    """Return the upstream jobs whose data has changed since a tick read it, in a run that began at this log index."""
+    """Return the upstream jobs whose data has changed since a tick read it, in a run that began at this log index.
+
+    These are direct dependencies with a changed tick, dbt jobs that have corrected a model, and jobs that have changed
+    since a build in between began. `table.changed` has the log index of each job's last change.
+    """
     found = []
     candidates = {key for key in reader.links if table.changed.get(key, 0) > index}
     if candidates:  # some tick of these jobs has changed, but perhaps none that this tick reads
@@ -55,9 +59,13 @@ def changed_inputs(table: Table, reader: Reader, tick_ms: int, index: int) -> li
 
 
 def read_indexes(table: Table, reader: Reader, index: int) -> dict[JobKey, int]:
-    """Return for each job above a reader the log index of the data that a run gets which begins at `index`."""
+    """Return for each job above a reader the log index of the data that a run gets which begins at `index`.
+
+    For a direct dependency, that is `index` itself. For a job behind a build, it is the start of that build's last
+    success.
+    """
     read_at = dict.fromkeys(reader.links, index)
-    _starts_of_builds(table, reader, read_at)
+    _starts_of_builds(table, reader, read_at)  # adds the jobs behind the builds to `read_at`
     return read_at
 
 
@@ -76,6 +84,7 @@ def lacks_build(
         return False
     read_in_future = dict.fromkeys(reader.links, FOR_EVER)
     starts = _starts_of_builds(table, reader, read_in_future, rebuilt)
+    # Only the jobs whose failure would block the reader count.
     needed_starts = {key: index for key, index in starts.items() if key in reader.needed}
     changed = _changed_since_builds(table, reader, tick_ms, needed_starts, written)
     return any(key in reader.needed for key in changed)
@@ -89,22 +98,23 @@ def value_ticks_of_build(table: Table, reader: Reader, tick_ms: int, key: JobKey
     """
     link = reader.links[key]
     newest_ms = newest_tick(table, key, link.timeline)
-    if newest_ms is None:
+    if newest_ms is None:  # the build has never succeeded
         return list(awaited)
-    if not awaited:
+    if not awaited:  # no tick of the build falls into the reader's period
         return [newest_ms]
     _project, name = key
+    # A reader that accepts failures, or takes the values tick by tick, must see a failed tick as it is.
     sees_failures = not link.strict or name in jobs_read_by_tick(reader.own.bundle.job)
 
     def is_replaced(build_tick_ms: int) -> bool:
         """Return whether the reader gets the build's newest success instead of this awaited tick."""
         state = state_of(table, *key, build_tick_ms)
         if state is TickState.SUCCESS:
-            is_last = build_tick_ms == awaited[-1]
+            is_last = build_tick_ms == awaited[-1]  # only the last success must be newer than the reader's sources
             return is_last and _is_value_outdated(table, reader, tick_ms, key, build_tick_ms)
         if state not in ENDED_AS:  # it has no finished run
             return True
-        return build_tick_ms <= newest_ms and not sees_failures
+        return build_tick_ms <= newest_ms and not sees_failures  # its run has ended without success
 
     return sorted({newest_ms if is_replaced(at_ms) else at_ms for at_ms in awaited})
 
@@ -132,6 +142,7 @@ def _record(table: Table, key: JobKey) -> TickRecord:
 def _is_value_outdated(table: Table, reader: Reader, tick_ms: int, key: JobKey, build_tick_ms: int) -> bool:
     """Return whether the sources of the reader's tick have changed since a successful tick of the build `key` began."""
     end_index = changed_at(table, key, (build_tick_ms,))
+    # As for a reader that began right after that tick had ended.
     starts = _starts_of_builds(table, reader, {key: end_index + 1})
     return bool(_changed_since_builds(table, reader, tick_ms, starts))
 
@@ -152,7 +163,7 @@ def _starts_of_builds(
     starts: dict[JobKey, int] = {}
     for key, build in reader.upwards:
         read_index = read_at.get(key)
-        if read_index is None:
+        if read_index is None:  # none of the dependencies in `read_at` leads to this build
             continue
         if read_index == FOR_EVER and key in rebuilt:
             starts[key] = FOR_EVER
@@ -230,7 +241,7 @@ def _corrected_since(table: Table, reader: Reader, tick_ms: int, below: Reader, 
 
 def _has_changed(table: Table, reader: Reader, read: Read, index: int) -> bool:
     """Return whether an upstream tick that the reader has read got other data after a log index."""
-    if reader.reads_all_earlier:
+    if reader.reads_all_earlier:  # it rebuilds all its data, so a change of any older tick counts
         return has_changed_up_to(table, read.job, read.until_ms, index)
     return changed_at(table, read.job, read.ticks) > index
 

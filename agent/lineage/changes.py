@@ -44,11 +44,11 @@ def can_be_stale(table: Table, key: str, state: TickState) -> bool:
     It does not if no repair would ever repeat it, because it would then stay stale for ever.
     """
     schedule = table.rows.schedules.get(key)
-    if schedule is None:
+    if schedule is None:  # the job has no schedule, and so no ticks to repair
         return False
-    if schedule.terms.has_state:  # its cursor has moved on
+    if schedule.terms.has_state:  # each run continues from the state of the last one, so none is repeated
         return False
-    if ignores_changes(table, key):
+    if ignores_changes(table, key):  # `on_stale: ignore`
         return False
     has_other_scheduler = schedule.off is not None and schedule.off.reason is OffReason.NOT_TAKEN_OVER
     if has_other_scheduler:
@@ -99,6 +99,6 @@ def may_have_forgotten(table: Table, index: int, *, stale: bool) -> bool:
 
 def is_undated(table: Table, job: JobKey, tick_ms: int) -> bool:
     """Return whether the data of a tick has changed at an unknown time, because the table has dropped that run."""
-    if state_of(table, *job, tick_ms) not in _CHANGED:
+    if state_of(table, *job, tick_ms) not in _CHANGED:  # it has neither written data nor been marked as failed
         return False
-    return changed_at(table, job, (tick_ms,)) == 0
+    return changed_at(table, job, (tick_ms,)) == 0  # 0 = no run in the table has changed it

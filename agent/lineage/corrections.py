@@ -17,25 +17,33 @@ from agent.util.table_names import WILDCARD
 
 
 def corrections_of(table: Table, job: JobKey) -> tuple[Correction, ...]:
-    """Return the corrections of a job, the oldest first."""
+    """Return the corrections in the ledger of a dbt job, oldest first. Other jobs have none.
+
+    A correction records that a run has put right some incremental models which were out of date.
+    """
     record = table.rows.records.get("/".join(job))
     return () if record is None else head_of(record.ledger).restated
 
 
 def corrected_at(table: Table, job: JobKey) -> int:
-    """Return the log index of a job's last correction; 0 = it has none."""
+    """Return the log index at which a dbt job last put right an out-of-date model, or 0 if it never has."""
     return max((one.index for one in corrections_of(table, job)), default=0)
 
 
 def concerns(table: Table, correction: Correction, reader: JobKey) -> bool:
     """Return whether a job that depends on a dbt job reads the tables of one of its corrections."""
-    if correction.readers is None:
+    if correction.readers is None:  # the ledger has not kept their names, so all readers count
         return True
+    # A reader may have been renamed since.
     return any(job_names.meant(table, key) == "/".join(reader) for key in correction.readers)
 
 
 def has_days(windows: DataWindows, tick_ms: int, days: Periods) -> bool:
-    """Return whether a tick reads some days; () = all. Without a window of its own, it reads all earlier days."""
+    """Return whether a tick reads data of some days. Empty `days` stand for all days.
+
+    For 3 March, that is the tick whose window overlaps 3 March. A job that needs only its latest tick, or has no
+    window, reads all earlier days. Each of its ticks from 3 March on counts.
+    """
     if not days:
         return True
     if windows.latest or not windows.has_length:
@@ -44,7 +52,11 @@ def has_days(windows: DataWindows, tick_ms: int, days: Periods) -> bool:
 
 
 def spans_of_days(windows: DataWindows, days: Periods, until_ms: int) -> list[tuple[int, int]]:
-    """Return the ticks up to a time for which `has_days` holds, as spans after one time and up to another."""
+    """Return the ticks up to `until_ms` that read data of some days, as spans after one time and up to another.
+
+    Empty `days` stand for all days. For 3 March, the result has the ticks whose windows overlap 3 March. A job that
+    needs only its latest tick, or has no window, reads all earlier days. Each of its ticks from 3 March on counts.
+    """
     if not days:
         return [(BEGINNING_MS, until_ms)]
     if windows.latest or not windows.has_length:
@@ -65,19 +77,24 @@ class ModelReaders:
 
     def of(self, tables: Iterable[str]) -> list[JobKey]:
         """Return the readers of some models and of those below. A job that names no model may read any."""
-        if not self._rows:
+        if not self._rows:  # no job depends on the dbt job
             return []
         below = self._listing.flow.below(tables)
         return sorted(key for key in self._rows if not self._models(key) or not below.isdisjoint(self._models(key)))
 
     def read_by(self, readers: Iterable[JobKey]) -> set[str]:
-        """Return the tables whose data reaches some of the readers."""
+        """Return the tables that some of these jobs read, and all above. A job that names no model may read any."""
         return self._listing.flow.above(table for key in readers for table in self._models(key) or self._listing.of)
 
     def _models(self, key: JobKey) -> set[str]:
+        """Return the tables of the dbt job that a downstream job's queries name. The result is cached.
+
+        It is empty if the job may read any model: it names none, or one of its names has a wildcard.
+        """
         if key not in self._read:
-            row = self._rows[key]
-            names = [] if row is None else [read.name for read in row.reads] or row.sources
+            resources = self._rows[key]
+            # A job that an early release has applied has only `sources`.
+            names = [] if resources is None else [read.name for read in resources.reads] or resources.sources
             has_wildcard = any(WILDCARD in name for name in names)
             self._read[key] = set() if has_wildcard else self._listing.of.keys() & map(identity, names)
         return self._read[key]

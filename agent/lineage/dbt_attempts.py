@@ -62,38 +62,59 @@ class DbtAttempt:
         return {table: one for table, models in self.listing.of.items() for one in models if self._is_own(one)}
 
     def _is_own(self, node: Model | Node) -> bool:
+        """Return whether a model or test belongs to the step and item that this attempt runs."""
         return (node.instance, node.item) == self.builder
 
     def begin(self, stored: Ledger, news: News) -> tuple[Ledger, Orders]:
-        """Return the ledger with the start of the attempt, and the orders for its task. It can be repeated."""
+        """Return the ledger with the start of the attempt, and the orders for its task. It can be repeated.
+
+        The orders name the models to build from nothing, and the further batches of microbatch models. `news` has the
+        upstream changes since the ledger was stored.
+        """
         draft = self.job.draft(stored)
         news.enter(self.job, draft)
-        if stored.attempt(self.key) is None:
+        if stored.attempt(self.key) is None:  # the first call for this attempt
             draft.begin(OpenAttempt(self.key, news.index, news.at_ms), self._models)
-            draft.add_time(news.at_ms)
+            draft.add_time(news.at_ms)  # microbatch models need the batches since their last build
             if self.backfill is not None:
                 days = self.job.backfilled(draft, self.backfill)
                 draft.add_backfill({table: days[table] for table in days.keys() & self._models.keys()})
 
+        # Compare the code in a copy, so that an edit which is reverted before a build leaves no trace.
         view = self.job.draft(draft.ledger())
         view.compare_code(self._models)
         standing = Standing(self.job, view, self.readers)
         refresh = [table for table in self._models if self._refreshes(table, standing)]
-        batches = {self._models[table].id: days for table, days in standing.batches.items() if self._adds_to(table)}
+        batches = {
+            self._models[table].id: days
+            for table, days in standing.batches.items()
+            if self._builds_lacking_batches(table)
+        }
         draft.will_refresh(self.key, refresh)
         return news.ledger(self.job, draft), Orders([self._models[table].id for table in refresh], batches)
 
     def _refreshes(self, table: str, standing: Standing) -> bool:
+        """Return whether this attempt builds the table of an incremental model from nothing.
+
+        A manual run refreshes each model that its request names (`asked`). Otherwise the model must be out of date,
+        need more than some batches, and permit a refresh. It is then refreshed if a repair names it, or if the job has
+        `INCREMENTAL: refresh` and the run does not override the job's config.
+        """
         is_asked = self._models[table].id in self.asked
-        if is_asked and not self.of_tick:
+        is_manual_run = not self.of_tick
+        if is_asked and is_manual_run:
             return True
         outdated = standing.outdated.get(table)
         if outdated is None or not (outdated.needs_refresh and outdated.refreshable):
             return False
         return is_asked or (self.mode is Incremental.REFRESH and not self.has_own_config)
 
-    def _adds_to(self, table: str) -> bool:
-        """Return whether it builds the batches that a microbatch model needs."""
+    def _builds_lacking_batches(self, table: str) -> bool:
+        """Return whether this attempt also builds the older batches that a microbatch model lacks.
+
+        It never does for the model of another step, or if the run overrides the job's config. With `INCREMENTAL: show`,
+        it does so only if the request names the model.
+        """
         if table not in self._models or self.has_own_config:
             return False
         return self.mode is not Incremental.SHOW or self._models[table].id in self.asked
@@ -106,13 +127,13 @@ class DbtAttempt:
             ran: False = dbt has certainly run no node.
         """
         draft = self.job.draft(stored)
-        settled = {}
-        if results is not None and len(results.states) == len(self.listing.order):
+        settled = {}  # the tables that are right again, each with what it had lacked
+        if results is not None and len(results.states) == len(self.listing.order):  # a result for each node
             settled = draft.end(self.key, self._work(results, news.revision))
-        elif ran:
+        elif ran:  # without usable results, dbt may have done any part of its work
             draft.lose(self.key, succeeded=succeeded)
         else:
-            draft.end(self.key, Work())
+            draft.end(self.key, Work())  # it has done nothing
         news.enter(self.job, draft)  # after its work, because it may have missed what has changed meanwhile
 
         by_days: dict[Periods, list[str]] = {}
@@ -121,29 +142,42 @@ class DbtAttempt:
         ledger = news.ledger(self.job, draft)
         for days, tables in by_days.items():
             readers = ["/".join(key) for key in self.readers.of(tables)]
-            ledger = with_correction(ledger, Correction(news.index + 1, days, _named(tables), _named(readers)))
+            # The correction is later than all entries of the log so far, so it outdates the work that has begun.
+            ledger = with_correction(
+                ledger, Correction(news.index + 1, days, _sorted_unless_many(tables), _sorted_unless_many(readers))
+            )
         return ledger
 
     def _work(self, results: Results, revision: int) -> Work:
-        letters = dict(zip(self.listing.order, results.states, strict=True))
+        """Return what this attempt has done to each of its tables, from dbt's result for each node.
+
+        `results` names nodes by their place in the listing. The work mends models (`counts`) only if the run had the
+        job's own config, and its present `revision`.
+        """
+        state_by_node = dict(zip(self.listing.order, results.states, strict=True))
         table_of = {model.id: table for table, model in self._models.items()}
         tables = {place: table_of[node] for place, node in enumerate(self.listing.order) if node in table_of}
         return Work(
-            built={table: one for table, one in self._models.items() if letters[one.id] in (PASSED, WARNED)},
-            failed={table for table, one in self._models.items() if letters[one.id] == ERROR},
+            built={table: one for table, one in self._models.items() if state_by_node[one.id] in (PASSED, WARNED)},
+            failed={table for table, one in self._models.items() if state_by_node[one.id] == ERROR},
             from_nothing={tables[place] for place in tables.keys() & results.from_nothing},
             batches={tables[place]: periods.union(results.batches[place]) for place in tables.keys() & results.batches},
-            undone=() if self._has_done_all(results) else self._undone(letters),
+            undone=() if self._has_done_all(results) else self._undone(state_by_node),
             counts=not self.has_own_config and self.revision == revision,
         )
 
     def _has_done_all(self, results: Results) -> bool:
+        """Return whether this attempt has all models of its job, and no model or test is left to run again."""
         return len(self._models) == len(self.listing.graph.models) and set(results.states) <= set(DONE)
 
     def _undone(self, letters: Mapping[str, str]) -> set[str]:
-        """Return the tables that the run has not built, or that have a failed or skipped test in this attempt."""
+        """Return the tables that the run has not built, or that have a failed or skipped test in this attempt.
+
+        `letters` has the result of each node by its id. A test that was not selected is ABSENT.
+        """
 
         def is_built(model: Model) -> bool:
+            """Return whether this attempt has built its own model, or the step that has another model has succeeded."""
             if self._is_own(model):
                 return letters[model.id] in DONE
             return (model.instance, model.item) in self.succeeded
@@ -155,5 +189,6 @@ class DbtAttempt:
         return found
 
 
-def _named(names: Collection[str]) -> tuple[str, ...] | None:
+def _sorted_unless_many(names: Collection[str]) -> tuple[str, ...] | None:
+    """Return the names of tables or jobs for a correction. Beyond NAMED_MAX return None, which stands for all."""
     return tuple(sorted(names)) if len(names) <= NAMED_MAX else None

@@ -26,7 +26,7 @@ def meant(table: Table, key: JobKey, named: JobKey, at_ms: int | None = None) ->
     if at_ms is not None:
         named = job_of(job_names.known_as(table, "/".join(named), at_ms))
     renamed = _present_name(table, named)
-    if renamed == named:
+    if renamed == named:  # no rename
         return named
 
     def present_upstreams(job: JobKey) -> list[JobKey]:
@@ -68,6 +68,7 @@ def may_be_build(table: Table, key: JobKey) -> bool:
     schedule = table.rows.schedules.get("/".join(key))
     if schedule is None or not schedule.terms.scheduled:
         return False
+    # A job with state is no build, and no job is one until all agents have a release that tracks builds.
     return schedule.terms.can_build and knows_builds(table)
 
 
@@ -75,7 +76,7 @@ def is_written_build(table: Table, key: JobKey) -> bool:
     """Return whether a job is a build for all readers, because its user has written `needs_ticks: latest`."""
     if not may_be_build(table, key):
         return False
-    return table.rows.schedules["/".join(key)].terms.supersedes
+    return table.rows.schedules["/".join(key)].terms.supersedes  # set by `needs_ticks: latest`
 
 
 def across_builds(table: Table, key: JobKey, edges: Callable[[Table, JobKey], list[JobKey]]) -> list[JobKey]:
@@ -99,9 +100,10 @@ def written_by(table: Table, key: JobKey) -> tuple[str, ...]:
     project, name = key
     job = table.rows.jobs.get(project, {}).get(name)
     declared = table.rows.resources.get(project, {}).get(name)
-    if job is None or declared is None:
+    if job is None or declared is None:  # the job is not applied, or names no table
         return ()
     granted = table.claims.granted(project, job.namespace, declared)
+    # A job with `for_each` can have several destinations, and "" stands for none.
     destinations = dict.fromkeys((*granted.destinations, granted.destination))
     return tuple(filter(None, destinations))
 
