@@ -1,4 +1,4 @@
-"""Measures functions and SQL on one agent, beside cold starts, Prefect and Dagster.
+"""Measures functions and SQL on one agent, beside bare forks, cold starts, Prefect and Dagster.
 
 CPU times are those of all processes. It exits with 1 if a ratio is too high.
 """
@@ -15,7 +15,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from datetime import date, timedelta
 from functools import partial
 from itertools import product
@@ -33,7 +33,7 @@ from tests.plugins.real_packages import CACHE
 from tests.postgresql import own_server
 from tests.waiting import until
 
-SECTIONS: Final = ("tasks", "shapes", "save")
+SECTIONS: Final = ("floor", "tasks", "shapes", "save")
 PACKAGES: Final = Path(sys.prefix, "bench-functions")  # an environment for the other systems and for the cold starts
 PYTHON: Final = str(PACKAGES / "bin/python")
 LIBRARIES: Final = ("pandas", "pyarrow", "duckdb", "dagster", "prefect")
@@ -41,6 +41,8 @@ SETTINGS: Final = "project: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}
 BLOCK: Final = '# /// script\n# dependencies = ["pandas", "pyarrow"]\n# ///\n'
 REST_S: Final = 0.2  # for the removal of files
 PREFECT_REST_S: Final = 2.0  # its server stores the states of tasks after the flow has returned
+TURNS: Final = 5  # of the comparison with the floor
+Work = Callable[[str, int], None]  # runs a shape of a size
 Times = dict[str, tuple[float, float]]  # the wall time and CPU time of each shape
 Ratios = Iterator[tuple[str, float, float]]  # title, ratio, limit
 
@@ -134,7 +136,7 @@ def save(root: Path) -> Ratios:
     yield f"save to result, 20 jobs files ({used_s[1]:.2f} s) / one", used_s[1] / used_s[0], 2
 
 
-def times_of(root: Path, sizes: Mapping[str, int], work: Callable[[str, int], object], rest_s: float = REST_S) -> Times:
+def times_of(root: Path, sizes: Mapping[str, int], work: Work, rest_s: float = REST_S) -> Times:
     """Measure each shape on one system, and check its results."""
     times = {}
     for shape, size in sizes.items():
@@ -144,7 +146,8 @@ def times_of(root: Path, sizes: Mapping[str, int], work: Callable[[str, int], ob
     return times
 
 
-def on_prime(root: Path, sizes: Mapping[str, int]) -> Times:
+@contextmanager
+def on_prime(root: Path, sizes: Mapping[str, int]) -> Iterator[Work]:
     def work(shape: str, size: int) -> None:
         if shape != "backfill":
             run(client, shape)
@@ -155,11 +158,11 @@ def on_prime(root: Path, sizes: Mapping[str, int]) -> Times:
 
     with development(root, {"jobs/jobs.py": BLOCK + shapes.jobs_file(sizes)}) as (client, url):
         measured(partial(run, client, "empty"), 3)
-        return times_of(root, sizes, work)
+        yield work
 
 
 @contextmanager
-def driver(root: Path, file: str, how: str, variables: Mapping[str, str]) -> Iterator[Callable[[str, int], None]]:
+def driver(root: Path, file: str, how: str, variables: Mapping[str, str]) -> Iterator[Work]:
     """Start the program of another system, and warm it up. Yield a function that runs a shape there."""
 
     def work(shape: str, size: int) -> None:
@@ -175,14 +178,18 @@ def driver(root: Path, file: str, how: str, variables: Mapping[str, str]) -> Ite
         yield work
 
 
-def on_dagster(how: str, root: Path, sizes: Mapping[str, int]) -> Times:
+def on_forks(root: Path, _sizes: Mapping[str, int]) -> AbstractContextManager[Work]:
+    return driver(root, "on_forks.py", "", os.environ)
+
+
+def on_dagster(how: str, root: Path, _sizes: Mapping[str, int]) -> AbstractContextManager[Work]:
     write(root, {"dagster.yaml": "telemetry: {enabled: false}\n"})
     variables = os.environ | {"DAGSTER_HOME": str(root), "DAGSTER_DISABLE_TELEMETRY": "1"}
-    with driver(root, "on_dagster.py", how, variables) as work:
-        return times_of(root, sizes, work)
+    return driver(root, "on_dagster.py", how, variables)
 
 
-def on_prefect(how: str, root: Path, sizes: Mapping[str, int]) -> Times:
+@contextmanager
+def on_prefect(how: str, root: Path, _sizes: Mapping[str, int]) -> Iterator[Work]:
     def is_listening() -> bool:
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", port)) == 0
@@ -206,7 +213,7 @@ def on_prefect(how: str, root: Path, sizes: Mapping[str, int]) -> Times:
                 until(is_listening, "Prefect's server", 120)
                 with driver(root, "on_prefect.py", how, variables) as work:
                     time.sleep(PREFECT_REST_S)
-                    return times_of(root, sizes, work, PREFECT_REST_S)
+                    yield work
             finally:
                 server.terminate()
 
@@ -224,14 +231,44 @@ def show(name: str, times: Times) -> None:
     print(f"| {name} |", *(f"{wall_s:.2f} / {used_s:.2f} s |" for wall_s, used_s in times.values()), flush=True)
 
 
+def with_work(folder: Path) -> Path:
+    """Write the functions into the folder of a system, and return it."""
+    write(folder, {"work.py": f"{shapes.WORK}RESULTS = '{folder.with_name('results')}'\n"})
+    return folder
+
+
+def floor(root: Path) -> Ratios:
+    """Compare prime with bare forks and with Dagster in one process. They take turns, and the medians count."""
+    sizes = {shape: shapes.SIZES[shape] for shape in ("chain", "large")}
+    systems = {"prime": on_prime, "forks": on_forks, "dagster": partial(on_dagster, "in_process")}
+    samples: dict[str, list[Times]] = {name: [] for name in systems}
+    with ExitStack() as stack:
+        works = {}
+        for name, start in systems.items():
+            works[name] = stack.enter_context(start(with_work(root / name), shapes.SIZES))
+        for _turn, name in product(range(TURNS), systems):
+            compared = {"large": sizes["large"]} if name == "dagster" else sizes
+            samples[name].append(times_of(root / name, compared, works[name]))
+    for title, shape, steps, other, limit in (
+        ("a frame of 100 MiB / two bare forks", "large", 1, "forks", 3.5),
+        ("a frame of 100 MiB / Dagster in one process", "large", 1, "dagster", 1.2),
+        ("a small step / a bare fork", "chain", sizes["chain"], "forks", 4.4),
+    ):
+        own_s = median_of(samples["prime"], shape)[1] / steps
+        other_s = median_of(samples[other], shape)[1] / steps
+        yield f"{title} ({own_s:.3f} s / {other_s:.3f} s)", own_s / other_s, limit
+
+
 def pipelines(root: Path, sizes: Mapping[str, int], systems: Sequence[str], rounds: int) -> Ratios:
     """Compare the shapes on the systems, which take turns and start with empty storage in each round."""
     titles = {shape: shapes.TITLES[shape].format(size) for shape, size in sizes.items()}
     print("| wall time / CPU time |", *(f"{title} |" for title in titles.values()), "\n|---|---|---|---|---|")
     samples: dict[str, list[Times]] = {name: [] for name in systems}
     for number, name in product(range(1, rounds + 1), systems):
-        write(folder := root / f"{name}{number}", {"work.py": f"{shapes.WORK}RESULTS = '{root / 'results'}'\n"})
-        samples[name].append(SYSTEMS[name](folder, sizes))
+        folder = with_work(root / f"{name}{number}")
+        rest_s = PREFECT_REST_S if name.startswith("prefect") else REST_S
+        with SYSTEMS[name](folder, sizes) as work:
+            samples[name].append(times_of(folder, sizes, work, rest_s))
         show(f"{name}, round {number}", samples[name][-1])
     medians = {name: {shape: median_of(samples[name], shape) for shape in sizes} for name in systems}
     if rounds > 1:
@@ -249,7 +286,7 @@ def median_of(rounds: Sequence[Times], shape: str) -> tuple[float, float]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--sections", nargs="+", choices=SECTIONS, default=SECTIONS)
-    parser.add_argument("--part", type=float, default=1.0, help="of each shape")
+    parser.add_argument("--part", type=float, default=1.0, help="of the items and of the days")
     parser.add_argument("--systems", nargs="+", choices=SYSTEMS, default=[*SYSTEMS], help="that run the shapes")
     parser.add_argument("--rounds", type=int, default=1, help="of the shapes")
     given, uv = parser.parse_args(), Path(sys.executable).with_name("uv")
@@ -259,7 +296,7 @@ def main() -> None:
     os.environ |= {"PRIME_PYTHON_CACHE": str(CACHE), "PRIME_TASK_NICE": "0", "PRIME_SLOTS": "8"}
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     compare = partial(pipelines, sizes=shapes.sizes_of(given.part), systems=given.systems, rounds=given.rounds)
-    work = {"tasks": tasks, "shapes": compare, "save": save}
+    work = {"floor": floor, "tasks": tasks, "shapes": compare, "save": save}
     is_too_high = False
     with tempfile.TemporaryDirectory(prefix="prime-bench-") as folder:
         for name in given.sections:

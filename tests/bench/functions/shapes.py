@@ -51,8 +51,8 @@ def s0(): return work.make(0)
 
 
 def sizes_of(part: float) -> dict[str, int]:
-    """Return the sizes for a part of each shape. The large frame stays whole."""
-    return {shape: size if shape == "large" else max(3, round(size * part)) for shape, size in SIZES.items()}
+    """Return the sizes for a part of the items and of the days. The other shapes stay whole."""
+    return SIZES | {shape: max(3, round(SIZES[shape] * part)) for shape in ("fan", "backfill")}
 
 
 def jobs_file(sizes: Mapping[str, int]) -> str:
