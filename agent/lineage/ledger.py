@@ -61,13 +61,14 @@ class Draft:
     """
 
     def __init__(self, stored: Ledger, flow: Flow, pause_ms: int) -> None:
+        """Copy a stored ledger, without the entries of tables that the job no longer has."""
         self._stored = stored
         self._flow = flow
         self._pause_ms = pause_ms
         self.tables = {table: entry for table, entry in stored.tables.items() if table in flow.incremental}
         self._unread = {table: gap for table, gap in stored.unread.items() if table in flow.carriers}
         self._attempts = {one.key: one for one in stored.attempts}
-        if stored.overflowed:
+        if stored.overflowed:  # it was too large to keep its tables, so each model may lack any day
             unknown = Gap(OutdatedCause.LATE)
             self.tables = {table: Entry(model.code, unknown) for table, model in flow.incremental.items()}
 
@@ -77,7 +78,11 @@ class Draft:
         return replace(self._stored, tables=self.tables, unread=self._unread, attempts=attempts, overflowed=False)
 
     def is_clean(self) -> bool:
-        """Return whether no model is out of date, and no attempt is open."""
+        """Return whether no model is out of date, and no attempt is open.
+
+        A model is out of date if it lacks data (`gap`), or if its code has changed since its last full build. A
+        `mended` model counts too, until the models and tests below it are done.
+        """
         if self._attempts or any(entry.gap or entry.mended for entry in self.tables.values()):
             return False
         return not self._with_other_code(self._flow.incremental)
@@ -85,13 +90,16 @@ class Draft:
     # -- what the models lack ----------------------------------------------------------------------------------------
 
     def add(self, changes: Iterable[Change]) -> None:
-        """Enter changes above the job, and pass all causes on. Entering a change twice has no further effect."""
+        """Note new data in the job's inputs, and outdate the models that will miss it, with all models below them.
+
+        Entering a change twice has no further effect.
+        """
         by_gap = defaultdict[Gap, set[str]](set)
         for change in changes:
             by_gap[change.gap].update(change.tables)
         for gap, tables in by_gap.items():
-            self._deliver(self._flow.below(tables), gap)
-        self._pass_on()
+            self._note_new_data(self._flow.below(tables), gap)
+        self._outdate_models_below()
 
     def add_backfill(self, days: Mapping[str, Periods]) -> None:
         """Enter the days of a backfill for some microbatch models.
@@ -107,14 +115,14 @@ class Draft:
             mended = joined(entry.mended, replaced.get(table))
             self.tables[table] = replace(entry, days=periods.union(entry.days, days[table]), mended=mended)
         for gap, tables in _by_gap(replaced).items():
-            self._deliver(self._flow.strictly_below(tables) - self._flow.microbatch.keys(), gap)
-        self._pass_on()
+            self._note_new_data(self._flow.strictly_below(tables) - self._flow.microbatch.keys(), gap)
+        self._outdate_models_below()
 
     def compare_code(self, models: Mapping[str, Model]) -> None:
         """Outdate the models whose code has changed. This is not stored, so a revert before a build clears it."""
         if changed := self._with_other_code(models):
             self._outdate(changed, _CHANGED)
-            self._pass_on()
+            self._outdate_models_below()
 
     def dismiss(self, tables: Iterable[str]) -> None:
         """Let some models count as right, with their present code."""
@@ -129,11 +137,16 @@ class Draft:
         return _batches(self._flow.microbatch[table].batching, days, self._pause_ms)
 
     def _with_other_code(self, models: Mapping[str, Model]) -> list[str]:
+        """Return the tables whose model has other code than at its last full build. Unknown code counts as equal."""
         known = (table for table in self.tables if table in models and models[table].code)
         return [table for table in known if models[table].code != self.tables[table].code]
 
-    def _deliver(self, tables: set[str], gap: Gap) -> None:
-        """Note that some tables have new data above them."""
+    def _note_new_data(self, tables: set[str], gap: Gap) -> None:
+        """Note that some tables have new data above them. `gap` has its days, and why it is out of order, if it is.
+
+        If the days are known, a microbatch model needs their batches in its next build. Otherwise an incremental model
+        becomes out of date if its ordinary builds would miss that data.
+        """
         self._note_unread(tables, gap)
         for table in tables & self.tables.keys():
             if gap.days and table in self._flow.microbatch:
@@ -142,24 +155,34 @@ class Draft:
                 self._outdate([table], gap)
 
     def _add_days(self, table: str, days: Periods) -> None:
+        """Note that the next build of a microbatch model needs the batches that can have rows of some days."""
         entry = self.tables[table]
         self.tables[table] = replace(entry, days=periods.union(entry.days, self.batches_of(table, days)))
 
     def _note_unread(self, tables: set[str], gap: Gap) -> None:
+        """Note that some tables lack the data of `gap` until their next build.
+
+        Only `carriers` are tracked: the tables that must be built before new data reaches an incremental model.
+        """
         for table in tables & self._flow.carriers:
             self._unread[table] = joined(self._unread.get(table), gap) or gap
 
     def _outdate(self, tables: Iterable[str], gap: Gap) -> None:
+        """Make some incremental models out of date, by adding `gap` to the data that each lacks.
+
+        Tables without an entry in the ledger are skipped. For a microbatch model, known days grow to whole batches:
+        with monthly batches, 3 March becomes all of March.
+        """
         for table in filter(self.tables.__contains__, tables):
             own = gap
             if gap.days and table in self._flow.microbatch:
                 own = Gap(gap.cause, _whole_batches(self._flow.microbatch[table].batching, gap.days))
-                if not own.days:  # they are before its `begin`
+                if not own.days:  # the days are before the model's first batch
                     continue
             entry = self.tables[table]
             self.tables[table] = replace(entry, gap=joined(entry.gap, own))
 
-    def _pass_on(self) -> None:
+    def _outdate_models_below(self) -> None:
         """Outdate the models below each model that is out of date."""
         gaps = {table: entry.gap for table, entry in self.tables.items() if entry.gap is not None}
         for gap, tables in _by_gap(gaps).items():
@@ -170,7 +193,11 @@ class Draft:
     # -- attempts ----------------------------------------------------------------------------------------------------
 
     def begin(self, attempt: OpenAttempt, models: Mapping[str, Model]) -> None:
-        """Enter the start of an attempt that can build some models. One that the ledger lacks counts as right."""
+        """Enter the start of an attempt that can build some models. A model that is new to the ledger counts as right.
+
+        In case the attempt ends without results, note what it may damage. These are the models with `changed` code, and
+        the microbatch models without a known build, which dbt may begin from nothing (`emptied`).
+        """
         own = models.keys() & self._flow.incremental.keys()
         new = own - self.tables.keys()
         for table in new:
@@ -178,23 +205,33 @@ class Draft:
         changed = tuple(self._with_other_code(models))
         emptied = tuple(table for table in own & self._flow.microbatch.keys() if not self.tables[table].through_ms)
         self._attempts[attempt.key] = replace(attempt, changed=changed, emptied=emptied)
-        self._pass_on()
+        self._outdate_models_below()
 
     def add_time(self, now_ms: int) -> None:
-        """Give microbatch models the time since their last build, in which any source can have got rows."""
+        """Note that each microbatch model needs the batches since its last build, because sources can have new rows.
+
+        On 5 March, a model that was last built on 2 March needs 2 to 5 March.
+        """
         for table in self._flow.microbatch.keys() & self.tables.keys():
             through_ms = self.tables[table].through_ms
-            if 0 < through_ms < now_ms:
+            if 0 < through_ms < now_ms:  # 0 = no build is known
                 self._add_days(table, ((through_ms, now_ms),))
 
     def will_refresh(self, key: AttemptKey, tables: Iterable[str]) -> None:
-        """Note the tables that an attempt is told to refresh."""
+        """Note the tables that an attempt is told to refresh.
+
+        Only microbatch tables are recorded. dbt refills them batch by batch, so an interruption leaves them incomplete.
+        """
         attempt = self._attempts[key]
         emptied = {*attempt.emptied, *filter(self._flow.microbatch.__contains__, tables)}
         self._attempts[key] = replace(attempt, emptied=tuple(sorted(emptied)))
 
     def lose(self, key: AttemptKey, *, succeeded: bool = False) -> None:
-        """Enter the end of an attempt without results. It may have done any part of its work."""
+        """Enter the end of an attempt without results. It may have done any part of its work.
+
+        The models whose code had changed become out of date, because they may now mix rows of old and new code. Unless
+        the attempt has succeeded, so do the microbatch tables that it may have emptied.
+        """
         attempt = self._attempts.pop(key)
         self._outdate(attempt.changed, _CHANGED)
         if not succeeded:
@@ -205,36 +242,46 @@ class Draft:
         attempt = self._attempts.pop(key)
         microbatch = self._flow.microbatch.keys()
         written = work.built.keys() | (microbatch & work.failed)  # some batches may have succeeded
-        self._outdate(written.intersection(attempt.changed), _CHANGED)
+        self._outdate(written.intersection(attempt.changed), _CHANGED)  # rows of new code beside those of the old
+        # A microbatch table that was emptied, and whose build has not succeeded, is incomplete.
         self._outdate((microbatch & work.from_nothing) - work.built.keys(), _INTERRUPTED)
-        self._pass_on()
-        if not work.counts:
+        self._outdate_models_below()
+        if not work.counts:  # it had its own config or an earlier revision, and so mends nothing
             return {}
 
         for table in work.built.keys() & self.tables.keys():
             self._mend(table, work, attempt.at_ms)
         self._unread = {table: gap for table, gap in self._unread.items() if table not in work.built}
         for gap, tables in _by_gap(self._unread).items():  # a model that has read such a table lacks the same
-            self._deliver(self._flow.strictly_below(tables) & work.built.keys(), gap)
-        self._pass_on()
-        return self._settle(work.undone)
+            self._note_new_data(self._flow.strictly_below(tables) & work.built.keys(), gap)
+        self._outdate_models_below()
+        return self._settle(work.undone)  # a mended model is corrected once all below it is done
 
     def _mend(self, table: str, work: Work, began_ms: int) -> None:
-        """Take from the entry of a built model what the build has given it."""
+        """Update what an incremental model lacks after its successful build, which began at `began_ms`.
+
+        A build from nothing mends its whole gap, and records its present code. A microbatch model no longer lacks the
+        batches that were built. An ordinary build of another model mends nothing.
+        """
         entry = self.tables[table]
-        is_new = table in work.from_nothing
-        if is_new:
+        is_from_nothing = table in work.from_nothing
+        if is_from_nothing:
             entry = Entry(work.built[table].code, mended=joined(entry.mended, entry.gap))
         if table in self._flow.microbatch:
             batching = self._flow.microbatch[table].batching
-            if is_new:  # with event times in ARGS, dbt builds only those
+            if is_from_nothing:  # it needs all batches, but with event times in ARGS dbt builds only those
                 entry = replace(entry, days=_whole_batches(batching, ((0, began_ms),)))
+            # An old copy of the plugin does not report its batches.
             built = work.batches.get(table) or _usual_batches(batching, began_ms)
             entry = _after_batches(entry, built, began_ms)
         self.tables[table] = entry
 
     def _settle(self, undone: Collection[str]) -> dict[str, Gap]:
-        """End the mended gaps of the models below which all is done, and return them."""
+        """Declare the mended models right, and return them by table, each with the data that it had lacked.
+
+        A model is mended once a build has given it that data. It keeps waiting if it lacks other data (`gap`), or if it
+        or a table below it is `undone`: not built, or with a test that has not passed.
+        """
         mended = {table: entry.mended for table, entry in self.tables.items() if entry.mended and not entry.gap}
         waiting = self._flow.above(undone) if mended else set()
         settled = {table: gap for table, gap in mended.items() if table not in waiting}
@@ -252,7 +299,11 @@ def _by_gap(gaps: Mapping[str, Gap]) -> dict[Gap, list[str]]:
 
 
 def _misses(model: Model, gap: Gap) -> bool:
-    """Return whether the ordinary builds of an incremental model never take some data."""
+    """Return whether the ordinary builds of an incremental model never take some data.
+
+    A late load of known days is missed, unless the model handles late rows itself. A gap without a cause is data that
+    has arrived in order, which each build takes. All else, such as new code, needs a refresh.
+    """
     is_late_load = gap.cause is OutdatedCause.LATE and bool(gap.days)
     if is_late_load:
         return not model.handles_late_rows
@@ -265,24 +316,27 @@ def _after_batches(entry: Entry, built: Periods, began_ms: int) -> Entry:
     It needs 2 to 5 March, and dbt builds 4 and 5 March. Then 2 and 3 March are late: no later build takes them.
     """
     end_ms = built[-1][1]
-    if end_ms >= began_ms:  # later days return as the time since this build
+    if end_ms >= began_ms:  # the build has reached the present; the next attempt adds the later days anew
         built = periods.union(built, [(end_ms, FOR_EVER)])
     gap = entry.gap
     mended = entry.mended
-    if gap is not None and gap.days:
+    if gap is not None and gap.days:  # it was out of date for known days, and those that are built are mended
         lacking = periods.without(gap.days, built)
         if filled := periods.without(gap.days, lacking):
             mended = joined(mended, Gap(gap.cause, filled))
         gap = Gap(gap.cause, lacking) if lacking else None
     days = periods.without(entry.days, built)
-    if left := periods.before(days, end_ms):
+    if left := periods.before(days, end_ms):  # needed batches that this build has passed over
         gap = joined(gap, Gap(OutdatedCause.LATE, left))
     through_ms = max(end_ms - 1, began_ms)
     return Entry(entry.code, gap, mended, periods.without(days, left), through_ms)
 
 
 def _usual_batches(batching: Batching, at_ms: int) -> Periods:
-    """Return what dbt builds by itself at a time. An old copy of the plugin does not report it."""
+    """Return what dbt builds by itself at a time. An old copy of the plugin does not report it.
+
+    That is the current batch and `lookback` earlier ones: on 5 March with `lookback: 1`, 4 and 5 March.
+    """
     return ((batch_start(at_ms, batching.size, -batching.lookback), batch_start(at_ms, batching.size, 1)),)
 
 
@@ -298,7 +352,10 @@ def _batches(batching: Batching, days: Periods, pause_ms: int) -> Periods:
 
 @lru_cache(maxsize=256)
 def _whole_batches(batching: Batching, days: Periods, earlier: int = 0) -> Periods:
-    """Return the batches that overlap some days, and so many before each range, but none before `begin`."""
+    """Widen some periods to the whole batches of a microbatch model, with `earlier` more batches before each.
+
+    With monthly batches and `earlier=1`, 3 March gives February and March. No batch is before the model's `begin`.
+    """
     size = batching.size
     first_ms = batch_start(batching.begin_ms, size)
     return periods.union(

@@ -45,7 +45,7 @@ class Gap(FrozenRow, frozen=True):
 
 
 def joined(first: Gap | None, second: Gap | None) -> Gap | None:
-    """Return the gap that has the data of two. None stands for no gap."""
+    """Return one gap with the days of both, and the weightier of their causes. None stands for no gap."""
     if first is None or first == second:
         return second
     if second is None:
@@ -54,6 +54,7 @@ def joined(first: Gap | None, second: Gap | None) -> Gap | None:
 
 
 def _all_days(first: Periods, second: Periods) -> Periods:
+    """Return the union of two sets of days. An empty set stands for all days, so the union with it is empty too."""
     return union(first, second) if first and second else ()
 
 
@@ -148,7 +149,10 @@ class Backfill(msgspec.Struct, frozen=True):
 
 
 def with_correction(ledger: Ledger, correction: Correction) -> Ledger:
-    """Return a ledger with one more correction."""
+    """Return a ledger with one more correction.
+
+    Beyond CORRECTIONS_MAX, the two oldest become one. It has the days of both, and counts for all tables and readers.
+    """
     restated = (*ledger.restated, correction)
     if len(restated) > CORRECTIONS_MAX:
         oldest = restated[:2]
@@ -158,7 +162,11 @@ def with_correction(ledger: Ledger, correction: Correction) -> Ledger:
 
 
 def encode(ledger: Ledger) -> bytes:
-    """Return the bytes for the tick record. A ledger beyond the limit loses its details, and so shows a problem."""
+    """Return a ledger as bytes for the tick record.
+
+    A ledger beyond the size limit loses all that it knows of single tables. It is stored as `overflowed`, so that all
+    its models count as out of date.
+    """
     data = _packed(ledger)
     if len(data) <= LEDGER_BYTES_MAX:
         return data

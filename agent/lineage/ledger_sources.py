@@ -36,7 +36,10 @@ ListingOf = Callable[[JobKey], Awaitable[Listing | None]]
 
 
 def can_have_ledger(table: Table, key: JobKey) -> bool:
-    """Return whether a job keeps a ledger if it has incremental models. This quick check reads no spec."""
+    """Return whether a job keeps a ledger if it has incremental models. This quick check reads no spec.
+
+    The job needs a tick record and a written `needs_ticks: latest`, and all agents must have a release with ledgers.
+    """
     has_record = "/".join(key) in table.rows.records
     return has_record and table.rows.level >= levels.LEDGER and job_links.is_written_build(table, key)
 
@@ -44,18 +47,22 @@ def can_have_ledger(table: Table, key: JobKey) -> bool:
 def is_known_clean(table: Table, key: JobKey) -> bool:
     """Return whether a job's ledger has no out-of-date model, and nothing has happened since. It reads no spec."""
     head = head_of(table.rows.records["/".join(key)].ledger)
+    # `clean_for` is "" if a model was out of date, and else the hash of the job as it was applied then.
     if not head.clean_for or head.clean_for != _spec_of(table, key):
         return False
     for above in job_links.across_builds(table, key, job_links.upstreams):
         seen = head.seen.get("/".join(above))
         is_build = job_links.is_written_build(table, above)
-        changed = corrected_at(table, above) if is_build else table.changed.get(above, 0)
-        if changed > (head.index if seen is None else seen.index):
+        # Of an upstream build, only a correction of its models counts, and not each run.
+        changed_index = corrected_at(table, above) if is_build else table.changed.get(above, 0)
+        entered_index = head.index if seen is None else seen.index
+        if changed_index > (entered_index):
             return False
     return True
 
 
 def _spec_of(table: Table, key: JobKey) -> str:
+    """Return the hash of a job's applied spec, or "" if the job is not applied."""
     project, name = key
     row = table.rows.jobs.get(project, {}).get(name)
     return "" if row is None else row.spec
@@ -80,17 +87,20 @@ class DbtJob:
 
     @staticmethod
     async def read(table: Table, key: JobKey, readers: Readers, listing_of: ListingOf) -> DbtJob | None:
-        """Return a job, or None if it keeps no ledger. Raises what `readers` and `listing_of` do."""
+        """Return a dbt job with its models and the jobs above it, or None if it keeps no ledger.
+
+        Only a job with incremental models keeps one. Raises what `readers` and `listing_of` raise.
+        """
         spec = _spec_of(table, key)
         listing = await listing_of(key) if can_have_ledger(table, key) else None
         if listing is None or not listing.has_incremental:
             return None
         reader = await readers.of_job(key)
-        if reader is None:
+        if reader is None:  # the job is not applied
             return None
         listings = {key: listing}
         for build in reader.builds:
-            if (of_build := await listing_of(build)) is not None:
+            if (of_build := await listing_of(build)) is not None:  # that build is a dbt job too
                 listings[build] = of_build
         written = {above: job_links.written_by(table, above) for above in (*reader.links, *reader.behind)}
         return DbtJob(key, spec, reader, listings, written)
@@ -106,7 +116,11 @@ class DbtJob:
         return next((windows.zone for _key, windows in _sources(self.reader)), self.reader.own.zone)
 
     def draft(self, ledger: Ledger) -> Draft:
-        """Return a ledger of this job, ready for changes."""
+        """Return an editable copy of a ledger of this job.
+
+        The copy needs the longest pause of the job's schedule. It is estimated from the ticks that follow the ledger's
+        time.
+        """
         timeline = self.reader.own.timeline
         last_ms = timeline.latest_ms(ledger.at_ms) or ledger.at_ms
         ticks = [last_ms]
@@ -123,18 +137,22 @@ class DbtJob:
         changed: dict[JobKey, set[str] | None] = {source: None}  # None = all tables of the job
         if tables is not None and source in self.listings:
             changed[source] = self.listings[source].flow.below(tables)
-        for key, build in reversed(self.reader.upwards):
-            if changed.keys().isdisjoint(build.links):
+        for key, build in reversed(self.reader.upwards):  # from the top down
+            if changed.keys().isdisjoint(build.links):  # the data does not reach this build
                 continue
-            if key not in self.listings:
+            if key not in self.listings:  # it is no dbt job, so any of its tables can have the data
                 changed[key] = None
             elif inputs := self._inputs(key, build, changed):
                 changed[key] = self.listings[key].flow.below(inputs)
         return self._inputs(self.key, self.reader, changed)
 
     def backfilled(self, draft: Draft, backfill: Backfill) -> dict[str, Periods]:
-        """Return the batches that a backfill adds: those of the microbatch models below sources without a job."""
+        """Return the batches that a backfill adds: those of the microbatch models below sources without a job.
+
+        A model with `full_refresh: false` gets them only with `--again`.
+        """
         flow = self.listing.flow
+        # The input tables that no upstream job writes.
         unwritten = flow.entrances.difference(*map(self._tables_of, self.reader.links))
         found = {}
         for table in sorted(flow.below(unwritten) & flow.microbatch.keys()):
@@ -144,19 +162,23 @@ class DbtJob:
         return found
 
     def _inputs(self, key: JobKey, job: Reader, changed: Mapping[JobKey, set[str] | None]) -> set[str]:
-        """Return the inputs of a dbt job that have changed. A dependency without a known table can write any."""
+        """Return the inputs of a dbt job that have changed. A dependency without a known table can write any.
+
+        `changed` has the changed tables of each upstream job, or None for all its tables.
+        """
         listing = self.listings[key]
         found: set[str] = set()
         for above in changed.keys() & job.links.keys():
-            known = self._tables_of(above) & listing.bits.keys()
+            known = self._tables_of(above) & listing.bits.keys()  # what that job writes and this one reads
             tables = changed[above]
             if not known:
-                found |= listing.flow.entrances
+                found |= listing.flow.entrances  # all inputs
             else:
                 found |= known if tables is None else known & tables
         return found
 
     def _tables_of(self, key: JobKey) -> set[str]:
+        """Return the tables that an upstream job writes, in the spelling by which names are compared. It is cached."""
         if key not in self._identities:
             self._identities[key] = set(map(identity, self.written.get(key, ())))
         return self._identities[key]
@@ -181,7 +203,7 @@ class News:
     lost: list[AttemptKey] = field(default_factory=list)
 
     def enter(self, job: DbtJob, draft: Draft) -> None:
-        """Enter them into a ledger of the job."""
+        """Enter the lost attempts and the upstream changes into a ledger. A new `revision` outdates all its models."""
         for key in self.lost:
             draft.lose(key)
         changes = list(self._changes(job))
@@ -190,11 +212,19 @@ class News:
         draft.add(changes)
 
     def ledger(self, job: DbtJob, draft: Draft) -> Ledger:
-        """Return the ledger to store, once they are entered."""
+        """Return the ledger to store after `enter`, with how far it has now followed the run table.
+
+        If no model is out of date, `clean_for` gets the hash of the job's spec. Readers can then skip the tables.
+        """
         ledger = replace(draft.ledger(), index=self.index, at_ms=self.at_ms, revision=self.revision, seen=self.seen)
         return replace(ledger, clean_for=job.spec if draft.is_clean() else "")
 
     def _changes(self, job: DbtJob) -> Iterator[Change]:
+        """Yield the input tables of a dbt job that have new data, with the days of that data.
+
+        A load is late if a build may have read its day or a later one before. Other loads are in order, and their gap
+        has no cause. A correction in an upstream dbt job counts as a late load.
+        """
         for source, windows in _sources(job.reader):
             ticks = self.loads.get(source)
             if not ticks:
@@ -235,24 +265,27 @@ def find_news(
     others = [one for one in stored.attempts if one.key != ending]
     news.lost = [one.key for one in others if not _is_open(table, one.key)]
     oldest_start = min((one.index for one in others if one.key not in news.lost), default=rows.index)
+    # For each upstream job, the log index up to which all open attempts have its changes.
     read_at = read_indexes(table, job.reader, oldest_start)
+    # How far the stored ledger has followed each upstream job, by the job's present name.
     known = {job_names.known_as(table, key, stored.at_ms): seen for key, seen in stored.seen.items()}
 
-    for build in job.reader.builds:
+    for build in job.reader.builds:  # corrections of upstream dbt jobs
         seen = known.get("/".join(build), Seen(stored.index, NEVER))
         new = [one for one in corrections_of(table, build) if one.index > seen.index]
         news.corrections += ((build, one) for one in new)
         taken = (one.index for one in new if one.index <= read_at[build])
         news.seen["/".join(build)] = Seen(max(taken, default=seen.index), NEVER)
 
-    for source, windows in _sources(job.reader):
+    for source, windows in _sources(job.reader):  # loads
         seen = known.get("/".join(source)) or _seen_at_first(table, source, windows, stored)
         changed = _changed_ticks(table, source, seen.index)
         read = (tick_ms for tick_ms, index in changed.items() if index <= read_at[source])
         news.seen["/".join(source)] = Seen(max(seen.index, read_at[source]), max((seen.tick_ms, *read)))
         changed |= dict.fromkeys((planned or {}).get(source, ()), FOR_EVER)
+        # With an open attempt, dbt may have read until now. Otherwise it last read when the ledger was stored.
         news.loads[source] = late_ticks(changed, seen.tick_ms, rows.index if stored.attempts else stored.index)
-        yield
+        yield  # lets the caller pause between two sources
     return news
 
 
@@ -269,7 +302,7 @@ def late_ticks(changed: Mapping[int, int], seen_ms: int, last_read_index: int) -
     found = {}
     for tick_ms in sorted(changed, key=lambda tick_ms: (changed[tick_ms], tick_ms)):
         found[tick_ms] = tick_ms <= seen_ms
-        if changed[tick_ms] <= last_read_index:
+        if changed[tick_ms] <= last_read_index:  # a build can have read this change
             seen_ms = max(seen_ms, tick_ms)
     return found
 
@@ -282,7 +315,10 @@ def _sources(reader: Reader) -> Iterator[tuple[JobKey, DataWindows]]:
 
 
 def _seen_at_first(table: Table, source: JobKey, windows: DataWindows, stored: Ledger) -> Seen:
-    """Return what the last build can have read of a source that the ledger does not know yet."""
+    """Return what the last build can have read of a source that the ledger does not know yet.
+
+    That is each change up to the ledger's log index, and the newest successful tick, but none after the ledger's time.
+    """
     newest_ms = newest_tick(table, source, windows.timeline) or NEVER
     return Seen(stored.index, min(newest_ms, stored.at_ms))
 
@@ -292,12 +328,13 @@ def _changed_ticks(table: Table, job: JobKey, index: int) -> dict[int, int]:
 
     Cost: proportional to the job's known runs, or to all runs that have ended since, whichever is less.
     """
-    if table.changed.get(job, 0) <= index:
+    if table.changed.get(job, 0) <= index:  # the job's last change is no later
         return {}
     rows = table.rows
     ticks: Collection[int] = table.past.within(job, NEVER, FOR_EVER)
-    if len(ticks) > rows.index - index:
+    if len(ticks) > rows.index - index:  # the log entries since are fewer, so search the recent runs
         ended = takewhile(lambda row: row.index > index, reversed(rows.finished.values()))
+        # An unfinished run may have ended before, and been retried.
         resumed = (rows.runs[run_id].scheduled_at_ms for run_id in table.listing.newest(*job))
         ticks = {*resumed, *(row.scheduled_at_ms for row in ended if (row.project, row.job) == job)}
     indexes = {tick_ms: changed_at(table, job, (tick_ms,)) for tick_ms in ticks}
@@ -305,6 +342,7 @@ def _changed_ticks(table: Table, job: JobKey, index: int) -> dict[int, int]:
 
 
 def _is_open(table: Table, key: AttemptKey) -> bool:
+    """Return whether an attempt is still assigned or running. That of an ended run is not."""
     run_id, name, number = key
     run = table.rows.runs.get(run_id)
     instance = None if run is None else run.instance(name)

@@ -16,7 +16,7 @@ from agent.util.table_names import SQL, whole_name
 
 
 def identity(name: str) -> str:
-    """Return what all spellings of a table have in common."""
+    """Return the name by which a resource is compared. All spellings of a SQL table give one, and others stay."""
     return loosest(name) if name.startswith(SQL) else name
 
 
@@ -32,6 +32,7 @@ class Listing:
     """
 
     def __init__(self, project: str, graph: Graph) -> None:
+        """Index the models and tests of a dbt project by their tables, and link each table to those that it reads."""
         self.project = project
         self.graph = graph
         self.of: dict[str, list[Model]] = {}
@@ -48,6 +49,7 @@ class Listing:
             for read in test.reads:
                 tests[read].append(test)
         self.tests = {self.table(name): found for name, found in tests.items()}
+        # Each table that is read but not built is a source, and gets one bit of a mask.
         self.bits = {table: 1 << place for place, table in enumerate(self.below.keys() - self.of.keys())}
         self._parents = {
             table: {*self.above[table], *(self.table(each) for one in own for each in one.after)} - {table}
@@ -63,10 +65,14 @@ class Listing:
 
     @cached_property
     def order(self) -> list[str]:
-        """The ids of its nodes, by their position in the output `results`."""
+        """The ids of its models and tests, in the order in which the dbt task reports their results."""
         return self.graph.order
 
     def _sources(self) -> dict[str, int]:
+        """Return for each table the sources above it at any distance, as a mask with one bit for each source.
+
+        A source is a table that the job reads and does not build. If the tables form a cycle, no model gets a mask.
+        """
         above = self._parents
         found = dict(self.bits)
         with suppress(CycleError):  # a source can be a later model's table. Then all sources count for all models
@@ -75,7 +81,7 @@ class Listing:
         return found
 
     def table(self, name: str) -> str:
-        """Return the identity of a table of the graph."""
+        """Return the name by which a table of this dbt project is compared: complete, and in one spelling."""
         return identity(whole_name(name, self.project))
 
 

@@ -21,6 +21,7 @@ class Flow:
     """
 
     def __init__(self, of: Mapping[str, Sequence[Model]], above: Mapping[str, Iterable[str]]) -> None:
+        """Link each table to its parents and children. A snapshot gets no parents, because no build corrects it."""
         self.of = of
         self.incremental = {table: models[0] for table, models in of.items() if models[0].is_incremental}
         self.microbatch = {table: model for table, model in self.incremental.items() if model.kind == MICROBATCH}
@@ -43,7 +44,11 @@ class Flow:
         return reached(tables, self._parents)
 
     def may_refresh(self, table: str) -> bool:
-        """Return whether prime may build a table from nothing. Of two builders, each would drop the other's rows."""
+        """Return whether prime may build a table from nothing.
+
+        It must not for a dbt snapshot, or a model with `full_refresh: false`. Nor may it if several steps or items
+        build the table, because each would drop the rows of the others.
+        """
         model, *others = self.of[table]
         return model.kind != SNAPSHOT and model.full_refresh is not False and not others
 
@@ -51,11 +56,15 @@ class Flow:
     def carriers(self) -> set[str]:
         """The tables that must be built before new data reaches an incremental model. A view passes it on at once."""
         parents = (parent for table in self.incremental for parent in self._parents[table])
+        # Sources and snapshots are not among the keys of `_parents`.
         return {table for table in self.above(parents) if table in self._parents and self.of[table][0].kind != VIEW}
 
     @cached_property
     def entrances(self) -> set[str]:
-        """Where data enters: the sources, and the models without a parent, which name their input in their SQL."""
+        """Where data enters: the sources, and the models without a parent, which name their input in their SQL.
+
+        A source is a table that models read and none builds. A seed has no parent either, but reads only its file.
+        """
         roots = (table for table, parents in self._parents.items() if not parents)
         return (self._children.keys() - self.of.keys()) | {one for one in roots if self.of[one][0].kind != SEED}
 

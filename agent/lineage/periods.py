@@ -20,7 +20,11 @@ _LONGEST_MS: Final = {"hour": HOUR_MS, "day": 25 * HOUR_MS, "month": 32 * DAY_MS
 
 
 def union(*sets: Iterable[Period]) -> Periods:
-    """Return the time that is in any of some periods."""
+    """Return the time that is in any of some periods.
+
+    The result is sorted and has no empty period. Periods that touch are joined: 1 to 3 March and 3 to 5 March give 1 to
+    5 March.
+    """
     found: list[Period] = []
     for start_ms, end_ms in sorted(chain(*sets)):
         if start_ms >= end_ms:
@@ -33,7 +37,10 @@ def union(*sets: Iterable[Period]) -> Periods:
 
 
 def without(periods: Periods, removed: Periods) -> Periods:
-    """Return the time of some periods that is not in others."""
+    """Return the time of some periods that is not in others.
+
+    Both must be sorted. 1 to 9 March without 3 to 5 March gives 1 to 3 March and 5 to 9 March.
+    """
     found = []
     for start_ms, end_ms in periods:
         rest_ms = start_ms
@@ -42,7 +49,7 @@ def without(periods: Periods, removed: Periods) -> Periods:
                 found.append((rest_ms, cut_start_ms))
                 rest_ms = cut_end_ms
         found.append((rest_ms, end_ms))
-    return union(found)
+    return union(found)  # drops the empty pieces
 
 
 def before(periods: Periods, limit_ms: int) -> Periods:
@@ -60,15 +67,18 @@ def batch_start(at_ms: int, size: str, offset: int = 0) -> int:
 
     For 15 March, the size `month` and the offset -1, that is 1 February.
     """
-    if size in _FIXED_MS:
+    if size in _FIXED_MS:  # an hour or a day
         return max(0, (at_ms // _FIXED_MS[size] + offset) * _FIXED_MS[size])
     at = moment(at_ms)
     months_each = 12 if size == "year" else 1
     batch = (at.year * 12 + at.month - 1) // months_each + offset
-    year, month = divmod(max(batch * months_each, 1970 * 12), 12)
+    year, month = divmod(max(batch * months_each, 1970 * 12), 12)  # no batch begins before 1970
     return milliseconds(datetime(year, month + 1, 1, tzinfo=UTC))
 
 
 def fits_into_batch(length_ms: int, size: str) -> bool:
-    """Return whether a time is at most one batch long. A change of the clocks does not count."""
+    """Return whether a duration is at most one batch of a size, such as `day`.
+
+    Days, months and years have some margin, so the 25 hours of a day on which the clocks change still fit.
+    """
     return length_ms <= _LONGEST_MS.get(size, 0)
