@@ -66,14 +66,18 @@ class Readers:
         return reader
 
     async def _with_links(self, own: DataWindows, bundle: Bundle, keys: Mapping[str, JobKey]) -> Reader:
-        """Return a job with a link for each of the bundle's dependencies that `keys` names. It has no builds yet."""
+        """Return a job with a link for each of the bundle's dependencies that `keys` names. It has no builds yet.
+
+        A link is `strict` if a failure of the upstream job prevents the run. `all_rules` is False while some agent has
+        a release that does not track reads through builds.
+        """
         links = {}
         for dependency in bundle.dependencies:
             key = keys.get(dependency.job)
             if key is None:
                 continue
             windows = await self._cached_windows(key)
-            timeline = Timeline() if windows is None else windows.timeline
+            timeline = Timeline() if windows is None else windows.timeline  # no ticks if it is not applied
             links[key] = Link(timeline, windows, strict=dependency.trigger_rule in STRICT)
         return Reader(own, links, all_rules=job_links.knows_builds(self._table))
 
@@ -98,8 +102,10 @@ class Readers:
         """
         if not job_links.may_be_build(self._table, key):
             return False
-        if job_links.is_written_build(self._table, key):
+        if job_links.is_written_build(self._table, key):  # its user has written `needs_ticks: latest`
             return True
+        # It is a function without a window. That is a build for a reader with a window, unless its values are taken
+        # tick by tick.
         _project, function = key
         return takes_whole(reader.own, dependent.own, function)
 

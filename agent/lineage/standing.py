@@ -67,7 +67,7 @@ class Standing:
         return self._readers.read_by(readers)
 
     def backfilled(self, backfill: Backfill) -> dict[str, Periods]:
-        """Return the batches that the config `PRIME_DAYS` adds."""
+        """Return by table the batches that microbatch models must build for the days of a backfill."""
         return self.job.backfilled(self._draft, backfill)
 
     @cached_property
@@ -77,7 +77,10 @@ class Standing:
 
     @cached_property
     def batches(self) -> dict[str, Periods]:
-        """The batches that microbatch models still need."""
+        """The batches that microbatch models still need.
+
+        These are the batches for a model's next build (`days`), and those that earlier builds have missed (`gap`).
+        """
         found = {}
         for table in filter(self._draft.tables.__contains__, self._flow.microbatch):
             entry = self._draft.tables[table]
@@ -87,32 +90,46 @@ class Standing:
 
     @property
     def refresh_ids(self) -> list[str]:
-        """The models for the config `PRIME_REFRESH` of a repair. Microbatch models may get only their batches."""
+        """The ids of the models that `repair --full-refresh` asks the dbt task to mend.
+
+        These are the out-of-date models, and the microbatch models that need batches, as far as prime may refresh them.
+        """
         tables = {table for table, one in self.outdated.items() if one.refreshable}
         tables.update(filter(self._flow.may_refresh, self.batches))
         return sorted({self.model(table).id for table in tables})
 
     def _outdated(self) -> dict[str, Outdated]:
+        """Return the incremental models that are out of date, by table.
+
+        A model is out of date while it lacks data (`gap`). After a build has `mended` it, it still counts until the
+        models and tests below it are done. A model that prime must not mend is `protected`, and also keeps those below
+        it out of date. Each of these gets its name.
+        """
         found = {}
         for table, model in self._flow.incremental.items():
             entry = self._draft.tables.get(table)
-            if entry is None:
+            if entry is None:  # a model that is new to the ledger counts as right
                 continue
             gap = joined(entry.gap, entry.mended)
-            if gap is not None and gap.cause is not None:
+            if gap is not None and gap.cause is not None:  # without a cause, an ordinary build takes the data
+                # A microbatch model that lacks known days needs only their batches.
                 needs_refresh = entry.gap is not None and not (entry.gap.days and table in self._flow.microbatch)
                 found[table] = Outdated(model, gap.cause, gap.days, needs_refresh)
 
         protected = {table for table, one in found.items() if self._is_protected(table, one)}
         topmost = protected - self._flow.strictly_below(protected)
         for top in (*sorted(topmost), *sorted(protected)):  # in a circle, no table is the topmost
-            if found[top].refreshable:
+            if found[top].refreshable:  # no protected table above it has been handled yet
                 for table in self._flow.below([top]) & found.keys():
                     found[table] = found[table]._replace(protected=top)
         return found
 
     def _is_protected(self, table: str, outdated: Outdated) -> bool:
-        """Return whether a model needs work that prime must not do."""
+        """Return whether a model needs work that prime must not do.
+
+        That is a model which still lacks data, and which prime may not refresh, as with `full_refresh: false`. If it
+        lacks only batches, prime builds these, except with `INCREMENTAL: show`.
+        """
         if self._flow.may_refresh(table) or self._draft.tables[table].gap is None:
             return False
         return outdated.needs_refresh or self.mode is Incremental.SHOW

@@ -34,19 +34,19 @@ class Candidates:
         """Note that the examination has reached a result of a job. Its tick can be a candidate from now on."""
         self._list_new_results()
         self._queued.get(key, {}).pop(number, None)
-        if key in self._none_after_ms:
+        if key in self._none_after_ms:  # the cached time after which the job has no candidate must not hide this tick
             self._none_after_ms[key] = max(self._none_after_ms[key], result.tick_ms)
 
     def any_after(self, key: str, after_ms: int) -> bool:
         """Return whether a job has a tick after a time that can become stale. In a normal night it has none."""
-        if after_ms >= self._none_after_ms.get(key, FOR_EVER):
+        if after_ms >= self._none_after_ms.get(key, FOR_EVER):  # an earlier call has found none
             return False
         states = self._table.rows.records.get(key, _NO_RECORD).states
         for span in states.back_from(FOR_EVER):
             if span.through_ms <= after_ms:
                 break
             later_part = JobSpan(key, max(after_ms, span.after_ms), span.through_ms)
-            if self._ranges(later_part).ends:
+            if self._ranges(later_part).ends:  # not empty
                 return True
         self._none_after_ms[key] = after_ms
         return False
@@ -65,7 +65,7 @@ class Candidates:
         found = []
         for after_ms, through_ms in parts(ticks, span.after_ms, span.through_ms):
             bounds = timeline.bounds(after_ms, through_ms)
-            if bounds is None:
+            if bounds is None:  # no tick falls into this time
                 continue
             first_ms, last_ms = bounds
             previous_ms = timeline.previous_ms(first_ms) or after_ms
@@ -76,12 +76,12 @@ class Candidates:
         """Return the ticks with data in a span, without those whose own result is still queued."""
         found = self._with_data(span)
         self._list_new_results()
-        if not found.ends:
+        if not found.ends:  # no tick has data
             return found
         for result in self._queued.get(span.key, {}).values():
             is_in_span = result.tick_ms > span.after_ms and result.after_ms < span.through_ms
             if is_in_span:
-                found = found.put(Span(result.after_ms, result.tick_ms, TickState.NONE))
+                found = found.put(Span(result.after_ms, result.tick_ms, TickState.NONE))  # removes the tick
         return found
 
     def _with_data(self, span: JobSpan) -> Ranges:
@@ -93,7 +93,7 @@ class Candidates:
         for after_ms, through_ms, state in states.within(span.after_ms, span.through_ms):
             if not can_be_stale(table, span.key, state):
                 continue
-            if state in WROTE:
+            if state in WROTE:  # the task has succeeded
                 found = found.put(Span(after_ms, through_ms, TickState.STALE))
             elif state in PARTLY_WRITTEN:  # only the run of each tick shows whether it has written something
                 for tick_ms in table.past.within(job, after_ms, through_ms):
@@ -115,9 +115,11 @@ class Candidates:
         rows = self._table.rows
         for number in range(self._listed_through + 1, rows.results_count + 1):
             result = rows.results.get(number)
-            if result is None:
+            if result is None:  # it has left the queue already
                 continue
-            if result.read_index or result.fresh:  # a mere mark decides nothing
+            # A run decides that if it has read its inputs, or is `fresh` because it was skipped or imported. A mere
+            # mark decides nothing.
+            if result.read_index or result.fresh:
                 key = job_names.known_as(self._table, result.key, result.at_ms)
                 self._queued.setdefault(key, {})[number] = result
         self._listed_through = rows.results_count

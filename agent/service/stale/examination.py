@@ -77,14 +77,14 @@ class Examination:
         key = job_names.known_as(self._table, result.key, result.at_ms)
 
         # A result from before an upgrade is judged by the earlier rules, so that the upgrade makes no tick stale.
-        predates_builds = result.is_first is None
+        predates_builds = result.is_first is None  # only earlier releases leave this field unset
         self._links = self._links_without_builds if predates_builds else self._present_links
 
         self._candidates.advance_to(number, key, result)
         try:
             if result.tick_ms == NEVER and result.outdated_since is not None:  # no run, but a new revision
                 await self.outdate(key, result.outdated_since, result.at_ms)
-            elif result.restated:
+            elif result.restated:  # no run, but a dbt job has corrected models
                 await self._examine_corrections(key, result)
             else:
                 await self._examine_run(key, result)
@@ -117,6 +117,7 @@ class Examination:
             with_data = await self._candidates_in(span)
             for ticks in with_data:
                 await self._mark(ticks, [key])
+                # `found` omits the ticks whose data a later success has replaced.
                 after_ms = max(ticks.after_ms, await self._superseded_ms(span.key))
                 if after_ms < ticks.through_ms:
                     stale = Span(after_ms, ticks.through_ms, TickState.STALE)
@@ -136,6 +137,7 @@ class Examination:
 
     async def _examine_corrections(self, key: str, result: TickResult) -> None:
         """Make the ticks stale that have read the models which a dbt job has corrected, and their readers."""
+        # `restated` is the log index of the corrections that this result announces.
         known = [one for one in corrections.corrections_of(self._table, job_of(key)) if one.index >= result.restated]
         own = [one for one in known if one.index == known[0].index]  # the ledger may have merged them into later ones
         visit = partial(self._mark_candidates, roots=[key], skip_imported=False)
@@ -153,7 +155,7 @@ class Examination:
             job = await self._links.job(below_key)
             if job is not None and corrections.concerns(self._table, correction, below):
                 readers[below_key] = job
-                readers |= await self._links.readers_of_build(below_key)
+                readers |= await self._links.readers_of_build(below_key)  # empty unless that job is a build
         spans = []
         for reader_key, job in readers.items():
             spans += [
@@ -164,26 +166,34 @@ class Examination:
     # -- the end of a run --------------------------------------------------------------------------------------------
 
     async def _examine_run(self, key: str, result: TickResult) -> None:
-        """Decide whether the tick of a finished run is stale, and make the ticks stale that have read its old data."""
+        """Decide whether the tick of a finished run is stale, and make the ticks stale that have read its old data.
+
+        The roots of a stale tick are the jobs whose changes have made it stale.
+        """
         old_roots = self._draft.roots(key, (result.tick_ms,))
         new_roots = await self._judge_own_tick(key, result, old_roots)
         roots = _roots_for_readers(key, result, old_roots, new_roots)
-        if not roots:
+        if not roots:  # the run has changed no data, and its tick has no new root
             return
 
         # An import outdates no other import, because the order of two imports says nothing about that of their runs.
-        is_import = result.changed and result.fresh
+        is_import = result.changed and result.fresh  # the result comes from another scheduler
         visit = partial(self._mark_candidates, roots=roots, skip_imported=is_import)
         tick = JobSpan(key, result.tick_ms - 1, result.tick_ms)
         cause = self._cause(key, result, was_stale=bool(old_roots))
         await self._links.walk([tick], self._candidates.any_after, visit, cause)
+        # In a job with `lookback`, the first data of a tick also outdates the ticks just before it.
         if lookback.looks_back(self._table, key, result, was_stale=bool(old_roots)):
             await self._outdate_lookback(key, result.tick_ms)
 
     async def _outdate_lookback(self, key: str, tick_ms: int) -> None:
-        """Make the ticks in the lookback of a new tick stale, and their readers. Their root is the job itself."""
+        """Make the ticks in the lookback of a new tick stale, and their readers. Their root is the job itself.
+
+        With a lookback of three days, the tick of 6 March outdates those of 3 to 5 March, so that they load their late
+        rows.
+        """
         job = await self._links.job(key)
-        if job is None:
+        if job is None:  # it is no longer applied
             return
         visit = partial(self._mark_candidates, roots=[key], skip_imported=False)
         outdated = []
@@ -194,39 +204,42 @@ class Examination:
 
     def _cause(self, key: str, result: TickResult, *, was_stale: bool) -> Cause:
         """Return what a run has done to the data of its tick. That decides which readers it concerns."""
-        if not result.changed:
+        if not result.changed:  # the data is as before, and has only turned out to be stale
             return Cause.STALE
-        if result.is_first:
+        if result.is_first:  # the first end of a scheduled run
             return Cause.NEW
         record = self._table.rows.records.get(key, _NO_RECORD)
-        if record.states.at(result.tick_ms) is TickState.MARKED_FAILED:
+        if record.states.at(result.tick_ms) is TickState.MARKED_FAILED:  # an operator has declared the data bad
             return Cause.CHANGED
-        return Cause.RENEWED if was_stale else Cause.CHANGED
+        return Cause.RENEWED if was_stale else Cause.CHANGED  # another run of a stale tick, or of a fresh one
 
     async def _judge_own_tick(self, key: str, result: TickResult, old_roots: Collection[str]) -> list[str]:
         """Make the tick of a finished run stale or fresh, by what the run has read.
 
         `old_roots` are the jobs because of which it was stale before. Return those because of which this run is stale.
         """
+        # A job without ticks, or with `on_stale: ignore`, is never stale.
         if key not in self._table.rows.records or ignores_changes(self._table, key):
             return []
-        has_read = result.read_index > 0
+        has_read = result.read_index > 0  # 0 = its task has done no work, as after a mark
         roots = []
         if has_read:
             roots = await self._inputs_of(key, result).stale_roots(was_stale=bool(old_roots))
-        if not roots and not self._draft.has_stale_ticks(key):
+        if not roots and not self._draft.has_stale_ticks(key):  # nothing can become stale or fresh
             return []
 
         span = await self._span_of(key, result)
         has_rewritten = result.changed and has_read
-        is_old_data_gone = has_rewritten or result.fresh
+        is_old_data_gone = has_rewritten or result.fresh  # `fresh`: it was skipped, or another scheduler ran it
         settled_roots = set(old_roots) - set(roots)
         if is_old_data_gone and settled_roots:
+            # Drops all roots; the remaining ones return below.
             self._draft.make_fresh(key, span.after_ms, span.through_ms)
         await self._mark(span, roots)
 
         if result.changed:  # if the job needs only its latest tick, the earlier ones no longer count
             self._draft.make_fresh(key, NEVER, await self._superseded_ms(key))
+        # With `needs_ticks: latest`, the run of an older tick also rebuilds the data of the newest one.
         if has_rewritten and job_links.is_written_build(self._table, job_of(key)):
             await self._refresh_newest_build(key, result)
         return roots
@@ -237,12 +250,12 @@ class Examination:
         On 6 March, a replay of the build of 1 March does the same work as another run of the build of 6 March.
         """
         job = await self._links.job(key)
-        if job is None:
+        if job is None:  # it is no longer applied
             return
         if self._table.rows.records[key].states.at(result.tick_ms) is not TickState.SUCCESS:
             return
         newest_ms = newest_tick(self._table, job_of(key), job.own.timeline)
-        if newest_ms is None or newest_ms <= result.tick_ms:
+        if newest_ms is None or newest_ms <= result.tick_ms:  # no later tick has succeeded
             return
         as_newest = replace(result, tick_ms=newest_ms)
         if not await self._inputs_of(key, as_newest).stale_roots(was_stale=True):
@@ -315,8 +328,9 @@ def _roots_for_readers(key: str, result: TickResult, old_roots: list[str], new_r
         old_roots: the jobs because of which the tick was stale before the run.
         new_roots: the jobs because of which the run itself is stale.
     """
-    if not result.changed:
+    if not result.changed:  # the data is as before, and the readers have the old roots already
         return [root for root in new_roots if root not in old_roots]
+    # The index is 0 if no task has worked, as after a mark.
     is_repair_of_stale_tick = bool(old_roots) and result.read_index > 0
     origins = old_roots if is_repair_of_stale_tick else [key]  # such a repair only passes an earlier change on
     return list(dict.fromkeys(origins + new_roots))

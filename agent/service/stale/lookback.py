@@ -19,15 +19,16 @@ def looks_back(table: Table, key: str, result: TickResult, *, was_stale: bool) -
     schedule = table.rows.schedules.get(key)
     if schedule is None or not schedule.terms.lookback_ms:
         return False
-    if not result.changed:
+    if not result.changed:  # the run has written no data
         return False
-    if result.is_first:
+    if result.is_first:  # the first end of a scheduled run
         return True
+    # The change is only an operator's mark.
     if table.rows.records[key].states.at(result.tick_ms) is TickState.MARKED_FAILED:
         return False
 
-    rows = filter(None, map(table.rows.finished.get, table.awaiting.runs_of(*job_of(key), result.tick_ms)))
-    earlier_states = [row.state for row in rows if row.finished_at_ms < result.at_ms]
+    finished_runs = filter(None, map(table.rows.finished.get, table.awaiting.runs_of(*job_of(key), result.tick_ms)))
+    earlier_states = [row.state for row in finished_runs if row.finished_at_ms < result.at_ms]
     if earlier_states:
         return RunState.SUCCESS not in earlier_states
     return not was_stale  # a stale tick had data, although the table has dropped that run

@@ -55,7 +55,7 @@ class RunInputs:
                 inputs += self._upstream_ticks(job, of_all_jobs=in_doubt)
                 changed += changed_inputs(table, job, result.tick_ms, result.read_index)
 
-        if own_ticks := await self._own_previous_tick():
+        if own_ticks := await self._own_previous_tick():  # with `depends_on_past`
             inputs.append((self._job_key, own_ticks))
             if changed_at(table, self._job_key, own_ticks) > result.read_index:
                 changed.append(self._job_key)
@@ -70,16 +70,17 @@ class RunInputs:
     async def _has_old_revision(self) -> bool:
         """Return whether the run had an earlier `revision` of its job, and `revision_since` includes its tick."""
         since = self._result.outdated_since
-        if since is None:
+        if since is None:  # no revision has outdated the run
             return False
         job = await self._links.job(self._key)
-        if job is None:
+        if job is None:  # it is no longer applied
             return False
         return self._result.tick_ms > kept_through_ms(job.own.timeline, since)
 
     def _has_suspect_upstream(self) -> bool:
         """Return whether any input of the run can be stale or changed. This quick test loads no job's spec."""
         for upstream in job_links.upstreams(self._table, self._job_key):
+            # It has changed since the run began to read.
             if self._table.changed.get(upstream, 0) > self._result.read_index:
                 return True
             if self._draft.has_stale_ticks("/".join(upstream)):
@@ -93,7 +94,7 @@ class RunInputs:
 
         Builds are left out. A stale build concerns a run only if the sources of the run's own day have changed.
         """
-        upstreams = {*job.links, *job.behind}
+        upstreams = {*job.links, *job.behind}  # read directly, and through builds
         if not of_all_jobs:
             upstreams = {key for key in upstreams if self._draft.has_stale_ticks("/".join(key))}
         if not upstreams:
@@ -106,8 +107,9 @@ class RunInputs:
         tick_ms = self._result.tick_ms
         previous_ms: int | None = self._result.after_ms
         is_unknown = previous_ms == tick_ms - 1  # the run was created without the time of the previous tick
-        if is_unknown and past.is_needed(self._table, self._key):
+        if is_unknown and past.is_needed(self._table, self._key):  # the job has `depends_on_past`
             job = await self._links.job(self._key)
             previous_ms = None if job is None else job.own.timeline.previous_ms(tick_ms)
+        # This passes over skipped ticks, and is empty without `depends_on_past`.
         gates = past.as_input(self._table, *self._job_key, previous_ms)
         return tuple(gate.ticks_ms[0] for gate in gates)
