@@ -91,7 +91,7 @@ async def judge(
     if is_overtaken(table, replay, position, tick_ms):  # it would overwrite the data of a later tick
         needs_only_latest = position in terms_of(replay).latest
         return NoStart.NOTHING_TO_DO if needs_only_latest else NoStart.BLOCKED
-    if may_be_forgotten(table, replay, position, tick_ms):  # it may have had its run already
+    if may_be_forgotten(table, replay, position, tick_ms):  # it may have had a run that the table has dropped
         return NoStart.BLOCKED
 
     job = replay.plan.jobs[position]
@@ -100,12 +100,13 @@ async def judge(
         return NoStart.BLOCKED
 
     terms = terms_of(replay)
-    if terms.stale and _has_stale_input(table, job, before_ms, above):
+    if terms.stale and _has_stale_input(table, job, before_ms, above):  # the repair has `--stale`
         plan_accepts_that = (position, tick_ms) in terms.ends_stale
         if not plan_accepts_that:
             return NoStart.BLOCKED  # it would be stale again at once
 
-    inheritance = await source.inheritance(job, tick_ms, above)
+    inheritance = await source.inheritance(job, tick_ms, above)  # the work that it keeps of the last run
+    # A task that has succeeded would run again, and the repair does not permit that.
     if inheritance.task_again and not may_repeat(replay, position):
         return NoStart.BLOCKED
     return StartRepairTick(0, replay.id, position, replay.round, tick_ms, above.gates, before_ms, inheritance)
@@ -118,9 +119,10 @@ def _needs_run(
     job = replay.plan.jobs[position]
     tick = (job.project, job.job, tick_ms)
     is_fresh = state_of(table, *tick) is TickState.SUCCESS and not is_stale(table, *tick)
+    # A fresh success runs again only in special cases, such as `backfill --again`.
     if is_fresh and not _runs_if_fresh(table, replay, position, above, source):
         return False
-    return is_wanted(table, replay, position, tick_ms)
+    return is_wanted(table, replay, position, tick_ms)  # it has had no run since the plan, and is not dismissed
 
 
 def _runs_if_fresh(table: Table, replay: Replay, position: int, above: TickInputs, source: TickSource) -> bool:
@@ -137,18 +139,19 @@ def _runs_if_fresh(table: Table, replay: Replay, position: int, above: TickInput
         return False
     if terms.backfill.again:
         return True
-    if position not in terms.latest:
+    if position not in terms.latest:  # the job needs all its ticks
         return False
     job = replay.plan.jobs[position]
     upstreams = source.upstreams((job.project, job.job))
+    # `seen_index` is the log index at which the backfill was planned.
     return any(table.changed.get(key, 0) > terms.seen_index for key in upstreams)
 
 
 def _lacks_input(table: Table, job: ReplayJob, tick_ms: int, before_ms: int | None, above: TickInputs) -> bool:
     """Return whether a tick lacks an upstream tick, an up-to-date build, or its own previous tick `before_ms`."""
-    for gate in above.needs:
+    for gate in above.needs:  # the upstream ticks that must be there before it gets a run
         decision = decide(gate.rule, awaited_tick_states(table, gate))
-        if decision not in {Decision.RUN, Decision.SKIPPED}:
+        if decision not in {Decision.RUN, Decision.SKIPPED}:  # its run would wait or fail at this gate
             return True
     if lacks_build(table, above.reader, tick_ms):
         return True

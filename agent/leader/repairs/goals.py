@@ -56,7 +56,8 @@ class Goal:
         """Return the goal of a job with these shares in repairs. All its ticks are pending at first."""
         ticks = []
         for part, replay in parts.items():
-            cursor = replay.progress[part.position].cursor  # only a repair that 0.21.0 began has one
+            # None, except in a repair that 0.21.0 began: that has handled the ticks up to its cursor.
+            cursor = replay.progress[part.position].cursor
             remaining = ticks_after(replay.plan, part.position, cursor)
             ticks += [(tick_ms, part) async for tick_ms in in_slices(remaining)]
         ticks.sort()

@@ -72,6 +72,7 @@ class Headway:
             producer = (gate.project, gate.job)
             if not self.has_values(producer):
                 continue
+            # If the gate awaits no tick, the reader's own time stands in.
             reader = _Reader(job, next_ms, awaited=gate.ticks_ms or (next_ms,))
             self._readers.setdefault((repair_id, producer), []).append(reader)
             if not has_finished_run:  # assume that its own values are as large as its input
@@ -94,6 +95,7 @@ class Headway:
             return False
         repair_id = replay.parts[0]
         readers = self._readers.get((repair_id, job), ())
+        # The readers whose oldest unfinished tick does not need this one yet.
         lagging = [reader for reader in readers if tick_ms > reader.awaited[-1]]
         if self._is_space_short(replay, job, active):
             return bool(lagging) or active[job] > 0
@@ -126,6 +128,7 @@ class Headway:
                 continue
             producer = (value.project, value.job)
             readers = self._readers.get((repair_id, producer), ())
+            # `awaited[0]` is the oldest tick of the producer that a reader still needs.
             if any(value.tick_ms >= reader.awaited[0] for reader in readers):
                 total += value.size
         self._unread_cache[repair_id] = total

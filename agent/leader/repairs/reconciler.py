@@ -60,6 +60,7 @@ async def run_repairs(
     reconciler = Reconciler(source, stock)
 
     def has_work() -> bool:
+        """Return whether this agent leads, a repair has ticks left, and no agent's release is too old to start runs."""
         return replica.leads and bool(replica.table.replaying.repairs) and replica.is_recent
 
     while True:
@@ -73,9 +74,10 @@ async def run_repairs(
         examined = await examine()
         commands = await reconciler.proposals(replica.table, replica.clock.now_ms(), examined)
         accepted = await asyncio.gather(*(_propose(replica, command, term) for command in commands))
-        if any(accepted):
+        if any(accepted):  # the table has changed, so more ticks may be ready at once
             continue
         await asyncio.sleep(PAUSE_S + len(reconciler.upstreams) * PAUSE_PER_JOB_S)
+        # Wake up sooner if a job has only blocked ticks left, which are given up after QUIET_MS.
         timeout_ms = QUIET_MS if reconciler.has_blocked_part else AGAIN_MS
         await asyncio.wait([changed], timeout=timeout_ms / 1000)
 
@@ -113,8 +115,8 @@ class _Pass:
         free: by repair, how many more runs it may have.
         active: by job, the number of unfinished runs that repairs have created.
         headway: how far the readers of large values have come. This pass fills it for the next one.
-        is_surveyed: the previous pass had the same repairs and producers of large values, so its headway is valid.
-        insists: a repair without any run starts a producer even if that is ahead of its readers.
+        knows_readers_progress: the previous pass had the same repairs and the same producers of large values.
+        breaks_deadlock: a repair without any run starts a producer even if that is ahead of its readers.
         has_held: a producer was held back because it is ahead of its readers.
     """
 
@@ -123,8 +125,8 @@ class _Pass:
     free: dict[str, int]
     active: Counter[JobKey]
     headway: Headway
-    is_surveyed: bool
-    insists: bool
+    knows_readers_progress: bool
+    breaks_deadlock: bool
     has_held: bool = False
     commands: list[Command] = field(default_factory=list)
 
@@ -134,20 +136,20 @@ class _Pass:
         for replay_id, position in self.table.replaying.of_jobs.get(key, {}).items():
             replay = self.table.rows.replays[replay_id]
             repair_id = replay.parts[0]
-            is_in_pass = repair_id in self.free
-            if is_in_pass and not replay.progress[position].exhausted:
+            is_in_pass = repair_id in self.free  # False for a repair that was created during this pass
+            if is_in_pass and not replay.progress[position].exhausted:  # the job has ticks left
                 found[Part(replay_id, position, replay.round)] = replay
         return found
 
     def has_room(self, replay: Replay, position: int) -> bool:
         """Return whether the limits of a job, of its repair and of its namespace permit one more run."""
         job = replay.plan.jobs[position]
-        if job.at_once > 0 and self.active[job.project, job.job] >= job.at_once:
+        if job.at_once > 0 and self.active[job.project, job.job] >= job.at_once:  # 0 = the job has no limit
             return False
         repair_id = replay.parts[0]
         if self.free[repair_id] <= 0:
             return False
-        return bool(room_of_replayed(self.table, replay, position))
+        return bool(room_of_replayed(self.table, replay, position))  # the limit of the namespace
 
     def start(self, replay: Replay, command: StartRepairTick) -> None:
         """Add the command that starts a tick, and count its run against the limits of its repair and its job."""
@@ -191,29 +193,34 @@ class Reconciler:
 
         `examined` is the number of the last queued result that the stale ticks reflect.
         """
-        for insists in (False, False, True):
-            current = await self._begin_pass(table, now_ms, insists=insists)
+        for breaks_deadlock in (False, False, True):
+            current = await self._begin_pass(table, now_ms, breaks_deadlock=breaks_deadlock)
             await self._visit_jobs(current, MovingWork(table, examined))
             self._last_headway = current.headway
             if current.commands or not current.has_held:
                 break
         return current.commands
 
-    async def _begin_pass(self, table: Table, now_ms: int, *, insists: bool) -> _Pass:
-        """Bring the dependencies up to date, and return a new pass with the present numbers of runs and free places."""
+    async def _begin_pass(self, table: Table, now_ms: int, *, breaks_deadlock: bool) -> _Pass:
+        """Bring the dependencies up to date, and return a new pass with the present numbers of runs and free places.
+
+        With `breaks_deadlock`, a repair without any run starts a producer of large values even if that is ahead of its
+        readers.
+        """
         while self._is_graph_outdated(table):
             await self._read_graph(table)
 
-        free = {replay.parts[0]: free_places(table, replay) for replay in _repairs(table)}
+        free = {replay.parts[0]: free_places(table, replay) for replay in _repairs(table)}  # by the id of each repair
         runs = [table.rows.runs[run_id] for run_id in table.replaying.of_repairs()]
         active = Counter((run.project, run.job) for run in runs)
 
-        stock = self._stock()
+        stock = self._stock()  # the large values on this agent's disk
         self._last_headway.stock = stock
-        is_surveyed = self._last_repairs == free.keys() and self._last_producers == stock.sizes.keys()
+        # What the last pass saw of their readers holds only for the same repairs and producers.
+        knows_readers_progress = self._last_repairs == free.keys() and self._last_producers == stock.sizes.keys()
         self._last_repairs = set(free)
         self._last_producers = set(stock.sizes)
-        return _Pass(table, now_ms, free, active, Headway(stock), is_surveyed, insists)
+        return _Pass(table, now_ms, free, active, Headway(stock), knows_readers_progress, breaks_deadlock)
 
     async def _visit_jobs(self, current: _Pass, moving: MovingWork) -> None:
         """Collect the commands of a pass, job by job, upstream jobs first.
@@ -223,18 +230,18 @@ class Reconciler:
         last_plan_ms = max((replay.created_at_ms for replay in _repairs(current.table)), default=NEVER)
         watermarks: dict[JobKey, int] = {}
         async for key, upstreams in in_slices(self.upstreams.items()):
-            if len(current.commands) >= PROPOSALS_MAX:
+            if len(current.commands) >= PROPOSALS_MAX:  # the next pass handles the rest
                 break
             above_ms = min((watermarks[upstream] for upstream in upstreams), default=FOR_EVER)
             own_ms = moving.earliest_ms(key)
             parts = current.parts_of(key)
-            if parts:
+            if parts:  # a repair has ticks of this job left
                 own_ms = await self._reconcile(current, key, parts, above_ms, own_ms)
             else:
                 self._goals.pop(key, None)
 
             watermark_ms = min(above_ms, own_ms)
-            was_due_at_plan = watermark_ms <= last_plan_ms
+            was_due_at_plan = watermark_ms <= last_plan_ms  # work on later ticks does not hold up the older days
             if was_due_at_plan and _needs_latest(current.table, key, parts):
                 watermark_ms = NEVER  # its next success replaces the data of all days, so all readers wait
             watermarks[key] = watermark_ms
@@ -299,17 +306,18 @@ class Reconciler:
         for part, replay in parts.items():
             job = replay.plan.jobs[part.position]
             _from_ms, last_planned_ms = job.stretches[-1]
-            if front.next_ms <= last_planned_ms:
+            if front.next_ms <= last_planned_ms:  # a tick of this share starts now, or still waits
                 goal.blocked_since_ms.pop(part, None)
             else:
                 await _end_part(current, goal, part, job)
+                # The end of a share releases the waiting runs that the repair has held back.
                 own_ms = min(own_ms, _first_released_ms(current.table, replay, job))
         return own_ms
 
     async def _goal(self, table: Table, key: JobKey, parts: dict[Part, Replay]) -> Goal:
         """Return the planned ticks of a job, with what earlier passes have found out as far as it still holds."""
         goal = self._goals.get(key)
-        if goal is None or goal.parts != list(parts):
+        if goal is None or goal.parts != list(parts):  # the job has entered or left a repair, or one was resumed
             goal = await Goal.of(parts)
             self._goals[key] = goal
         goal.drop_outdated_verdicts(table, (key, *self.upstreams[key]))
@@ -335,18 +343,18 @@ class Reconciler:
             if awaits_upstream or _awaits_own_past(job, tick_ms, own_ms):
                 next_ms = min(next_ms, tick_ms)
                 break
-            if (tick_ms, part) in goal.verdicts:
+            if (tick_ms, part) in goal.verdicts:  # an earlier pass has found that it gets no run
                 continue
 
             verdict = await self._judge_if_ready(current, goal, part, replay, tick_ms, above_ms)
-            if isinstance(verdict, NoStart):
+            if isinstance(verdict, NoStart):  # it needs no run, or is blocked
                 goal.verdicts[tick_ms, part] = verdict
                 continue
 
             # The tick starts now or soon, so the jobs below wait for it.
             next_ms = min(next_ms, tick_ms)
             own_ms = min(own_ms, tick_ms)
-            if verdict is None:
+            if verdict is None:  # it waits for a free place, an input or its readers
                 break
             current.start(replay, verdict)
 
@@ -362,8 +370,9 @@ class Reconciler:
         `above_ms` is the earliest upstream tick with moving work. That can be an input although it is later than the
         tick, as when a report at 02:00 reads the load at 03:00.
         """
-        if not current.has_room(replay, part.position):
+        if not current.has_room(replay, part.position):  # a limit of active runs is reached
             return None
+        # Its job must not store more large values before the jobs below have read some.
         if self._is_ahead_of_readers(current, goal, replay, part.position, tick_ms):
             current.has_held = True
             return None
@@ -387,7 +396,7 @@ class Reconciler:
         """Record how far a reader of large values has come, so that the next pass keeps its producers close to it."""
         if front.next_ms == FOR_EVER:  # it has started all its ticks
             return
-        if not any(map(current.headway.has_values, self.upstreams[key])):
+        if not any(map(current.headway.has_values, self.upstreams[key])):  # no upstream job returns large values
             return
         oldest_unfinished_ms = min(front.moving_ms, front.next_ms)
         oldest_planned_ms = max(goal.times[0], oldest_unfinished_ms)
@@ -398,12 +407,12 @@ class Reconciler:
     def _is_ahead_of_readers(self, current: _Pass, goal: Goal, replay: Replay, position: int, tick_ms: int) -> bool:
         """Return whether a tick of a producer of large values must wait until the jobs below it have read more."""
         repair_id = replay.parts[0]
-        is_repair_idle = current.free[repair_id] == replay.plan.parallel
-        if current.insists and is_repair_idle:
+        is_repair_idle = current.free[repair_id] == replay.plan.parallel  # all its places for runs are free
+        if current.breaks_deadlock and is_repair_idle:
             return False
         job = replay.plan.jobs[position]
         key = (job.project, job.job)
-        if current.is_surveyed:
+        if current.knows_readers_progress:
             return self._last_headway.holds(replay, key, goal.times, tick_ms, current.active)
         # The readers' progress is unknown, so each job that may return large values waits for the next pass.
         return any(map(current.headway.has_values, (key, *self.upstreams[key])))
@@ -420,7 +429,11 @@ def _awaits_own_past(job: ReplayJob, tick_ms: int, moving_ms: int) -> bool:
 
 
 def _needs_latest(table: Table, key: JobKey, parts: dict[Part, Replay]) -> bool:
-    """Return whether each run of a job replaces all its data, by its present spec or by the plan of a repair."""
+    """Return whether each run of a job replaces all its data, by its present spec or by the plan of a repair.
+
+    By its spec, it does with `needs_ticks: latest` (`supersedes`), or as a function without a window
+    (`whole_function`).
+    """
     schedule = table.rows.schedules.get("/".join(key))
     if schedule is not None and (schedule.terms.supersedes or schedule.terms.whole_function):
         return True

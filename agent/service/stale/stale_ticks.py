@@ -86,7 +86,8 @@ class StaleTicks:
             starts += [JobSpan(key, after_ms, through_ms) for key in await links.readers_of_build(root)]
             for span in starts:
                 await collect(span)
-        elif not past.is_needed(table, root):  # only a lookback can have outdated its own ticks
+        # Only a lookback can have outdated its own ticks. With `depends_on_past`, the walk visits these anyway.
+        elif not past.is_needed(table, root):
             await collect(starts[0])
         await links.walk(starts, lambda _key, _after_ms: True, collect, Cause.CHANGED)
         return {key: list(parts(ticks)) for key, ticks in found.items() if ticks.ends}
@@ -96,6 +97,7 @@ class StaleTicks:
         replica = self._context.replica
 
         def has_work() -> bool:
+            """Return whether this agent leads with a checked clock, and a queued result is not examined yet."""
             return replica.leads_in_time and self._last_examined() != replica.table.rows.results_count
 
         while True:
@@ -103,10 +105,10 @@ class StaleTicks:
             if not has_work():
                 await asyncio.shield(changed)
                 continue
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(PAUSE_S)  # lets results gather for one pass
             self._failed = False
             await self.hurry()
-            if self._failed:
+            if self._failed:  # set by `hurry`; wait before the next try
                 await asyncio.wait((replica.leader_changed(),), timeout=RETRY_S)
 
     async def hurry(self) -> int:
@@ -148,7 +150,7 @@ class StaleTicks:
         """
         replica = self._context.replica
         table = replica.table
-        after = examined(table)
+        after = examined(table)  # the number of the last result that has left the queue
         job_changes_before = table.job_changes
         examination = Examination(table, self._catalog.readers().of_job, self._last_examined())
         through, edits = await _examine_batch(examination, target)
@@ -156,7 +158,8 @@ class StaleTicks:
         oldest = table.rows.results.get(after + 1)
         if oldest is None:  # another agent was faster
             return
-        if examination.matters and table.job_changes != job_changes_before:  # the next pass reads the new jobs
+        # Stale ticks were touched (`matters`) while a job was applied. The next pass reads the new jobs.
+        if examination.matters and table.job_changes != job_changes_before:
             return
 
         is_queue_long = through - after >= KEPT_MAX
@@ -165,7 +168,7 @@ class StaleTicks:
         if examination.matters or trims_queue:
             await self._propose(after, through, edits)
         else:
-            self._passed = _Passed(ref(table), through)
+            self._passed = _Passed(ref(table), through)  # only this agent remembers how far it has come
 
     async def _propose(self, after: int, through: int, edits: Sequence[StaleEdit]) -> None:
         """Store the edits that follow from the results numbered `after + 1` to `through`, and dequeue these results.
@@ -195,12 +198,12 @@ async def _examine_batch(examination: Examination, target: int) -> tuple[int, li
     through = examination.through
     edit_count = 0
     while through < target:
-        if not await examination.examine_next():
+        if not await examination.examine_next():  # the queue no longer has that result
             break
         if edit_count > 0 and len(examination.edits) > EDITS_MAX:
             break
         through = examination.through
         edit_count = len(examination.edits)
         if through % SLICE == 0:
-            await asyncio.sleep(0)
+            await asyncio.sleep(0)  # lets other requests run
     return through, examination.edits[:edit_count]

@@ -82,7 +82,7 @@ class TickLinks:
         job = await self._read(job_of(key))
         if job is None:
             return None
-        if not self._all_rules:
+        if not self._all_rules:  # as in releases without builds, only direct dependencies count
             job = Reader(job.own, job.links, all_rules=False)
         self._jobs[key] = job
         return job
@@ -163,12 +163,14 @@ class TickLinks:
 
         A reader is usually due after its input. But a report at 02:00 can wait for the load at 03:00, so the last tick
         before the change is considered too.
+
+        `matters_after` returns whether a job has any tick of interest after a time.
         """
         has_later_ticks = matters_after(key, changed.after_ms)
         if not has_later_ticks:
             if cause is Cause.NEW:  # an earlier reader has waited for this first data
                 return []
-            if not matters_after(key, NEVER):
+            if not matters_after(key, NEVER):  # it has no such tick at all
                 return []
 
         await asyncio.sleep(0)  # what follows can take milliseconds
@@ -181,6 +183,7 @@ class TickLinks:
                 if tick_before_ms is None or not _can_read(job, tick_before_ms, changed):
                     return []
             found = self._reading_ticks(job, changed)
+            # A job that rebuilds all its data is also outdated by other data in an old tick.
             if job.reads_all_earlier and cause is not Cause.STALE:
                 found = found + self._from_newest_success(job_of(key), job, changed)
         except ValueError as error:
@@ -195,7 +198,7 @@ class TickLinks:
         """
         upstream = job_of(changed.key)
         path: Hashable = job.links.get(upstream)
-        if upstream in job.behind:
+        if upstream in job.behind:  # it is read through builds, so the result depends on these too
             path = (upstream, job.own.latest, *job.links, *job.builds)
         cache_key = (job.own, job.waits_for_window, path, changed.times)
 
@@ -231,9 +234,9 @@ def _is_concerned(job: Reader, upstream: JobKey, cause: Cause) -> bool:
     """
     if upstream not in job.builds:
         return job.reads_job(upstream)
-    if cause is Cause.CHANGED:
+    if cause is Cause.CHANGED:  # a tick of the build was marked, or has run again although it was fresh
         return True
-    if cause is Cause.STALE:
+    if cause is Cause.STALE:  # the build has only become stale, perhaps for another day
         return False
     return job.reads_all_earlier  # the build has new data, and this job reads all of it
 
