@@ -34,7 +34,10 @@ class MovingWork:
         return min(ticks)
 
     def _earliest_unexamined_ms(self, key: JobKey) -> int:
-        """Return the earliest tick of a job whose result is queued and may yet make others stale, or FOR_EVER."""
+        """Return the earliest tick of a job whose result is queued and may yet make others stale, or FOR_EVER.
+
+        Each call first notes the results of all jobs that were queued since the last call, and are still in the queue.
+        """
         rows = self._table.rows
         for number in range(self._listed_through + 1, rows.results_count + 1):
             result = rows.results.get(number)
@@ -59,10 +62,13 @@ class MovingWork:
             gets_its_turn = is_job_at_work or run.replay
             if gets_its_turn and _moves(run):
                 moving.append(run)
-        return [run.scheduled_at_ms for run in moving if run.origin in TICK_ORIGINS]
+        return [run.scheduled_at_ms for run in moving if run.origin in TICK_ORIGINS]  # a manual run is of no tick
 
     def _next_ticks_of_replays(self, key: JobKey) -> Iterator[int]:
-        """Yield the earliest time that each replay of a job has yet to run. Repairs and stuck replays are left out."""
+        """Yield the earliest time that each replay of a job has yet to run. Repairs and stuck replays are left out.
+
+        A replay is stuck if it may create no further run, and none of its runs has begun.
+        """
         rows = self._table.rows
         replaying = self._table.replaying
         for replay_id, position in replaying.of_jobs.get(key, {}).items():

@@ -48,12 +48,13 @@ def _obstacle(planning: Planning, reader: PlannedTick, upstream: Tick) -> _Obsta
     path = f"{project}/{job}"
     if not planning.caller_may_run(key):
         return _Obstacle(f"you may not run; {ask_owner(planning.table, key)}")
-    if planning.finder.is_superseded(path, tick_ms):
+    if planning.finder.is_superseded(path, tick_ms):  # a later success of its job has closed it
         return _Obstacle("can no longer run; `prime problems` shows how to go on without it")
     planned = planning.plan.find(*upstream)
-    if planned is not None:
+    if planned is not None:  # the plan has it: it runs on stale input, or does not run
         return _Obstacle("will be stale" if planned.gets_result else "is left out")
     if planning.rules.is_backfill:
+        # A job with state needs a first load if it has never run.
         state = "has never run" if needs_first_load(planning.table, key) else "is not in this backfill"
         return _Obstacle(state, _wider_backfill(planning, reader, upstream))
     if state_of(planning.table, *upstream) in _WAITED_FOR_INPUT:
@@ -72,15 +73,15 @@ def _wider_backfill(planning: Planning, reader: PlannedTick, upstream: Tick) -> 
     project, job, tick_ms = upstream
     days = planning.rules.backfill
     assert days is not None
-    if (project, job) not in planning.selection.times:
+    if (project, job) not in planning.selection.times:  # the backfill does not have the upstream job
         return "add --upstream"
     windows = planning.plan.windows
     needed = data_of(windows.get((project, job)), tick_ms)
-    if needed is None:
+    if needed is None:  # the days of the upstream tick are unknown
         return "choose more days"
     of_reader = data_of(windows.get(reader.key), reader.tick_ms) or needed
     first = min(days.first, needed.first)
     last = max(days.last, needed.last, of_reader.last)
-    if (first, last) == (days.first, days.last):
+    if (first, last) == (days.first, days.last):  # the backfill has these days already
         return f"see `prime problems --job {project}/{job}`"
     return f"use --from {first} --to {last}"

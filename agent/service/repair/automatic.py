@@ -54,19 +54,21 @@ class AutomaticRepairs:
         replica = self._context.replica
         while True:
             await asyncio.sleep(LOOK_S)
+            # It must lead with a checked clock, and no agent's release may be too old to start runs.
             if not replica.leads_in_time or not replica.is_recent:
                 continue
             changed = replica.changed()
-            if await self.look():
+            if await self.look():  # nothing is left to do until the table changes
                 await asyncio.shield(changed)
 
     async def look(self) -> bool:
         """Start a repair in each namespace that has due ticks. Return False if that must be tried again."""
-        if not _is_used(self._context.replica.table):
+        if not _is_used(self._context.replica.table):  # no job has `on_stale: run`
             return True
-        if not await self._stale.catch_up():
+        if not await self._stale.catch_up():  # the stale ticks are not up to date
             return False
         places = await self._stale_jobs()
+        # Forget the fruitless tries of the namespaces that have no stale jobs now.
         self._in_vain = {place: seen for place, seen in self._in_vain.items() if place in places}
         is_done = True
         for place, jobs in places.items():
@@ -96,9 +98,10 @@ class AutomaticRepairs:
         """Start a repair of the due ticks of some jobs of a namespace, if they have any."""
         table = self._context.replica.table
         jobs = AutomaticJobs(table)
+        # A job waits while another repair still changes the job that has made it stale.
         ready = [key async for key in in_slices(stale_jobs) if jobs.may_run(key) and not jobs.awaits_root(key)]
         situation = [_situation(table, key) async for key in in_slices(ready)]
-        if self._in_vain.get(place) == situation:
+        if self._in_vain.get(place) == situation:  # the last try found nothing to run, and nothing has changed
             return
 
         due = await self._due_ticks(table, ready)
@@ -127,7 +130,7 @@ class AutomaticRepairs:
         """
         table = self._context.replica.table
         project, namespace = place
-        below = await AutomaticJobs(table).excepted_below(due)
+        below = await AutomaticJobs(table).excepted_below(due)  # the downstream jobs that must not run
         excepted = ["/".join(key) for key in below if place_of(table, key) == place]
         request = RepairRequest(
             choice=JobChoice(project=project, namespace=namespace, excepted=excepted),
@@ -139,17 +142,17 @@ class AutomaticRepairs:
         try:
             started = await self._repairs.start(request, operator)
         except Refusal as refusal:
-            if refusal.code not in _TOO_MUCH or len(due) == 1:
+            if refusal.code not in _TOO_MUCH or len(due) == 1:  # the size is not the cause, or cannot be halved
                 raise
             jobs = list(due.items())
             half = len(jobs) // 2
             return await self._start(place, dict(jobs[:half])) or await self._start(place, dict(jobs[half:]))
-        return bool(started.parts)
+        return bool(started.parts)  # its replays; there are none if nothing runs
 
 
 def _is_used(table: Table) -> bool:
     """Return whether any job runs its stale ticks by itself."""
-    if table.rows.level < levels.ON_STALE:
+    if table.rows.level < levels.ON_STALE:  # some agent has a release without automatic repairs
         return False
     run = OnStale.RUN
     return any(schedule.terms.on_stale is run for schedule in table.rows.schedules.values())

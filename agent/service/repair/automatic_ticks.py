@@ -30,7 +30,7 @@ from agent.util.pacing import in_slices
 
 AGE_MAX_MS: Final = 31 * DAY_MS  # older stale ticks are left to an operator (P12)
 _NO_RECORD: Final = TickRecord()
-_NEVER_SELECTED: Final = UNDER_WAY | ONLY_NAMED.keys()
+_UNFINISHED_OR_FOR_OPERATOR: Final = UNDER_WAY | ONLY_NAMED.keys()
 
 
 class AutomaticJobs:
@@ -42,7 +42,11 @@ class AutomaticJobs:
         self._runs_by_itself: dict[JobKey, bool] = {}
 
     def may_run(self, key: JobKey) -> bool:
-        """Return whether a job's stale ticks run by themselves, and nothing makes the job wait now."""
+        """Return whether a job's stale ticks run by themselves, and nothing makes the job wait now.
+
+        It waits while it is in another repair or backfill, and while it or a job that it reads is a build with a run in
+        progress.
+        """
         if not self.runs_by_itself(key) or self._is_busy(key):
             return False
         inputs = job_links.across_builds(self._table, key, job_links.upstreams)
@@ -53,9 +57,12 @@ class AutomaticJobs:
         return not self._in_repair.isdisjoint(_roots(self._table, key))
 
     def runs_by_itself(self, key: JobKey) -> bool:
-        """Return whether an enabled job has `on_stale: run`, or is a written build between two jobs that have it."""
+        """Return whether an enabled job has `on_stale: run`, or is a written build between two jobs that have it.
+
+        A written build is a job whose user has written `needs_ticks: latest`.
+        """
         if key not in self._runs_by_itself:
-            self._runs_by_itself[key] = self._has_key(key) or self._is_build_between(key)
+            self._runs_by_itself[key] = self._has_on_stale_run(key) or self._is_build_between(key)
         return self._runs_by_itself[key]
 
     async def excepted_below(self, selected: Iterable[JobKey]) -> list[JobKey]:
@@ -76,13 +83,13 @@ class AutomaticJobs:
         schedule = self._table.rows.schedules.get(f"{project}/{name}")
         return schedule if schedule is not None and schedule.runs else None
 
-    def _has_key(self, key: JobKey) -> bool:
+    def _has_on_stale_run(self, key: JobKey) -> bool:
         """Return whether a job is enabled, and has `on_stale: run` or a `lookback`."""
         schedule = self._enabled_schedule(key)
         return schedule is not None and schedule.terms.on_stale is OnStale.RUN
 
     def _is_build_between(self, key: JobKey) -> bool:
-        """Return whether a build with `needs_ticks: latest` has a job with the key above it, and one below it.
+        """Return whether a build with `needs_ticks: latest` has a job with `on_stale: run` above it, and one below it.
 
         One of them must be in its namespace, so that other teams alone cannot make it run.
         """
@@ -91,8 +98,8 @@ class AutomaticJobs:
             return False
         if not job_links.is_written_build(self._table, key):
             return False
-        above = list(filter(self._has_key, job_links.across_builds(self._table, key, job_links.upstreams)))
-        below = list(filter(self._has_key, job_links.across_builds(self._table, key, job_links.downstreams)))
+        above = list(filter(self._has_on_stale_run, job_links.across_builds(self._table, key, job_links.upstreams)))
+        below = list(filter(self._has_on_stale_run, job_links.across_builds(self._table, key, job_links.downstreams)))
         if not above or not below:
             return False
         return any(place_of(self._table, job) == place_of(self._table, key) for job in above + below)
@@ -134,7 +141,11 @@ class DueTicks:
         self._roots = _roots(table, key)
 
     async def ranges(self, now_ms: int) -> list[TickRange]:
-        """Return the stale ticks of the last 31 days that have had no try since the last change, oldest first."""
+        """Return the stale ticks of the last 31 days that have had no try since the last change, oldest first.
+
+        A stale tick whose last run has failed gets another try only if data has changed since the last automatic repair
+        ended. A stale success is also due if data has changed since that repair was planned.
+        """
         retries_failures = self._has_changed_since_last_try()
         if not retries_failures and not self._has_changed_since_last_plan():
             return []
@@ -142,7 +153,7 @@ class DueTicks:
         for after_ms, through_ms in parts(self._record.stale, now_ms - AGE_MAX_MS, now_ms):
             for span in self._record.states.within(after_ms, through_ms):
                 gets_try = retries_failures or span.state is TickState.SUCCESS
-                if gets_try and span.state not in _NEVER_SELECTED:
+                if gets_try and span.state not in _UNFINISHED_OR_FOR_OPERATOR:
                     found += await self._ranges_within(span)
         return found
 
@@ -183,27 +194,33 @@ class DueTicks:
         if self._record.dismissed.at(tick_ms) is not TickState.NONE:
             return True
         revised_ms = self._revised_ms(tick_ms)
-        if revised_ms == NEVER:
+        if revised_ms == NEVER:  # no revision has outdated it
             return False
+        # It runs all the same if it is in the lookback of a successful tick that is later than the revision.
         return not any(newest_ms > revised_ms and tick_ms >= first_ms for first_ms, newest_ms in self._lookbacks)
 
     def _revised_ms(self, tick_ms: int) -> int:
         """Return the time of the last revision that has outdated a tick since its last run, or NEVER."""
         run = finished_run(self._table, self._key, tick_ms)
-        ran_ms = tick_ms if run is None else run.finished_at_ms
+        ran_ms = tick_ms if run is None else run.finished_at_ms  # the table may have dropped the run
         found = NEVER
-        for entry in self._record.stale_by:
-            if entry.ticks.at(tick_ms) is TickState.NONE:
+        for entry in self._record.stale_by:  # each job that has made ticks of this one stale
+            if entry.ticks.at(tick_ms) is TickState.NONE:  # but not this tick
                 continue
             root = job_of(job_names.meant(self._table, entry.root))
             for former in _record(self._table, root).revisions:
+                # A new revision has replaced `former` since the run, and its `revision_since` includes the tick.
                 if former.until_ms >= ran_ms and tick_ms > kept_through_ms(self._timeline, former.since):
                     found = max(found, former.until_ms)
         return found
 
     @cached_property
     def _lookbacks(self) -> list[tuple[int, int]]:
-        """For each root with `lookback`, the oldest tick that its newest success loads again, and that success."""
+        """For each root with `lookback`, the oldest tick that its newest success loads again, and that success.
+
+        The roots are the jobs that have made ticks of this one stale. With a lookback of three days and a newest
+        success on 6 March, the pair is (3 March, 6 March).
+        """
         found = []
         for root in self._roots:
             schedule = self._table.rows.schedules.get("/".join(root))

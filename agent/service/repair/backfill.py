@@ -37,7 +37,7 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
     async for key in in_slices(choice.with_excepted(table, readable, reach)):
         has_schedule = "/".join(key) in table.rows.records
         if not has_schedule:
-            if choice.jobs:
+            if choice.jobs:  # the request names its jobs, so say why this one is missing
                 ticks.note(key, "no schedule, so no days to load; use `prime job run`")
             continue
         try:
@@ -45,7 +45,7 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
         except ValueError as error:
             if key not in excepted:
                 raise Refusal("invalid", f"the window of {key[1]}: {error}; leave it out with --except", 422) from error
-    await select_batch_readers(catalog, selection)
+    await select_batch_readers(catalog, selection)  # the jobs that take the rows of a first load
     selection.notes = ticks.notes(excepted)
     return selection
 
@@ -53,11 +53,13 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
 async def _select_job(catalog: Catalog, key: JobKey, ticks: _DayTicks, selection: Selection) -> None:
     """Add the ticks of one scheduled job to a selection. Raises ValueError if its window cannot be computed."""
     windows = DataWindows.of(await catalog.timing(*key))
-    if needs_first_load(catalog.table, key):
+    if needs_first_load(catalog.table, key):  # a job with state that has never run gets one run
         selection.times[key] = ticks.newest_due(key, windows)
         selection.first_loads.add(key)
         return
     periods = ticks.of(key, windows)
+    # A job without a window that needs all ticks may take the values of a job with state. It then runs only where that
+    # job has run.
     if not windows.has_length and not windows.latest:
         periods = await with_batches(catalog, key, periods)
     selection.times[key] = periods
@@ -74,9 +76,10 @@ class _DayTicks:
     def of(self, key: JobKey, windows: DataWindows) -> Times:
         """Return the due ticks with data of the days. Of a job that needs only its latest tick, return that one."""
         bundle = windows.bundle
-        if bundle.job.state:
+        if bundle.job.state:  # it continues from its state, and has no days
             self.note(key, _HAS_STATE)
             return []
+        # A DAG is `dated` if its logical dates count like windows, so each of its days runs.
         if windows.latest and not needed_ticks(bundle.job, bundle.preset).dated:
             return self.newest_due(key, windows)
         start_ms, end_ms = windows.period(self.days.first, self.days.last)
@@ -109,10 +112,10 @@ class _DayTicks:
     def _note_early_days(self, key: JobKey, windows: DataWindows, start_ms: int) -> None:
         """Note if the backfill begins before a job's data: it asks for March 1, and the first tick has March 3."""
         first_ms = windows.timeline.next_ms(-1)
-        if first_ms is None:
+        if first_ms is None:  # the job has no tick at all
             return
         first_day, _last_day = windows.days(first_ms)
-        if windows.has_length:
+        if windows.has_length:  # without a window, only the days can be compared
             data_start_ms, _data_end_ms = windows.at(first_ms)
             begins_later = data_start_ms > start_ms
         else:
@@ -123,14 +126,14 @@ class _DayTicks:
     def _note_late_days(self, key: JobKey, windows: DataWindows, end_ms: int) -> None:
         """Note if the backfill ends after a job's data: it asks for today, which is due tomorrow or never."""
         next_ms = windows.timeline.next_ms(self.now_ms)
-        if next_ms is not None:
+        if next_ms is not None:  # the schedule goes on
             data_start_ms, _data_end_ms = windows.at(next_ms)
             if data_start_ms < end_ms:
                 next_day, _last_day = windows.days(next_ms)
                 self.note(key, f"the days from {next_day} on are not due yet")
             return
         last_ms = windows.timeline.latest_ms(self.now_ms)
-        if last_ms is None:
+        if last_ms is None:  # it has never had a tick
             return
         _first_day, last_day = windows.days(last_ms)
         if last_day < self.days.last:

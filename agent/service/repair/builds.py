@@ -34,6 +34,7 @@ def tick_for_readers(finder: OpenTickFinder, key: JobKey, *, also_after_run: boo
     tick_ms = finder.timelines.of(path).latest_ms(finder.now_ms)
     if tick_ms is None or is_to_come(table, *key, tick_ms):
         return None
+    # Else only if it has had no run.
     if also_after_run or state_of(table, *key, tick_ms) in {TickState.NONE, TickState.DISABLED}:
         return tick_ms
     return None
@@ -78,9 +79,10 @@ def _input_from_build(build: PlannedJob, read: Read, *, reads_all: bool) -> Plan
     The failed build of March 5 is an input of the report of March 5, which waits for it. A successful build that runs
     again for a late load of March 3 is not: it outdates only readers of all earlier days (`reads_all`).
     """
-    last = build.writing[-1] if build.writing else build.ticks[max(build.ticks)]
+    last = build.writing[-1] if build.writing else build.ticks[max(build.ticks)]  # prefer the last tick whose task runs
     if reads_all:
         return last if last.tick_ms <= read.until_ms else None
+    # `repeats_fresh`: a dbt job that is not stale runs again for the sake of its models.
     only_ends_staleness = last.state is TickState.STALE and not last.repeats_fresh
     is_awaited = last.tick_ms in read.ticks and not only_ends_staleness
     return last if is_awaited else None
