@@ -29,7 +29,7 @@ def gates_on_first_loads(table: Table, reader: Reader) -> Iterator[GatePlan]:
 
     The backfill of a report of March 1 thus waits for today's first load of the customers, also behind a build.
     """
-    for key in reader.needed:
+    for key in reader.needed:  # the upstream jobs whose failure blocks the reader
         link = reader.links.get(key) or reader.behind.get(key)
         if link is None or not needs_first_load(table, key):
             continue
@@ -39,9 +39,9 @@ def gates_on_first_loads(table: Table, reader: Reader) -> Iterator[GatePlan]:
 
 
 async def select_batch_readers(catalog: Catalog, selection: Selection) -> None:
-    """Select the first load's tick also in each job that runs after it and takes its value, and so on below these.
+    """Select the tick of a first load also in each job that runs after it and takes its value, and so on below.
 
-    The first load moves the cursor, so its batch would never reach them otherwise.
+    A first load is the first run of a job with state. It moves the state, so no later run would return its rows again.
     """
     queue = sorted(selection.first_loads - selection.excepted)
     for key in queue:  # grows in the loop
@@ -54,9 +54,10 @@ async def select_batch_readers(catalog: Catalog, selection: Selection) -> None:
 
 
 async def with_batches(catalog: Catalog, key: JobKey, periods: Times) -> Times:
-    """Narrow the periods of a job that gets the batches of a cursor to the ticks at which there was a batch.
+    """Narrow the periods of a job that takes the values of a job with state to the successful ticks of that job.
 
-    If the cursor's job first ran on March 10, the job after it has nothing to process for March 1.
+    If the job with state first ran on March 10, the job after it has nothing to process for March 1. The values can
+    pass through several jobs with `schedule.after`. The periods of any other job stay as they are.
     """
     table = catalog.table
     taker = key

@@ -64,10 +64,10 @@ class Dangers:
         """Return why a tick must not run, if its job needs only its latest tick and a later one takes that place."""
         if not case.job.latest:
             return None
-        if self.is_overtaken(case):
+        if self.is_overtaken(case):  # a later tick has run, or is next
             return Exclusion(LeftOut.SUPERSEDED, "a later run covers it")
         replayed_ms, replay_id = self._last_replayed(case.job.key)
-        if case.tick.tick_ms >= replayed_ms:
+        if case.tick.tick_ms >= replayed_ms:  # no other replay or repair has a later tick
             return None
         replay = self._table.rows.replays.get(replay_id)
         command = replay.command if replay else "prime replay"
@@ -78,7 +78,7 @@ class Dangers:
         """Return the risks of a run that the request has not accepted. repeats: a successful task would run again."""
         tick = case.tick
         risks = []
-        doubt = self._why_only_if_named(case)
+        doubt = self._why_only_if_named(case)  # for example, it was cancelled or dismissed
         if doubt and not self._planning.is_named(tick):
             option = "--again" if self._rules.is_backfill else self._planning.plan.option_for(tick.key, tick.tick_ms)
             risks.append(Risk(LeftOut.NAMED, doubt, option))
@@ -86,7 +86,7 @@ class Dangers:
             risks.append(Risk(LeftOut.NAMED, "its job has `on_stale: ignore`", f"the job's name {case.job.name}"))
         if repeats and not self._may_repeat(case.job):
             risks.append(Risk(LeftOut.STALE, _why_repeated(tick.state), "--stale"))
-        if self.is_overtaken(case):
+        if self.is_overtaken(case):  # a later tick has run, and this one could overwrite its data
             risks.append(Risk(LeftOut.OLDER, _OLDER, "--older"))
         return risks
 
@@ -100,8 +100,9 @@ class Dangers:
         if not job.ordered:
             return False
         waiting = self._waiting_ticks(job.key)
-        if tick.tick_ms < waiting.marked_ms:
+        if tick.tick_ms < waiting.marked_ms:  # an operator has marked the waiting run of a later tick as a success
             return True
+        # A later run waits only for a free place, while this tick has ended or was missed.
         later_is_next = tick.tick_ms < waiting.queued_ms and tick.state not in _UNDECIDED
         if job.latest and later_is_next:
             return True
@@ -112,16 +113,21 @@ class Dangers:
         return case.tick.state is not TickState.MARKED_FAILED and self._planning.must_not_repeat(case.tick)
 
     def _may_repeat(self, job: PlannedJob) -> bool:
-        """Return whether a job's successful task may run again: by request, or because it replaces all its data."""
+        """Return whether a job's successful task may run again: by request, or because it replaces all its data.
+
+        The request permits it with `--stale`. A build needs no option, nor does a job that needs only its latest tick
+        and gets new input from a backfill (`renewed`).
+        """
         return self._rules.stale or job.renewed or job.is_build
 
     def _why_only_if_named(self, case: Candidate) -> str:
         """Return why a tick runs only if the request names it, or "" if it needs no naming."""
         tick = case.tick
-        if self._rules.again:
+        if self._rules.again:  # `backfill --again` counts as naming all its ticks
             return ""
         if tick.state is not TickState.STALE and self._planning.finder.is_dismissed(tick.path, tick.tick_ms):
             return "it was dismissed"
+        # An attempt has never reported its end, and may still be at work.
         if case.run is not None and any(instance.unproven for instance in case.run.instances):
             return ONLY_NAMED[TickState.LOST]
         if self._rules.is_backfill and tick.state is TickState.CANCELLED:
@@ -131,6 +137,7 @@ class Dangers:
     def _find_waiting_ticks(self, key: JobKey) -> _WaitingTicks:
         """Return a job's newest tick whose waiting run is marked as a success, and its newest tick that is queued."""
         runs = [run for run in self._unfinished_runs(key) if run.origin in TICK_ORIGINS]
+        # Only a mark can change the data of a run that has not begun.
         marked = [run.scheduled_at_ms for run in runs if not run.begun and run.changes_data]
         queued = [run.scheduled_at_ms for run in runs if run.held and is_under_way(run)]
         return _WaitingTicks(max(marked, default=NEVER), max(queued, default=NEVER))
@@ -143,6 +150,7 @@ class Dangers:
             replay = self._table.rows.replays[replay_id]
             _first_ms, last_ms = replay.plan.jobs[position].stretches[-1]
             repair = replay.plan.repair
+            # A repair lists a withheld tick only to keep it from starting.
             is_withheld = repair is not None and (position, last_ms) in repair.withheld
             if not is_withheld:
                 found.append((last_ms, replay.parts[0]))

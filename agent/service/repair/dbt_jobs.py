@@ -77,41 +77,46 @@ class DbtJobs:
         is_named = key in selection.named_jobs or key in selection.named
         if is_named or selection.times.get(key):
             return True
-        return any(upstream.writing for upstream in above)
+        return any(upstream.writing for upstream in above)  # the plan runs the task of an upstream tick
 
     async def examine(self, key: JobKey, above: Sequence[PlannedJob]) -> DbtRun | None:
         """Return what a run of a job must do after the planned jobs `above`; None = it has no incremental models."""
         if not can_have_ledger(self._planning.table, key):
             return None
-        standing = await self._standing(key, above)
+        standing = await self._standing(key, above)  # which models will be out of date
         if standing is None:
             return None
         run = DbtRun(standing, self.is_in_request(key, above))
         self._runs[key] = run
         days = self._backfilled_days(key, standing)
-        if days is not None:
+        if days is not None:  # a backfill gives its days to microbatch models
             run.standing = await self._standing(key, above, days) or standing
             run.config |= days_config(days)
             run.why_forced = "its microbatch models get these days"
+        # `--full-refresh` applies to this job, and some of its models need a refresh or batches.
         if self._rules.full_refresh and run.in_request and run.standing.refresh_ids:
             run.config |= refresh_config(run.standing.refresh_ids)
-            if corrected_tables(run.standing, full_refresh=True):
+            if corrected_tables(run.standing, full_refresh=True):  # so even a fresh success must run again
                 run.why_forced = "it has out-of-date models"
         return run
 
     def settle(self, job: PlannedJob) -> None:
         """Note which models of a dbt job will be right, now that the plan has decided whether the job runs."""
         run = self._runs.get(job.key)
-        if run is None:
+        if run is None:  # it has no incremental models
             return
         corrected: set[str] = set()
-        if job.writing:
+        if job.writing:  # its task runs
             corrected = corrected_tables(run.standing, full_refresh=self._is_refreshed(job, run))
         run.corrected = _wrong_days(run.standing, corrected)
         run.remaining = _wrong_days(run.standing, run.standing.outdated.keys() - corrected)
 
     def describe(self) -> None:
-        """Enter the models of the caller's dbt jobs into the finished plan, with notes."""
+        """Enter the models of the caller's dbt jobs into the finished plan, with notes.
+
+        For a job whose task runs, the plan shows what that run does for each model. For another, it shows the models
+        that stay out of date. Jobs without incremental models, and those outside the request, are left out.
+        """
         plan = self._plan
         now_ms = self._planning.finder.now_ms
         for key, run in self._runs.items():
@@ -141,8 +146,9 @@ class DbtJobs:
     def _backfilled_days(self, key: JobKey, standing: Standing) -> ledger_rows.Backfill | None:
         """Return the days of a backfill, if they give batches to a job's models below sources that no job writes."""
         backfill = self._rules.backfill
-        if backfill is None or not self._planning.selection.times.get(key):
+        if backfill is None or not self._planning.selection.times.get(key):  # no backfill selects the job
             return None
+        # With `INCREMENTAL: show`, only `--full-refresh` adds batches.
         if standing.mode is Incremental.SHOW and not self._rules.full_refresh:
             return None
         start_ms, end_ms = standing.job.reader.own.period(backfill.first, backfill.last)
@@ -161,7 +167,8 @@ class DbtJobs:
             return
         start_ms, end_ms = run.standing.job.reader.own.period(backfill.first, backfill.last)
         outdated: set[JobKey] = set()
-        for wrong in run.corrected:
+        for wrong in run.corrected:  # each group of models that the run puts right
+            # No days stand for all days.
             is_within_backfill = bool(wrong.days) and not periods.without(wrong.days, ((start_ms, end_ms),))
             outdated |= wrong.readers - self._plan.jobs.keys() if is_within_backfill else wrong.readers
         names = sorted(key[1] for key in outdated if self._planning.caller_may_run(key))
@@ -176,9 +183,10 @@ class DbtJobs:
             if key in self._runs:
                 continue
             standing = await self._ledgers.of_job(key)
-            if standing is None:
+            if standing is None:  # it has no incremental models
                 self._runs[key] = None
             else:
+                # It does not run, so all its out-of-date models stay so.
                 self._runs[key] = DbtRun(standing, remaining=_wrong_days(standing, standing.outdated))
 
     def corrected_periods(self, key: JobKey, reader: Reader) -> Times:
@@ -209,7 +217,11 @@ class DbtJobs:
         return None
 
     def would_refresh(self, key: JobKey) -> bool:
-        """Return whether adding `--full-refresh` to the request would refresh a dbt job."""
+        """Return whether adding `--full-refresh` to the request would refresh a dbt job.
+
+        It would not if the request has the option already, or excepts the job. The job must have incremental models,
+        and the request must select it or write one of its sources.
+        """
         run = self._runs[key]
         if self._rules.full_refresh or key in self._planning.selection.excepted:
             return False
@@ -229,7 +241,10 @@ class DbtJobs:
 
 
 def _wrong_days(standing: Standing, tables: Iterable[str]) -> list[WrongDays]:
-    """Group some out-of-date models by their days, and find the readers of each group. Protected ones come first."""
+    """Group some out-of-date models by the days that they lack, and find the readers of each group.
+
+    Models that prime must not refresh form groups of their own, which come first.
+    """
     groups = defaultdict[tuple[bool, Periods], list[str]](list)
     for table in tables:
         outdated = standing.outdated[table]

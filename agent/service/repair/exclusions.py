@@ -52,9 +52,12 @@ class Exclusions:
             self._leave_out(case, reason, lacks_input=missing is not None)
             tick.unloaded_source = self._unloaded_source(case, missing)
             return
+        # `why_forced` is set for a dbt job whose models need a run.
         request_allows_repeats = self._rules.stale or self._rules.is_backfill or bool(case.job.why_forced)
+        # Only a build gets here with a repeat that was not requested. If none of its readers runs (`unread`), it needs
+        # `--stale` like any other job.
         if repeats and not request_allows_repeats and tick.unread is Unread.RUNS:
-            tick.unread = Unread.NEEDS_STALE  # a build, which repeats its success only if one of its readers runs
+            tick.unread = Unread.NEEDS_STALE
 
     def _first_reason(self, case: Candidate, missing: Tick | None, *, repeats: bool) -> Exclusion | None:
         """Return the weightiest reason to leave a tick out, or None. missing: an input of it that nothing runs."""
@@ -88,9 +91,9 @@ class Exclusions:
                 self._plan.others[replay_id] = None
             return Exclusion(LeftOut.IN_REPAIR, f"the {replay.kind} {replay_id} runs it")
         run = case.unfinished_run
-        if run is None or run.only_waits:
+        if run is None or run.only_waits:  # the repair can replace a run that has not begun
             return None
-        if has_failed(run):
+        if has_failed(run):  # a part has failed, and the rest goes on
             return Exclusion(
                 LeftOut.RUNNING, f"its run {run.id} cannot succeed any more; repair again when it has ended"
             )
@@ -101,15 +104,17 @@ class Exclusions:
         tick = case.tick
         if self._rules.is_retry and self._follows_retry(case):
             return Exclusion(LeftOut.RUNNING, "it follows the retry by itself")
+        # Its dbt models need a run, or the plan runs one of its inputs.
         if case.job.why_forced or self._planning.runs_input_of(tick):
             return None
         run = case.unfinished_run
         if run is not None:
+            # `changed`: the applied job differs from that of the run.
             new_run_would_differ = tick.changed or _awaits_other_ticks(run, case.above.gates)
             if not new_run_would_differ:
                 return Exclusion(LeftOut.RUNNING, "its run waits, and a repair would not help it")
         is_asked_for = self._rules.is_backfill or self._planning.is_named(tick)
-        if is_asked_for or tick.only_for_readers:
+        if is_asked_for or tick.only_for_readers:  # or it is a build that planned readers may need
             return None
         if self._other_work.is_left_to_schedule(tick):
             return self._behind_stopped_catch_up(tick) or Exclusion(LeftOut.RUNNING, "its schedule will run it")
@@ -121,10 +126,11 @@ class Exclusions:
         if any(build.runs for build in tick.builds):
             return False  # it must wait for that build
         if case.unfinished_run is not None:
+            # The job has changed since that run was created, and no later tick forbids a new one.
             needs_new_run = tick.changed and not self._dangers.is_overtaken(case)
             return not needs_new_run
         schedule = self._table.rows.schedules[tick.path]
-        if not schedule.runs or not self._planning.starts_as_follower(tick):
+        if not schedule.runs or not self._planning.starts_as_follower(tick):  # `schedule.after` would not start it
             return False
         followed_job = job_of(job_names.meant(self._table, schedule.terms.after))
         followed = self._plan.find(*followed_job, tick.tick_ms)
@@ -133,7 +139,7 @@ class Exclusions:
     def _behind_stopped_catch_up(self, tick: PlannedTick) -> Exclusion | None:
         """Return a reason if a schedule cannot reach a tick, because it waits at an earlier one that nothing runs."""
         stopped_at = self._planning.finder.stopped_before(one_tick(tick.path, tick.tick_ms, tick.state))
-        if stopped_at is None:
+        if stopped_at is None:  # no catch-up stands before it
             return None
         obstacle = (*job_of(stopped_at.key), stopped_at.last_ms)
         if self._other_work.may_succeed(*obstacle):
@@ -141,7 +147,11 @@ class Exclusions:
         return below_input(self._planning, tick, obstacle, "its catch-up waits at")
 
     def _excepted(self, tick: PlannedTick) -> Exclusion | None:
-        """Return a reason if a tick's job may not run: because of its state, `--except`, or the caller's rights."""
+        """Return a reason if a tick's job may not run: because of its state, `--except`, or the caller's rights.
+
+        A job with state never repeats a success, because its state has moved on. A backfill runs it only if it has
+        never run.
+        """
         schedule = self._table.rows.schedules.get(tick.path)
         if schedule is not None and schedule.terms.has_state:
             has_succeeded = state_of(self._table, *tick.key, tick.tick_ms) is TickState.SUCCESS
@@ -170,7 +180,7 @@ class Exclusions:
             return Exclusion(reason, f"{cause}; {ask_owner(self._table, wrong.job)}")
         if not wrong.refreshable:
             return Exclusion(reason, f"{cause}, which prime must not refresh", f"see `prime problems --job {path}`")
-        if not self._dbt.would_refresh(wrong.job):
+        if not self._dbt.would_refresh(wrong.job):  # adding `--full-refresh` to this request would not help
             return Exclusion(reason, cause, f"first run `prime repair {path} --full-refresh --stale`")
         risks = self._dangers.risks(case, repeats=repeats)
         flags = " ".join(["--full-refresh", *(risk.option for risk in risks)])
@@ -219,13 +229,13 @@ class Exclusions:
         rules = self._rules
         if rules.is_retry or rules.is_backfill:
             return True
-        if not rules.stale or self._planning.is_named(tick):
+        if not rules.stale or self._planning.is_named(tick):  # no `--stale`, or the operator insists on this tick
             return True
         planned = self._plan.find(*stale_input)
         if planned is not None:
             return planned.runs  # the operator has accepted that it ends stale
         project, job, tick_ms = stale_input
-        return not self._planning.selection.has((project, job), tick_ms)
+        return not self._planning.selection.has((project, job), tick_ms)  # the request does not select that input
 
     # -- what becomes of a left-out tick -------------------------------------------------------------------------------
 
@@ -233,11 +243,11 @@ class Exclusions:
         """Leave a tick out, and note whether it will start without the repair. lacks_input: it would wait in vain."""
         tick = case.tick
         tick.exclusion = reason
-        if lacks_input and tick.left in INCLUDED_BY:
+        if lacks_input and tick.left in INCLUDED_BY:  # an option would include it, but would not suffice
             tick.add_to_cause("its input must run first")
-        if tick.left in ELSEWHERE:
+        if tick.left in ELSEWHERE:  # it is left to another run, replay or repair, which can be stuck
             tick.stalled = self._other_work.is_stalled(case, lacks_input=lacks_input)
-        elif self._planning.runs_input_of(tick):
+        elif self._planning.runs_input_of(tick):  # that input could start it
             self._hold(case, lacks_input=lacks_input)
 
     def _unloaded_source(self, case: Candidate, missing: Tick | None) -> JobKey | None:
@@ -248,6 +258,7 @@ class Exclusions:
         """
         if missing is None or not self._rules.is_backfill:
             return None
+        # Other work runs the tick, or its job is excepted, so the load is not the reason.
         if case.tick.left in ELSEWHERE or case.tick.left is LeftOut.EXCEPTED:
             return None
         project, job, _tick_ms = missing
@@ -281,6 +292,7 @@ class Exclusions:
         tick = case.tick
         if tick.left in {LeftOut.SUPERSEDED, LeftOut.OUTDATED_MODEL} or self._dangers.is_overtaken(case):
             return True
+        # The applied job differs from that of the run, and an input stays stale. That counts only with `--stale`.
         is_outdated = bool(tick.changed) and tick.stale_input is not None
         return self._rules.stale and is_outdated
 

@@ -64,9 +64,10 @@ class GoalWriter:
         planned = [job for job in plan.jobs.values() if any(tick.in_goal for tick in job.ticks.values())]
         self._check_refreshes(planned)
         jobs = [_GoalJob(job, self._replay_job(job)) async for job in in_slices(planned)]
-        batches = list(_batches(jobs))
+        batches = list(_batches(jobs))  # a large repair is stored as several replays
         terms = self._shared_terms(plan, len(batches))
         replays = tuple(self._replay_plan(batch, terms, finder) for batch in batches)
+        # The waiting runs of left-out ticks that must not start.
         runs_to_end = tuple(tick.run_id for tick in plan.left_out if tick.hold is Hold.END_RUN)
         command = replace(self._blank, time_ms=self._context.now_ms(), plans=replays, ends=runs_to_end)
         refuse_large(command, "repair fewer jobs at once")
@@ -78,6 +79,7 @@ class GoalWriter:
         for job in jobs:
             assert job.prepared is not None
             bundle = job.prepared.bundle
+            # The plan has added the config that names these models.
             if job.ticks_to_run and REFRESH in bundle.overrides:
                 check_refresh(self._context, self._caller, bundle.project, bundle.namespace)
 
@@ -102,7 +104,7 @@ class GoalWriter:
         replay_ids = tuple(f"{ids.REPLAY}{new_id()}" for _ in range(replay_count))
         terms = RepairTerms(replay_ids, plan.index, self._rules.stale, automatic=self._rules.automatic)
         days = self._rules.backfill
-        if days is None:
+        if days is None:  # a repair, not a backfill
             return terms
         return replace(terms, backfill=BackfillTerms(days.first.isoformat(), days.last.isoformat(), days.again))
 
@@ -114,11 +116,11 @@ class GoalWriter:
             ordered=_jobs_where(jobs, lambda job: job.ordered),
             latest=_jobs_where(jobs, lambda job: job.latest),
             builds=_jobs_where(jobs, lambda job: job.is_build),
-            awaited=_jobs_where(jobs, lambda job: job.awaited),
-            withheld=_ticks_where(jobs, lambda tick: tick.hold is Hold.WITHHOLD),
+            awaited=_jobs_where(jobs, lambda job: job.awaited),  # new scheduled runs wait for the repair's older ticks
+            withheld=_ticks_where(jobs, lambda tick: tick.hold is Hold.WITHHOLD),  # these get no run at all
             dismissed=_ticks_where(jobs, lambda tick: _runs_although_dismissed(tick, finder)),
         )
-        if terms.stale:
+        if terms.stale:  # with `--stale`, the leader starts no tick on stale input unless it is listed here
             terms = replace(terms, ends_stale=_ticks_where(jobs, lambda tick: tick.runs and tick.ends_stale))
         return ReplayPlan(tuple(job.stored for job in batch), parallel=self._parallel, gated=True, repair=terms)
 
