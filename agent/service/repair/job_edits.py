@@ -43,12 +43,12 @@ class EditFinder:
 
     async def between(self, old: Bundle, new: Bundle) -> Edits:
         """Return the files that differ, and the functions of steps whose code differs. Parsed results are cached."""
-        if not new.job.steps:
+        if not new.job.steps:  # a single task is compared as a whole elsewhere
             return Edits()
         kinds = [step_kind(step.config) for step in new.job.steps]
         functions = frozenset(kind.function for kind in kinds if kind.kind is Kind.FUNCTION)
         paths = await self._changed_paths(old, new)
-        if not paths or not functions:
+        if not paths or not functions:  # no file differs, or no step is a Python function
             return Edits(paths)
         cache_key = (old.blobs, new.blobs, functions)
         if cache_key not in self._compared:
@@ -172,6 +172,7 @@ def _is_edited(bundle: Bundle, step: TaskSpec, edits: Edits) -> bool:
     kind = step_kind(step.config)
     if kind.kind is Kind.FUNCTION and kind.function in edits.functions:
         return True
+    # The function's own module counts only through the code of that function.
     other_files = _named_paths(bundle, step).difference(module_files(step))
     return not other_files.isdisjoint(edits.paths)
 

@@ -48,7 +48,10 @@ class JobGraph:
         return [planned[upstream] for upstream in upstreams if upstream in planned]
 
     def remove_jobs_of_others(self) -> None:
-        """Remove from the finished plan the jobs that the caller may not run, and note at which of them it stops."""
+        """Remove from the finished plan the jobs that the caller may not run, and note at which of them it stops.
+
+        It stops at those with left-out ticks that are selected, or depend directly on a job of the caller.
+        """
         plan = self._planning.plan
         may_run = self._planning.caller_may_run
         of_others = {tick.key for tick in plan.left_out if not may_run(tick.key)}
@@ -61,7 +64,7 @@ class JobGraph:
 
         The jobs above decide whether the caller's ticks can start. The plan names the jobs directly below.
         """
-        if self._planning.selection.reach.everywhere:
+        if self._planning.selection.reach.everywhere:  # the caller may run all jobs
             return ordered
         needed: set[JobKey] = set()
         for key in reversed(ordered):

@@ -34,7 +34,7 @@ ONLY_WAIT: Final = frozenset({InstanceKind.SENSOR, InstanceKind.APPROVAL})
 def repeats_task(table: Table, job: JobKey, tick_ms: int, run: Run | None, kept: Sequence[KeptInstance]) -> bool:
     """Return whether a task or an item that has succeeded would run again. run: None = the history lacks it."""
     state = state_of(table, *job, tick_ms)
-    if state in KEEP_NOTHING:
+    if state in KEEP_NOTHING:  # it has succeeded, even if it was marked as failed since
         return True
     if run is None:
         return has_data(table, job, tick_ms, state)
@@ -55,7 +55,7 @@ def kept_instances(
         plans: the instances of the new run.
         edits: what differs in the files of the two bundles.
     """
-    old = as_upgraded(old, new)
+    old = as_upgraded(old, new)  # an upgrade of prime's own plugins is no edit
     outdated: set[str] = set()
     if old != new:
         if not _may_keep_after_edit(run, old, new, plans):
@@ -63,6 +63,7 @@ def kept_instances(
         if new.job.steps:
             outdated = with_later(plans, changed_steps(run, old, new, edits))
     kinds = {plan.name: plan.kind for plan in plans if plan.name not in outdated}
+    # The new run must have an instance of the same name and kind. An item counts under the name of its task (`in_job`).
     valid = [instance for instance in run.instances if kinds.get(instance.plan.in_job) is instance.plan.kind]
     kept = tuple(_as_kept(run, valid, outdated))
     keeps_success = any(instance.state is InstanceState.SUCCESS for instance in kept)
@@ -70,7 +71,11 @@ def kept_instances(
 
 
 def not_cleared(run: Run, plans: Sequence[InstancePlan], cleared: Collection[str]) -> list[KeptInstance]:
-    """Return what a new run with the instances `plans` keeps of a run in which the operator has cleared some."""
+    """Return what a new run with the instances `plans` keeps of a run in which the operator has cleared some.
+
+    An instance is kept only if the applied job has one of the same shape: the same name and kind, and with items if it
+    had items. An item counts under the name of its task (`in_job`).
+    """
     newly_later = with_later(plans, cleared) - set(cleared)  # they follow a cleared one only in the applied job
     shapes = {plan.name: _shape(plan) for plan in plans if plan.name not in newly_later}
     old_plans = [instance.plan for instance in run.instances]
@@ -134,13 +139,14 @@ def _has_changed_task(run: Run, old: Bundle, new: Bundle) -> bool:
     if old.assets != new.assets:
         return True
     has_failed_items = any(task.plan.item_of and task.state is InstanceState.FAILED for task in tasks_in(run))
-    is_correction = has_failed_items and has_sources(new.job)
+    is_correction = has_failed_items and has_sources(new.job)  # only a Python function has sources
     return old.files != new.files and not is_correction
 
 
 def _shape(plan: InstancePlan) -> tuple[InstanceKind, bool]:
     """Return what must be equal for an instance to take the result of another: its kind, and whether it has items."""
-    return plan.kind, plan.at_once is not None
+    has_items = plan.at_once is not None
+    return plan.kind, has_items
 
 
 def _as_kept(run: Run, instances: Sequence[Instance], outdated: Collection[str]) -> Iterator[KeptInstance]:
@@ -150,14 +156,14 @@ def _as_kept(run: Run, instances: Sequence[Instance], outdated: Collection[str])
     as pending, so that the new run has the same items.
     """
     again = {*outdated, *choose(run, to_retry(run)).names}
-    replaced = replaced_steps(run)
+    replaced = replaced_steps(run)  # failed steps for which a fallback has succeeded
     for instance in instances:
         plan = instance.plan
         is_finished = instance.state in INSTANCE_SUCCESSFUL or plan.in_job in replaced
-        if instance.dropped:
+        if instance.dropped:  # an item whose value is no longer in the list
             yield KeptInstance(plan.name, InstanceState.SKIPPED, None, plan.item_of, plan.item, dropped=True)
         elif is_finished and plan.name not in again:
-            origin = instance.kept or Kept(run.id, instance.outputs)
+            origin = instance.kept or Kept(run.id, instance.outputs)  # the run that has done the work
             yield KeptInstance(
                 plan.name, instance.state, origin, plan.item_of, plan.item, read_index=instance.read_index
             )

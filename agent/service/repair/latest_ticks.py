@@ -41,9 +41,9 @@ def spare_needless_ticks(planning: Planning) -> None:
 def _spare_unread_build(job: PlannedJob) -> None:
     """Take back the runs of a build that were allowed only for the sake of its readers, none of which runs."""
     for tick in job.ticks_to_run:
-        if tick.unread is Unread.DROPPED:
+        if tick.unread is Unread.DROPPED:  # the plan had added it only for them
             del job.ticks[tick.tick_ms]
-        elif tick.unread is Unread.NEEDS_STALE:
+        elif tick.unread is Unread.NEEDS_STALE:  # it would repeat a success without `--stale`, so list it as left out
             tick.exclusion = _UNREAD
 
 
@@ -65,9 +65,11 @@ def _spare_older_ticks(planning: Planning, job: PlannedJob, awaited_ms: set[int]
         if has_waiting_run:
             tick.hold = Hold.END_RUN
         elif planning.starts_as_follower(tick):
-            tick.hold = Hold.WITHHOLD
+            tick.hold = Hold.WITHHOLD  # keeps `schedule.after` from starting it
 
     missing_ms = {tick.tick_ms for tick in ticks if tick.state is not TickState.STALE}
+    # Planned ticks wait for a missing tick of this job. Unless it has a written `needs_ticks: latest`, its new
+    # scheduled runs must let the repair go first (`awaited`).
     if missing_ms & awaited_ms:
         later_success_suffices = planning.table.rows.schedules[job.path].terms.supersedes
         job.awaited = not later_success_suffices

@@ -29,7 +29,10 @@ class MissingInputs:
         self._other_work = other_work
 
     def first_missing(self, case: Candidate) -> Tick | None:
-        """Return a tick that a new run would wait for in vain, or None if the run could begin."""
+        """Return a tick that a new run would wait for in vain, or None if the run could begin.
+
+        That is an upstream tick, else a build that must run first, else the job's previous tick with `depends_on_past`.
+        """
         for gate in case.above.needs:
             missing = self._missing_at_gate(gate)
             if missing is not None:
@@ -59,7 +62,7 @@ class MissingInputs:
         states = awaited_tick_states(self._table, replace(gate, ticks_ms=unchanged))
         if len(unchanged) < len(gate.ticks_ms):
             states.append(RunState.SUCCESS)
-        if decide(gate.rule, states) in {Decision.RUN, Decision.SKIPPED}:
+        if decide(gate.rule, states) in {Decision.RUN, Decision.SKIPPED}:  # the gate would open, or skip the run
             return None
         for tick_ms in unchanged:
             of_tick = awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
@@ -82,10 +85,13 @@ class MissingInputs:
         With `needs_ticks: latest`, a run of March 5 also opens a gate that waits for March 3.
         """
         job = self._plan.jobs.get((gate.project, gate.job))
-        if job is None or not supersedes(self._table, gate):
+        if job is None:  # the plan does not have the awaited job
+            return NEVER
+        later_success_opens_gate = supersedes(self._table, gate)
+        if not later_success_opens_gate:
             return NEVER
         for tick in reversed(job.ticks.values()):
-            if tick.gets_result:
+            if tick.gets_result:  # the repair or other work runs it
                 return tick.tick_ms
         return NEVER
 
@@ -95,9 +101,9 @@ class MissingInputs:
         If March 3 is loaded again, its report needs a build that begins after that load.
         """
         reader = case.above.reader
-        running = {build.key for build in case.tick.builds}
+        running = {build.key for build in case.tick.builds}  # the builds that the plan runs first
         idle: list[Tick] = []
-        for key, build in reader.upwards:
+        for key, build in reader.upwards:  # all builds above the tick
             if key in running:
                 continue
             timeline = build.own.timeline
@@ -109,6 +115,7 @@ class MissingInputs:
         if not idle:
             return None
         written = {upstream.key for upstream in case.tick.inputs if upstream.writes}
+        # The last runs of the idle builds have all data that this tick reads.
         if not lacks_build(self._table, reader, case.tick.tick_ms, running, written):
             return None
         for tick in idle:  # prefer a build that the operator already sees in the plan or among the problems

@@ -46,7 +46,7 @@ def corrected_tables(standing: Standing, *, full_refresh: bool) -> set[str]:
     outdated = standing.outdated
     if full_refresh or standing.mode is Incremental.REFRESH:
         return {table for table, model in outdated.items() if model.refreshable}
-    if standing.mode is Incremental.SHOW:
+    if standing.mode is Incremental.SHOW:  # prime only reports such models
         return set()
     remaining = [table for table, model in outdated.items() if model.needs_refresh]
     return outdated.keys() - standing.job.listing.flow.below(remaining)
@@ -63,13 +63,14 @@ def work_of_run(standing: Standing, now_ms: int, *, full_refresh: bool) -> Itera
             yield ModelWork(model, ModelAction.REFRESH, cause, (), refreshable=True)
             continue
         may_refresh = flow.may_refresh(table)
+        # With `INCREMENTAL: show`, only `--full-refresh` adds batches.
         adds_batches = standing.mode is not Incremental.SHOW or (full_refresh and may_refresh)
         batches = _beyond_usual(model, standing.batches.get(table, ()), now_ms)
         if batches and adds_batches:
             yield ModelWork(model, ModelAction.BATCHES, cause, batches, may_refresh)
-        if outdated is not None and table not in corrected:
+        if outdated is not None and table not in corrected:  # it stays out of date
             yield ModelWork(model, ModelAction.NONE, cause, outdated.days, outdated.refreshable)
-        elif batches and not adds_batches:
+        elif batches and not adds_batches:  # it becomes out of date, because the run leaves out needed batches
             yield ModelWork(model, ModelAction.NONE, OutdatedCause.LATE, batches, may_refresh)
 
 
