@@ -33,11 +33,12 @@ def has_new_input(
         renewed: an input is about to run again.
         began: the log index at which a failed instance began, if its work counts instead of the successful one.
     """
-    if not began and not any(has_worked(instance) for instance in run.instances):
+    if not began and not any(has_worked(instance) for instance in run.instances):  # it has no work to keep
         return False
     if renewed:
         return True
     task_index = began or read_index(run)  # 0 if only hooks have succeeded
+    # Else take the start of the hooks that filled the workspace, or else the end of the run.
     work_index = task_index or filled_index(run) or ended_at(table.rows.finished.get(run.id))
     for gate in own_past:
         if changed_at(table, (gate.project, gate.job), gate.ticks_ms) > work_index:
@@ -59,11 +60,12 @@ def _may_have_unrecorded_change(
     path = job_names.known_as(table, f"{run.project}/{run.job}", run.created_at_ms)
     record = table.rows.records.get(path, TickRecord())
     is_flagged_stale = record.stale.at(run.scheduled_at_ms) is not TickState.NONE
-    if record.states.at(run.scheduled_at_ms) in WROTE:
+    if record.states.at(run.scheduled_at_ms) in WROTE:  # its whole task has succeeded
         if not is_flagged_stale:
             return False
         if not any(_has_stale_data(table, *tick) for tick in upstream_ticks):
             return True  # its stale input was skipped since, so the task must run again to end its staleness
+    # No task has read anything, or the table has dropped no run since.
     if not task_index or not may_have_forgotten(table, task_index, stale=is_flagged_stale):
         return False
     return any(is_undated(table, (project, job), tick_ms) for project, job, tick_ms in upstream_ticks)

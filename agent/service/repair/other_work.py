@@ -38,15 +38,16 @@ class OtherWork:
         """Return whether a tick is left to a run, a replay or a schedule that is not blocked."""
         planned = self._plan.find(project, job, tick_ms)
         if planned is not None:
-            return planned.gets_result and not planned.runs
+            return planned.gets_result and not planned.runs  # the plan has left it to other work
         state = state_of(self._table, project, job, tick_ms)
         tick = one_tick(f"{project}/{job}", tick_ms, state)
-        if state in UNDER_WAY and not self._finder.unfinished(tick).held:
+        if state in UNDER_WAY and not self._finder.unfinished(tick).held:  # it runs or waits, and is not blocked
             return True
         replays = [replay for replay, _position in claimants(self._table, project, job, tick_ms)]
-        if replays:
+        if replays:  # these replays or repairs have yet to come to it
             return any(not self._stands_still(replay) for replay in replays)
         is_scheduled = is_to_come(self._table, project, job, tick_ms)
+        # A schedule that is behind will reach it, unless its catch-up is blocked or the tick is open.
         return is_scheduled and not self._finder.holds(None, tick)
 
     def replays_with(self, case: Candidate) -> Iterator[Replay]:
@@ -70,11 +71,11 @@ class OtherWork:
         lacks_input: the tick needs an upstream tick that nothing runs.
         """
         run = case.unfinished_run
-        if run is not None and not run.only_waits:
+        if run is not None and not run.only_waits:  # its run is at work
             return has_failed(run)
         if lacks_input:
             return True
-        if run is None:
+        if run is None:  # a replay may have yet to start it
             return any(self._stands_still(replay) for replay in self.replays_with(case))
         gets_input = any(upstream.gets_result for upstream in case.tick.inputs)
         return not gets_input and self._waits_for_open_tick(run)
@@ -84,11 +85,11 @@ class OtherWork:
 
         That is not so if the schedule has stopped by accident, or has missed the tick when its timetable changed.
         """
-        if tick.state is TickState.FOLLOWING:
+        if tick.state is TickState.FOLLOWING:  # with `schedule.after`: the followed tick is unfinished
             return True
-        if tick.state is TickState.DUE:
+        if tick.state is TickState.DUE:  # the followed tick has succeeded
             return stopped(self._table.rows.schedules[tick.path]) not in UNINTENDED
-        if tick.state is TickState.NONE:
+        if tick.state is TickState.NONE:  # nothing is recorded, so ask why a run that awaited it would find no run
             gate = GatePlan(GateKind.TICKS, *tick.key, disabled=WhenDisabled.WAIT)
             return no_run(self._table, gate, tick.tick_ms) is not NoRun.MISSED
         return False
@@ -96,9 +97,9 @@ class OtherWork:
     def _stands_still(self, replay: Replay) -> bool:
         """Return whether a plain replay is stuck: it may start no further run, and none of its runs can begin."""
         replaying = self._table.replaying
-        if replay.plan.repair is not None:
+        if replay.plan.repair is not None:  # a repair gives up its blocked ticks by itself
             return False
-        if replay.id in replaying.ready:
+        if replay.id in replaying.ready:  # it has room for another run
             return False
         runs = (self._table.rows.runs[run_id] for run_id in replaying.runs(replay.id))
         return not any(self._may_begin(run) for run in runs)

@@ -87,7 +87,9 @@ class PartialBuilds:
         doubt: the caller's reason to build all models, if it has one.
         """
         tasks = _dbt_tasks(run, new.bundle)
+        # `current` has the attempts since the last clear, so a task that never started does not count.
         failed = [task for task in tasks if task.state in INSTANCE_UNSUCCESSFUL and task.current]
+        # Without the assets that list the job's models, prime knows none of them.
         if not failed or not dbt_models.assets_of(new.bundle.job, new.bundle.assets):
             return None
         try:
@@ -128,13 +130,14 @@ class PartialBuilds:
 
     async def _remaining(self, run: Run, failed: Instance, old: Bundle, new: Bundle) -> Rebuild:
         """Return a build that skips the models which are still right. Raises _InDoubt if prime cannot tell which."""
-        outcome = await self._outcomes.of(run, failed.left)
+        outcome = await self._outcomes.of(run, failed.left)  # dbt's results in the last attempt
         if outcome is None or not outcome.results.resumable:
             raise _InDoubt("its run has left no results that a retry could rely on")
         old_graph = (await self._listings.of_bundle(old)).graph
         new_graph = (await self._listings.of_bundle(new)).graph
         if not all(model.checksum for model in (*old_graph.models, *new_graph.models)):
             raise _InDoubt("prime cannot compare the files of its project")
+        # The failed run had itself replaced an earlier one (`repeats`), and had kept some of its models.
         was_partial_repair = run.repeats and KEPT in outcome.results.states
         if was_partial_repair and old.files == new.files:
             raise _InDoubt("a repair of only some models has failed, and no file has changed since")
@@ -145,7 +148,11 @@ class PartialBuilds:
         return await asyncio.to_thread(_partial_rebuild, failed, old_graph, new_graph, outcome, touched)
 
     async def _check_files(self, old: Bundle, new: Bundle, of_nodes: Collection[str]) -> None:
-        """Raise _InDoubt if a file has changed that belongs to no single model or test, such as a macro."""
+        """Raise _InDoubt if a file has changed that belongs to no single model or test, such as a macro.
+
+        `of_nodes` has the files of single models and tests. The assets in which prime lists the models do not count
+        either.
+        """
         changes = await Comparison(self._catalog.archives).changes(old.files or {}, new.files or {})
         paths = {change.path for change in changes if change.path not in of_nodes}
         paths |= changed_assets(old, new).difference(dbt_models.ASSETS)
@@ -159,7 +166,7 @@ class PartialBuilds:
             return
         texts = [msgspec.json.encode(bundle.job)]
         for path, digest in bundle.assets.items():
-            if path not in dbt_models.ASSETS:
+            if path not in dbt_models.ASSETS:  # these only list the models
                 texts.append(await self._context.load(digest))
         for name in names:
             if any(name.encode() in text for text in texts):
@@ -170,7 +177,7 @@ class PartialBuilds:
         table = self._context.replica.table
         names = []
         for name, sealed in encrypted_secrets(table, bundle.project, bundle.namespace).items():
-            if not isinstance(sealed, tuple):
+            if not isinstance(sealed, tuple):  # a stored secret is a tuple that begins with the key of its row
                 continue
             row = table.rows.secrets[sealed[0]]
             if row.updated_at_ms >= since_ms:
@@ -178,7 +185,10 @@ class PartialBuilds:
         return sorted(names)
 
     async def _nodes_run_since(self, run: Run, since_ms: int) -> set[str]:
-        """Return the nodes that the job's other runs have run since a time. Raises _InDoubt if that is unknown."""
+        """Return the dbt models and tests that the job's other runs have run since a time.
+
+        Raises _InDoubt if unknown.
+        """
         ended_since = RunFilter(project=run.project, job=run.job, ended_since_ms=since_ms)
         page = await self._queries.page(ended_since, RUNS_MAX)
         if len(page.runs) >= RUNS_MAX:
@@ -192,7 +202,10 @@ class PartialBuilds:
         return nodes
 
     async def _selected_nodes(self, run: Run, since_ms: int) -> set[str]:
-        """Return the nodes of a run that has worked since a time. Raises _InDoubt unless it only ran a `--select`."""
+        """Return the ids of the dbt models and tests that a run has run, or none if all its work ended before a time.
+
+        Raises _InDoubt unless the run has ended, has left results, and differs from the job only by a `--select`.
+        """
         workers = [instance for instance in run.instances if instance.plan.sensor is None]
         attempts = [attempt for instance in workers for attempt in instance.attempts]
         if all(attempt.finished_at_ms and attempt.finished_at_ms < since_ms for attempt in attempts):
@@ -204,7 +217,7 @@ class PartialBuilds:
         nodes = set()
         for outcome in outcomes:
             for node, place in outcome.places.of.items():
-                if outcome.results.states[place] != ABSENT:
+                if outcome.results.states[place] != ABSENT:  # it was selected
                     nodes.add(node)
         return nodes
 
@@ -231,7 +244,11 @@ def _follows_repeated_work(name: str, new: NewRun) -> bool:
 
 
 def _partial_rebuild(failed: Instance, old: Graph, new: Graph, outcome: Outcome, touched: Collection[str]) -> Rebuild:
-    """Return a build that continues a failed task. Its outputs mark each node that need not run as kept."""
+    """Return a build that continues a failed task. Its outputs mark each node that need not run as kept.
+
+    Nodes are dbt models and tests. `old` and `new` are the project in the failed run and now, and `touched` has the
+    nodes that other runs have run since. A node that must run gets no result (ABSENT).
+    """
     nodes = nodes_to_run(old, new, outcome.state, touched)
     states = "".join(ABSENT if node in nodes else KEPT for node in new.order)
     outputs = {RESULTS: Results(states, resumable=True, host=outcome.results.host)}

@@ -16,7 +16,7 @@ from agent.service.repair.planning import Planning
 from agent.util.text import listed
 
 FREQUENT_MS: Final = 3_600_000  # between two ticks
-_HARMLESS: Final = ELSEWHERE | {LeftOut.SUPERSEDED}  # a tick that is left out so needs nothing from the operator
+_RUN_ELSEWHERE_OR_SUPERSEDED: Final = ELSEWHERE | {LeftOut.SUPERSEDED}  # such a tick needs no operator
 
 
 def notes_on(planning: Planning) -> Iterator[str]:
@@ -50,7 +50,7 @@ def notes_on_retry(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[s
     if repair_id:
         names = listed([plan.name_of(tick) for tick in plan.ticks])
         yield f"the repair {repair_id} runs these after it, with the jobs as they are applied now: {names}"
-    left = [plan.name_of(tick) for tick in plan.left_out if tick.left not in _HARMLESS]
+    left = [plan.name_of(tick) for tick in plan.left_out if tick.left not in _RUN_ELSEWHERE_OR_SUPERSEDED]
     if left:
         yield f"these do not follow it: {listed(left)}; `prime repair --dry-run` shows why"
     yield from stopped_at(table, plan.stopped)
@@ -63,7 +63,7 @@ def _notes_on_unloaded_sources(planning: Planning) -> Iterator[str]:
         if not sources:
             continue
         command = replay_command(job.path, min(sources), max(sources)) + " --ignore-dependencies"
-        if not planning.rules.again:
+        if not planning.rules.again:  # without `--again`, successful ticks must not run again
             command += " --reprocess failed"
         names = listed(sorted(set(sources.values())))
         yield f"prime has not run {names} for these days; if that data is there, `{command}` runs {job.name} anyway"
@@ -89,12 +89,12 @@ def _is_soon_overtaken(job: PlannedJob, finder: OpenTickFinder) -> bool:
 
     If the repair of 08:00 and 09:00 is still at 08:00 when the schedule starts 10:00, then 09:00 may no longer run.
     """
-    if not job.ordered or job.latest:
+    if not job.ordered or job.latest:  # its ticks may run in any order, or a later one covers them
         return False
     if len(job.ticks_to_run) < 2:
         return False
     next_ms = finder.timelines.next_ms(job.path, finder.now_ms)
-    if next_ms >= FOR_EVER:
+    if next_ms >= FOR_EVER:  # its schedule has ended
         return False
     interval_ms = finder.timelines.next_ms(job.path, next_ms) - next_ms
     return interval_ms <= FREQUENT_MS
