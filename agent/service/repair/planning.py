@@ -97,7 +97,7 @@ class Planning:
     def runs_input_of(self, tick: PlannedTick) -> bool:
         """Return whether the repair, or the retry that it follows, runs a tick that this one reads."""
         upstream_ticks = (*tick.inputs, *tick.builds)
-        if self.rules.is_retry:
+        if self.rules.is_retry:  # the retried tick runs outside the repair, so other work counts too
             return any(upstream.gets_result for upstream in upstream_ticks)
         return any(upstream.runs for upstream in upstream_ticks)
 
@@ -115,4 +115,4 @@ class Planning:
         if tick.tick_ms <= record.begun_ms:  # the schedule did not exist yet
             return False
         state = record.states.at(tick.tick_ms)
-        return state in WITHOUT_RUN and state is not TickState.DUE
+        return state in WITHOUT_RUN and state is not TickState.DUE  # DUE: the followed tick has succeeded already

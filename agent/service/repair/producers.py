@@ -75,6 +75,7 @@ class Producers:
             count_before = len(self._gone)
             await self._find_gone(plan)
             if len(self._gone) == count_before:
+                # Values that the plan's own runs would push out of the store.
                 await self._find_displaced(plan, parallel)
             if len(self._gone) == count_before:
                 return plan
@@ -82,11 +83,11 @@ class Producers:
     async def _find_gone(self, plan: RepairPlan) -> None:
         """Record the gone values that the ticks of a plan would read."""
         async for job in in_slices(list(plan.jobs.values())):
-            if job.prepared is None:
+            if job.prepared is None:  # the job cannot run
                 continue
             bundle = job.prepared.bundle
-            by_step = wanted_in(bundle)
-            if not any(wanted.jobs for wanted in by_step.values()):
+            by_step = wanted_in(bundle)  # the values that each of its functions takes
+            if not any(wanted.jobs for wanted in by_step.values()):  # none comes from another job
                 continue
             upstreams = await upstreams_of(self._catalog, bundle)
             ticks = [tick for tick in job.ticks.values() if _may_run(tick)]
@@ -98,27 +99,27 @@ class Producers:
 
     async def _examine(self, plan: RepairPlan, producer: NamedTick, namespace: str) -> None:
         """Record if the value of a tick is gone, unless the plan runs that tick anyway. namespace: of its reader."""
-        if producer in self._read_in:
+        if producer in self._read_in:  # it was examined before
             return
         planned = plan.find(*producer)
         if planned is not None and planned.writes:
             return
         self._read_in[producer] = namespace
         found = await gone_tick(self._context, *producer)
-        if found is None:
+        if found is None:  # no value of it is gone
             return
         run, cause = found
-        if run.namespace == namespace:
+        if run.namespace == namespace:  # only a value of the reader's own namespace counts
             self._gone[producer] = _Gone(run, cause)
 
     def _producers_of(self, reader: Reader, tick: PlannedTick, jobs: Container[JobKey]) -> Iterator[NamedTick]:
         """Yield the ticks of some upstream jobs whose values a tick would get if it ran now."""
         table = self._context.replica.table
         for read in reads(reader, tick.tick_ms, TICKS_MAX, jobs):
-            if not read.direct:
+            if not read.direct:  # values come only from direct dependencies
                 continue
             times = list(value_ticks(reader, read))
-            if read.job in reader.builds:
+            if read.job in reader.builds:  # a build's newest success can stand for the awaited tick
                 times = value_ticks_of_build(table, reader, tick.tick_ms, read.job, times)
             for tick_ms in times:
                 yield NamedTick(*read.job, tick_ms)
@@ -130,24 +131,26 @@ class Producers:
         so March 8 to 10 must run again too. This is estimated once for a request.
         """
         values = self._context.values
-        if values is None or self._has_made_room:
+        if values is None or self._has_made_room:  # this agent stores no large values, or the estimate is made
             return
         self._has_made_room = True
         store = values.local
         first_read_ms = min((held.tick_ms for held in store.stored if self._is_read(held)), default=0)
         least_bytes, most_bytes = _room_needed(plan, store.stored, first_read_ms, parallel)
+        # The new values fit without displacing one that the plan reads.
         if not least_bytes or not await store.displaced(least_bytes, self._is_read):
             return
         # The displaced ticks run too, so each job will have as many runs as it may.
         for held in await store.displaced(most_bytes, self._is_read):
             tick = _tick_of(held)
             run = await successful_run(self._context, *tick)
-            if run is not None and run.id == held.run:
+            if run is not None and run.id == held.run:  # the value is that of the tick's present success
                 self._gone[tick] = _Gone(run, DISPLACED)
 
     def _is_read(self, held: Held) -> bool:
         """Return whether a tick of the plan reads a stored value, and the plan does not produce it again."""
         tick = _tick_of(held)
+        # `_read_in` has the namespace of each producer's reader, which must be that of the value.
         return self._read_in.get(tick) == held.namespace and tick not in self._gone
 
     def _explain(self, plan: RepairPlan, rules: Rules) -> None:
@@ -176,10 +179,10 @@ class Producers:
 
     async def _gone_steps(self, job: PlannedJob) -> AsyncIterator[tuple[PlannedTick, str, str]]:
         """Yield tick, step and cause for each gone value that a later step of one of a job's open ticks needs."""
-        if job.prepared is None:
+        if job.prepared is None:  # the job cannot run
             return
         bundle = job.prepared.bundle
-        if len(wanted_in(bundle)) < 2:  # no step can pass a value to another
+        if len(wanted_in(bundle)) < 2:  # with a single function, no step can pass a value to another
             return
         earlier = EarlierRuns(self._context, self._catalog)
         ticks = [tick for tick in job.ticks.values() if tick.is_open and _may_run(tick)]
@@ -226,6 +229,8 @@ def _room_needed(plan: RepairPlan, stored: Iterable[Held], before_ms: int, paral
     """Return the bytes that the values of a plan's ticks before a time need at once: at least, and at most.
 
     A new run is assumed to need as much as the largest stored run of its job.
+
+    At least, each job keeps the values of these ticks, up to `parallel` of them. At most, it keeps `parallel` values.
     """
     least_bytes = 0
     most_bytes = 0

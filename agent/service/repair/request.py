@@ -93,7 +93,7 @@ class RepairRequest:
 
     @property
     def rules(self) -> Rules:
-        """What its plan may do."""
+        """What its plan may do. `backfill --again` implies `--stale`, because it repeats successful tasks."""
         again = self.backfill is not None and self.backfill.again
         return Rules(
             stale=self.stale or again,
@@ -247,7 +247,7 @@ def _requested_times(
     if choice.jobs or not selects_ticks:  # a request that names nothing means all jobs
         times = {key: [limits] for key in choice.with_excepted(table, readable, reach)}
     for key, periods in parts:
-        if choice.is_in_place(table, key):
+        if choice.is_in_place(table, key):  # it is applied in the request's project and namespace
             times.setdefault(key, []).extend(_intersection(periods, [limits]))
     return times
 

@@ -29,13 +29,13 @@ class RetryGates:
         if run.origin is Origin.SCHEDULE:
             return True
         replay = self._context.replica.table.rows.replays.get(run.replay)
-        if replay is not None and replay.plan.gated:
+        if replay is not None and replay.plan.gated:  # its replay also waits for jobs outside itself
             return True
         if any(_is_checked_dependency(gate.plan) for gate in run.gates):
             return True
         if any(instance.plan.sensor for instance in run.instances):
             return True
-        if run.origin is not Origin.REPLAY:
+        if run.origin is not Origin.REPLAY:  # such as a manual run, and nothing shows that it has waited
             return False
         bundle = await self._queries.bundle(run)
         return not bundle.dependencies  # it had nothing to skip
@@ -62,7 +62,7 @@ class RetryGates:
         gates = []
         for gate in await ticks_gates(self._catalog, bundle, at, strict=False, scheduled=is_repair):
             old_gate = within_replay.get((gate.project, gate.job))
-            if old_gate is not None:
+            if old_gate is not None:  # that upstream job is in the same replay
                 gates.append(structs.replace(gate, replay=run.replay) if waits else old_gate)
             elif waits:
                 gates.append(gate)
@@ -73,9 +73,11 @@ class RetryGates:
         replay = self._context.replica.table.rows.replays.get(run.replay)
         if replay is not None:
             return replay.plan.repair is not None
+        # Only scheduled runs and repairs have this rule for the ticks of a disabled schedule.
         return any(gate.disabled for gate in gates)
 
 
 def _is_checked_dependency(gate: GatePlan) -> bool:
     """Return whether a run has this gate only if it checks dependencies. Gates within a replay are always there."""
+    # So are the FIRST_GATES, which wait for the job's own past or for its paused DAG.
     return gate.kind not in FIRST_GATES and not gate.replay
