@@ -157,7 +157,7 @@ def _needed(statements: list[_Statement], function: str) -> list[ast.stmt]:
     for statement in statements:
         for name in statement.sets:
             setters.setdefault(name, []).append(statement)
-    names = [function, _ANY]
+    names = [function, _ANY]  # _ANY stands for the statements that may change any name, such as `setup()`
     needed = set[ast.stmt]()
     for name in names:  # grows in the loop
         for statement in setters.pop(name, ()):
@@ -188,7 +188,7 @@ def _is_import_of_prime(node: ast.stmt) -> bool:
 
 def _set_by(node: ast.AST) -> Iterator[str]:
     """Yield the global names that a top-level statement binds, or whose objects it may change."""
-    if isinstance(node, _DEFINITIONS):
+    if isinstance(node, _DEFINITIONS):  # a function or a class
         yield node.name
         for decorator in node.decorator_list:
             if "register" in ast.unparse(decorator):  # `@handlers.register` changes `handlers`
@@ -197,11 +197,11 @@ def _set_by(node: ast.AST) -> Iterator[str]:
             if isinstance(inner, ast.Global):
                 yield from inner.names
         return
-    if isinstance(node, ast.alias):
+    if isinstance(node, ast.alias):  # a name in an import
         yield node.asname or node.name.partition(".")[0]
     elif isinstance(node, ast.Expr) and isinstance(node.value, ast.Call):  # `setup()` can change anything
         yield _ANY if isinstance(node.value.func, ast.Name) else _base_name(node.value)
-    elif isinstance(getattr(node, "ctx", None), ast.Store | ast.Del):
+    elif isinstance(getattr(node, "ctx", None), ast.Store | ast.Del):  # the target of an assignment or of `del`
         yield _base_name(node)
     for child in ast.iter_child_nodes(node):
         yield from _set_by(child)

@@ -44,14 +44,15 @@ async def inputs_at(table: Table, upstreams: Upstreams, tick_ms: int, *, backfil
         ticks_read = await asyncio.to_thread(reads, reader, tick_ms, TICKS_MAX)
     else:
         ticks_read = reads(reader, tick_ms, TICKS_MAX)
-    needs = list(job_gates)
-    needs += _gates_on_builds(table, reader, job_gates, backfill=backfill)
+    required_gates = list(job_gates)
+    # The newest run of each upstream build must have succeeded.
+    required_gates += _gates_on_builds(table, reader, job_gates, backfill=backfill)
     if backfill:
-        needs += _gates_on_loads(reader, ticks_read, job_gates)
+        required_gates += _gates_on_loads(reader, ticks_read, job_gates)  # each upstream tick with its data needs a run
     state = state_of(table, upstreams.bundle.project, upstreams.bundle.job.name, tick_ms)
     if backfill or state is TickState.BLOCKED:  # a repair completes a backfill whose first load has failed
-        needs += gates_on_first_loads(table, reader)
-    return TickInputs(gates, ticks_read, tuple(needs), reader)
+        required_gates += gates_on_first_loads(table, reader)  # an upstream job with state must have run once
+    return TickInputs(gates, ticks_read, tuple(required_gates), reader)
 
 
 def _gates_on_builds(table: Table, reader: Reader, gates: Sequence[GatePlan], *, backfill: bool) -> Iterator[GatePlan]:
@@ -62,7 +63,7 @@ def _gates_on_builds(table: Table, reader: Reader, gates: Sequence[GatePlan], *,
     """
     for gate in gates:
         key = gate.project, gate.job
-        if key not in reader.builds or not reader.links[key].strict:
+        if key not in reader.builds or not reader.links[key].strict:  # no build, or its failure is accepted
             continue
         timeline = reader.links[key].timeline
         tried_ms = newest_tick(table, key, timeline, _TRIED)
@@ -71,7 +72,7 @@ def _gates_on_builds(table: Table, reader: Reader, gates: Sequence[GatePlan], *,
         elif backfill:
             due_ms = timeline.latest_ms(table.rows.time_ms)
             if due_ms is not None:
-                yield replace(gate, ticks_ms=(due_ms,), disabled=None)
+                yield replace(gate, ticks_ms=(due_ms,), disabled=None)  # None insists on a run
 
 
 def _gates_on_loads(reader: Reader, ticks_read: Sequence[Read], gates: Sequence[GatePlan]) -> Iterator[GatePlan]:
@@ -80,15 +81,15 @@ def _gates_on_loads(reader: Reader, ticks_read: Sequence[Read], gates: Sequence[
     If a load was first applied on March 10, scheduled readers do without its earlier ticks. But a backfill of the
     report of March 3 needs the load of March 3, also if a build lies between the two.
     """
-    if reader.own.latest:
+    if reader.own.latest:  # it needs only its latest tick, and so has no days of its own
         return
     first_gates = {(gate.project, gate.job): gate for gate in reversed(gates)}
     for read in ticks_read:
-        if not read.direct:
+        if not read.direct:  # a job behind a build
             yield GatePlan(
                 GateKind.TICKS, *read.job, ticks_ms=read.awaited, rule=TriggerRule.NONE_FAILED, on_source=True
             )
             continue
         windows = reader.links[read.job].windows
-        if windows is not None and not windows.latest:
-            yield replace(first_gates[read.job], ticks_ms=read.of_window, disabled=None)
+        if windows is not None and not windows.latest:  # the upstream job needs all its ticks
+            yield replace(first_gates[read.job], ticks_ms=read.of_window, disabled=None)  # None insists on a run

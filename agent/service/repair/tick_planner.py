@@ -35,7 +35,7 @@ from agent.util.pacing import in_batches, in_slices
 from agent.util.text import listed
 
 AT_ONCE: Final = 100  # ticks whose runs are read from the history together
-_LEFT_TO_SCHEDULE: Final = UNDER_WAY | {TickState.NONE}  # by an automatic repair
+_UNFINISHED_OR_UNDECIDED: Final = UNDER_WAY | {TickState.NONE}  # an automatic repair leaves these alone
 _NO_OWN_FAILURE: Final = frozenset({TickState.UPSTREAM_FAILED, TickState.BLOCKED, TickState.SUCCESS})
 _FIRST_LOAD: Final = "it has never loaded anything, so its tables may be empty; it runs once first"
 _WHY_IT_RUNS: Final = {
@@ -77,6 +77,7 @@ class TickPlanner:
                 case.tick.is_open = found.is_open(tick_ms)
                 if tick_ms in found.selected or (found.is_below(tick_ms) and self._is_affected(case)):
                     await self._add_tick(case)
+                # The tick of a build, which is dropped again if none of its readers runs.
                 elif tick_ms == found.for_readers_ms:
                     case.tick.unread = Unread.DROPPED
                     await self._add_tick(case)
@@ -99,9 +100,11 @@ class TickPlanner:
         """Return a tick with its state, its last run, and the ticks that it reads."""
         above = await inputs_at(self._table, upstreams, tick_ms, backfill=self._rules.is_backfill)
         own_past = self._own_past(job, tick_ms)
+        # A job that rebuilds all its data reads all earlier upstream ticks, but only its current data matters.
         reads_all = above.reader.reads_all_earlier and self._planning.has_no_later_success(job.key, tick_ms)
         run_id, _row = last_run(self._table, *job.key, tick_ms)
         inputs = planned_inputs(self._plan, above, own_past, reads_all=reads_all)
+        # Dbt runs that put right a model which it reads.
         inputs += self._dbt.correcting_ticks(job.key, above.reader, tick_ms)
         tick = PlannedTick(
             job.key,
@@ -132,8 +135,10 @@ class TickPlanner:
 
     def _is_affected(self, case: Candidate) -> bool:
         """Return whether an unselected tick belongs to the plan, because of the planned ticks that it reads."""
-        if self._rules.automatic and case.tick.state in _LEFT_TO_SCHEDULE:
+        # An automatic repair leaves such a tick to its run or its schedule.
+        if self._rules.automatic and case.tick.state in _UNFINISHED_OR_UNDECIDED:
             return False
+        # A build that was added only for its readers draws no tick into the plan.
         inputs = [upstream for upstream in case.tick.inputs if not upstream.only_for_readers]
         if self._rules.is_backfill:
             return self._follows_backfill(case, inputs)
@@ -164,16 +169,17 @@ class TickPlanner:
         tick = case.tick
         run = case.unfinished_run
         has_waiting_run = run is not None and run.only_waits
-        if has_waiting_run or self._planning.starts_as_follower(tick):
+        if has_waiting_run or self._planning.starts_as_follower(tick):  # it would start when its input arrives
             return tick.is_open or any(upstream.gets_result for upstream in inputs)
         state = state_of(self._table, *tick.key, tick.tick_ms)
+        # `failed` is False only for a retry without `--downstream`.
         if not self._rules.failed and state not in _NO_OWN_FAILURE:
             return False  # a plain retry takes along only the ticks that it has held up
         if tick.is_open:
             return True
         if not has_data(self._table, tick.key, tick.tick_ms, state):
             return False
-        if not can_be_stale(self._table, tick.path, state):
+        if not can_be_stale(self._table, tick.path, state):  # as with state, or `on_stale: ignore`
             return False
         return any(upstream.outdates for upstream in inputs)
 
@@ -183,19 +189,21 @@ class TickPlanner:
         """Add a tick to the plan, either to run or as left out. A success that needs no run is only noted."""
         job = case.job
         tick = case.tick
+        # Each success enters a plan with the state STALE, so the table decides whether it really is.
         is_fresh = tick.state is TickState.STALE and not is_stale(self._table, *tick.key, tick.tick_ms)
+        # The plan writes a tick above it, and its job has no `on_stale: ignore`.
         turns_stale = tick.is_below_change and not ignores_changes(self._table, tick.path)
         stays_fresh = is_fresh and not turns_stale
         why_anyway = self._why_fresh_tick_runs(job) if is_fresh else ""
         if stays_fresh and not why_anyway:
             self._note_fresh(job, tick)
             return
-        if is_fresh and self._planning.must_not_repeat(tick):
+        if is_fresh and self._planning.must_not_repeat(tick):  # `on_stale: ignore`, and it is not named
             self._plan.not_repeated.add(job.key)
             return
 
         job.ticks[tick.tick_ms] = tick
-        tick.repeats_fresh = stays_fresh and bool(job.why_forced)
+        tick.repeats_fresh = stays_fresh and bool(job.why_forced)  # it runs only for its dbt models
         tick.changed = _has_job_changed(case)
         kept = await self._kept(case)
         repeats = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept)
@@ -205,23 +213,23 @@ class TickPlanner:
             tick.why = why_anyway or _why_it_runs(tick.state, edits)
             await self._describe_run(case, kept)
             return
-        if edits and tick.left is LeftOut.STALE:
+        if edits and tick.left is LeftOut.STALE:  # it needs `--stale`, and the edited steps explain why
             tick.add_to_cause(edits)
         if stays_fresh:
-            tick.state = TickState.SUCCESS
+            tick.state = TickState.SUCCESS  # it is left out, and stays a fresh success
 
     def _why_fresh_tick_runs(self, job: PlannedJob) -> str:
         """Return why a job's success runs again although it is not stale, or "" if there is no reason."""
-        if job.renewed:
+        if job.renewed:  # it needs only its latest tick, and a backfill writes one of its upstream jobs
             return "it gets new input"
-        if self._rules.again:
+        if self._rules.again:  # `backfill --again`
             return "it runs again"
-        return job.why_forced
+        return job.why_forced  # set for a dbt job whose incremental models need a run
 
     def _note_fresh(self, job: PlannedJob, tick: PlannedTick) -> None:
         """Record that a requested tick needs no run. A repair names the tick, and a backfill counts it."""
         plan = self._plan
-        if tick.only_for_readers:
+        if tick.only_for_readers:  # a build that the plan has added by itself
             return
         if not self._rules.is_backfill:
             plan.notes.append(f"{plan.name_of(tick)} has succeeded; `prime backfill --again` runs it again")
@@ -241,6 +249,7 @@ class TickPlanner:
         """Return the instances of a tick's earlier run that a new run would keep. New input makes them worthless."""
         prepared = case.job.prepared
         assert prepared is not None
+        # A tick that has succeeded, even if it was marked as failed since, runs again as a whole.
         if case.run is None or case.tick.state in KEEP_NOTHING:
             return ()
         renewed = self._gets_new_input(case.tick)
@@ -253,7 +262,7 @@ class TickPlanner:
     async def _words_on_edited_steps(self, case: Candidate) -> str:
         """Return a sentence that names the steps which have succeeded in a tick's run and were edited since, or ""."""
         assert case.job.prepared is not None
-        if case.run is None or not case.tick.changed:
+        if case.run is None or not case.tick.changed:  # no run is known, or the job is as that run had it
             return ""
         steps = await self._earlier.changed_steps(case.run, case.job.prepared.bundle)
         if not steps:
@@ -266,10 +275,11 @@ class TickPlanner:
         tick = case.tick
         tick.keeps = tuple(instance.name for instance in kept if instance.state is InstanceState.SUCCESS)
         if case.unfinished_run is not None:
-            tick.action = RepairAction.TAKE_OVER
+            tick.action = RepairAction.TAKE_OVER  # the new run replaces one that waits
         elif kept:
             tick.action = RepairAction.CONTINUE
 
+        # The first run of a job with state, or a job that takes its rows.
         if tick.key in self._planning.selection.first_loads:
             tick.why = _FIRST_LOAD if needs_first_load(self._table, tick.key) else "it takes the batch of a first load"
         elif case.job.latest and (self._rules.is_backfill or tick.only_for_readers):
@@ -284,7 +294,7 @@ class TickPlanner:
     def _input_left_to_other_work(self, case: Candidate) -> JobKey | None:
         """Return the job of a tick's first input that another run, replay or schedule has yet to deliver."""
         inputs = list(case.inputs)
-        if case.above.reader.builds:
+        if case.above.reader.builds:  # `case.inputs` lacks the ticks of builds
             inputs += awaited(case.above.gates)
         for project, job, tick_ms in inputs:
             if self._other_work.will_run(project, job, tick_ms):
@@ -294,15 +304,16 @@ class TickPlanner:
     async def _words_on_models(self, case: Candidate, kept: Sequence[KeptInstance]) -> str:
         """Return how many models the repair of a failed dbt run builds, as an addition to its reason; else ""."""
         prepared = case.job.prepared
+        # There is no failed work to continue without a run, or if that had succeeded.
         if case.run is None or prepared is None or case.tick.state in KEEP_NOTHING:
             return ""
         new = NewRun(prepared.bundle, prepared.plans, kept, case.above, case.own_past)
         rebuild = await self._builds.of(case.run, new, self._why_all_models(case))
-        return "" if rebuild is None else f"; it {rebuild.text}"
+        return "" if rebuild is None else f"; it {rebuild.text}"  # None: no dbt task has failed
 
     def _why_all_models(self, case: Candidate) -> str:
         """Return what else in the plan keeps a dbt run from continuing where it has failed, or ""."""
-        if case.job.why_forced:
+        if case.job.why_forced:  # its incremental models get a refresh or further days
             return case.job.why_forced
         if self._gets_new_input(case.tick):
             return "an input runs again"
@@ -317,6 +328,7 @@ def _has_job_changed(case: Candidate) -> bool | None:
     assert case.job.prepared is not None
     if case.run is None or not case.run.bundle:
         return None
+    # The two hashes differ only if the plan adds config for dbt, which is no change of the job.
     return case.run.bundle not in (case.job.applied_digest, case.job.prepared.digest)
 
 

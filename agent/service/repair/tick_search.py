@@ -73,9 +73,14 @@ class TickSearch:
         return set(self._counted(chain(named, ticks_in(key, periods))))
 
     async def add_below(self, found: FoundTicks, job: PlannedJob, reader: Reader, above: Sequence[PlannedJob]) -> None:
-        """Add to `found` the ticks of a job that may read a tick of the planned jobs `above` it."""
+        """Add to `found` the ticks of a job that may read a tick of the planned jobs `above` it.
+
+        Those that are missing or stale go into `open_below`, and the others into `closed_below`.
+        """
         now_ms = self._finder.now_ms
         periods = self._reading_periods(job, reader, above, found.selected)
+        # A job that rebuilds all its data has read every earlier day, so the plan can outdate its newest success. NEVER
+        # = it does not.
         success_ms = self._outdated_success_ms(job, reader, above)
         if success_ms != NEVER:
             periods = _merged([*periods, (success_ms, now_ms)])
@@ -163,7 +168,11 @@ class TickSearch:
         yield from islice(successes, self._successes_max())
 
     def _successes_max(self) -> int | None:
-        """Return how many successes of a job the plan examines; None = all. Without `stale` it only lists them."""
+        """Return how many successful ticks of a job the plan examines, or None for all.
+
+        With `--stale` they may run again, so all count. Otherwise a repair only lists some as left out, and a retry
+        lists none.
+        """
         rules = self._planning.rules
         if rules.stale:
             return None

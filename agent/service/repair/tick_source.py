@@ -41,34 +41,41 @@ class RepairTickSource:
         return lambda tick_ms: inputs_at(self._context.replica.table, upstreams, tick_ms, backfill=backfill)
 
     async def inheritance(self, job: ReplayJob, tick_ms: int, above: TickInputs) -> Inheritance:
-        """Return what the new run of a tick takes from its last run. Raises BlobError."""
+        """Return what the new run of a tick takes from its last run. Raises BlobError.
+
+        That is the successful instances and their workspace, unless an input has changed since. A failed dbt task can
+        also continue with its remaining models.
+        """
         table = self._context.replica.table
         key = job.project, job.job
         run_id, row = last_run(table, *key, tick_ms)
-        ended_index = row.index if isinstance(row, FinishedRow) else 0
+        ended_index = row.index if isinstance(row, FinishedRow) else 0  # 0 = the table has no ended run
         state = state_of(table, *key, tick_ms)
         runs = await self._earlier.read([run_id])
         run = runs.get(run_id)
         bundle = await self._earlier.bundle(job.bundle)
-        alarms = () if run is None else alarms_of(run)
+        notified_failures = () if run is None else alarms_of(run)  # a success of the new run resolves these
+        # Nothing is kept without a record of the run, or of a tick that has succeeded, even if it was marked as failed
+        # since.
         if run is None or state in KEEP_NOTHING:
-            repeats = repeats_task(table, key, tick_ms, run, kept=())
-            return Inheritance(run_id, ended_index, (), repeats, alarms, None)
+            repeats_successful_task = repeats_task(table, key, tick_ms, run, kept=())
+            return Inheritance(run_id, ended_index, (), repeats_successful_task, notified_failures, None)
 
         plans = codec.run_of(job).instances
+        # The tick that it builds on with `depends_on_past`.
         own_past = past.as_input(table, *key, bundle.timeline.previous_ms(tick_ms))
         kept: tuple[KeptInstance, ...] = ()
         if not has_new_input(table, run, above, own_past):
             kept = await self._earlier.kept(run, bundle, plans)
         workspace = run.workspace if kept else None
-        repeats = repeats_task(table, key, tick_ms, run, kept)
+        repeats_successful_task = repeats_task(table, key, tick_ms, run, kept)
         kept += await self._continued_dbt_task(run, NewRun(bundle, plans, kept, above, own_past))
-        return Inheritance(run_id, ended_index, kept, repeats, alarms, workspace)
+        return Inheritance(run_id, ended_index, kept, repeats_successful_task, notified_failures, workspace)
 
     async def _continued_dbt_task(self, run: Run, new: NewRun) -> tuple[KeptInstance, ...]:
         """Return a failed dbt task as pending, with outputs that name the models to skip. Nothing if it builds all."""
         rebuild = await self._builds.of(run, new)
-        if rebuild is None or rebuild.failed is None:
+        if rebuild is None or rebuild.failed is None:  # no dbt task has failed, or it builds all models
             return ()
         (outputs,) = await self._context.store([rebuild.outputs])
         failed = rebuild.failed

@@ -28,11 +28,11 @@ async def repeated_repairs(
         below: the selected jobs, and all jobs downstream of them.
     """
     repair_ids = []
-    async for parts in in_slices(_unfinished(table, days)):
-        if not any(key in below for key in _jobs_with_work(table, parts)):
+    async for replays in in_slices(_unfinished(table, days)):
+        if not any(key in below for key in _jobs_with_work(table, replays)):
             continue
-        if any(_has_selected_tick(table, selection, job) for job in _jobs(parts)):
-            repair_ids.append(parts[0].parts[0])
+        if any(_has_selected_tick(table, selection, job) for job in _jobs(replays)):
+            repair_ids.append(replays[0].parts[0])  # a repair has the id of its first replay
     return repair_ids
 
 
