@@ -42,7 +42,9 @@ def _waiting_runs(table: Table, absent: Mapping[str, Agent]) -> Steps[dict[str, 
     waiting = {}
     for name in sorted(absent):
         waiting[name] = {run_id for run_id, _instance in table.assigned.get(name, ())}
+    # Waiting instances are queued by what they need of an agent, such as labels.
     for need, queues in list(table.waiting.needs.items()):
+        # If a policy bars the work from all agents, the absence is not its obstacle.
         lacks_agent = not need.barred and not any(may_run(agent, need) for agent in present)
         for name, agent in absent.items():
             if lacks_agent and fits(agent, need):

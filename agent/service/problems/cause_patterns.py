@@ -74,7 +74,11 @@ def common_patterns(lines: Sequence[tuple[str, str]]) -> Steps[list[Pattern]]:
 
 
 def _wider_patterns(patterns: Collection[Pattern]) -> Steps[dict[Pattern, list[Pattern]]]:
-    """Return for each pattern its forms with one more ANY that at least VARIANTS_MIN of the patterns have."""
+    """Return for each pattern its forms with one more ANY that at least VARIANTS_MIN of the patterns have.
+
+    ANY is the wildcard `*`. If three lines differ only in the last word of `no rows for berlin`, each gets `no rows for
+    *`.
+    """
     counts = Counter[Pattern]()
     for pattern in patterns:
         counts.update(_without_one_word(pattern))
@@ -95,7 +99,7 @@ def differ_in_words(lines: Iterable[tuple[str, str]]) -> bool:
             pattern = pattern_of(line)
             patterns.add(pattern)
             without_names.add(_without_name(pattern, job))
-    return len(patterns) > 1 and len(without_names) > 1
+    return len(patterns) > 1 and len(without_names) > 1  # they must differ both with and without the jobs' names
 
 
 def _without_one_word(pattern: Pattern) -> Iterator[Pattern]:

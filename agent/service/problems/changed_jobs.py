@@ -30,9 +30,9 @@ class ChangedJobs:
         """Return whether spec, assets or files of a job differ from those of an ended run. False if that is unknown."""
         project, name = job_of(key)
         job = self._catalog.applied(project, name)
-        if job is None or not ending.bundle:
+        if job is None or not ending.bundle:  # the job is deleted, or the run's record is unavailable
             return False
-        if job.updated_at_ms < ending.made_ms:
+        if job.updated_at_ms < ending.made_ms:  # the last apply was before the run got its copy of the job
             return False
 
         versions = (ending.bundle, job.spec)

@@ -43,15 +43,18 @@ def deadlines_of(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list[Dead
     deadlines = []
     for key, number in newest.items():
         ticks = graph.nodes[number].ticks
+        # An unfinished run can have an earlier deadline of its own.
         of_run_ms = finder.tick(ticks).due_ms if ticks.state in UNFINISHED else None
         due_ms = of_run_ms or finder.timelines.deadline_ms(key, ticks.last_ms)
         if due_ms is not None and not graph.is_foreign(key):
             deadlines.append(Deadline(key, ticks.last_ms, due_ms, number))
         yield
+    # A job outside the problem has a deadline, and its next tick may be in danger.
     if _jobs_with_deadlines(finder.table).difference(newest):
         deadlines += yield from _coming_deadlines(graph, newest)
 
     def nearest_first(deadline: Deadline) -> tuple[bool, int, str]:
+        """Return the key that sorts coming deadlines before passed ones, each by their distance from now."""
         has_passed = deadline.due_ms <= finder.now_ms
         return has_passed, abs(deadline.due_ms - finder.now_ms), deadline.key
 
@@ -76,7 +79,7 @@ def _coming_deadlines(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list
             if key in seen or graph.is_foreign(key):
                 continue
             tick_ms = _coming_tick_ms(finder, key, above.tick_ms)
-            if tick_ms is None:
+            if tick_ms is None:  # its tick is due already, far ahead, or gets no run
                 continue
             seen.add(key)
             due_ms = finder.timelines.deadline_ms(key, tick_ms)
@@ -121,7 +124,7 @@ def _jobs_below(table: Table, key: str) -> list[str]:
 def _coming_tick_ms(finder: OpenTickFinder, key: str, upstream_ms: int) -> int | None:
     """Return the first tick of a job at or after an upstream tick, if it will be due within the next AHEAD_MS."""
     schedule = finder.table.rows.schedules.get(key)
-    if schedule is None or not schedule.runs:
+    if schedule is None or not schedule.runs:  # the job has no schedule that creates runs now
         return None
     tick_ms = finder.timelines.next_ms(key, upstream_ms - 1)
     is_soon = finder.now_ms < tick_ms <= finder.now_ms + AHEAD_MS

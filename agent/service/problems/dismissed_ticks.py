@@ -18,7 +18,10 @@ Spans = dict[str, list[tuple[int, int]]]
 
 
 def ticks_of_groups(survey: Survey, ids: Sequence[str]) -> Steps[Chosen]:
-    """Return the open roots of some groups, and the open ticks below them that no other root holds up."""
+    """Return the open roots of some groups, and the open ticks below them that no other root holds up.
+
+    A group is one problem, and its roots are the ticks at which it begins. `ids` selects the groups.
+    """
     graph = survey.graph
     roots = []
     other_roots = []

@@ -92,12 +92,12 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     shut_by: Gate | None = None
 
     def why_with(self, day_of: TickName) -> str:
-        """Return `why`. If it names an awaited tick, `day_of` gives the words for that tick."""
+        """Return why the run has ended. If a gate has ended it, `day_of` gives the words for the awaited tick."""
         return self.why if self.shut_by is None else gate_sentence(self.shut_by, day_of)
 
     @property
     def awaited_jobs(self) -> list[str]:
-        """The jobs whose ticks `why` can name."""
+        """The upstream jobs for which the run still waited when a gate ended it. A message can name their ticks."""
         return [key for key, _first_ms, _last_ms in self.awaited]
 
 
@@ -130,6 +130,7 @@ class Endings:
         if ending.again_s is not None and ending.again_s < loop_time():
             self._known[run] = replace(ending, again_s=None)
             self._enqueue([run])
+        # The job has moved, and the run is in a namespace that the caller may not read.
         if ending.scope is not None and not reach.has(*ending.scope):
             return Ending(MOVED, MOVED, awaited=ending.awaited, previous_ms=ending.previous_ms)
         return ending
@@ -139,7 +140,7 @@ class Endings:
         unread = [run for run in runs[:KEPT_MAX] if run not in self._known]
         self._enqueue(unread)
         awaited = set(unread[:most])
-        patience_s = patience_for_causes(patience_s)
+        patience_s = patience_for_causes(patience_s)  # a consistent read waits longer
         if not awaited or patience_s <= 0:
             return
         done = asyncio.Event()
@@ -161,9 +162,9 @@ class Endings:
 
     def _enqueue(self, runs: Sequence[EndedRun]) -> None:
         """Put runs at the head of the queue in their order, and start readers until AT_ONCE are working."""
-        if len(self._wanted) + len(runs) > 2 * KEPT_MAX:
+        if len(self._wanted) + len(runs) > 2 * KEPT_MAX:  # bounds the queue; later requests add what they still need
             self._wanted.clear()
-        for run in reversed(runs):
+        for run in reversed(runs):  # readers take runs from the end of `_wanted`
             self._wanted.pop(run, None)
             if run not in self._reading:
                 self._wanted[run] = None
@@ -202,7 +203,7 @@ class Endings:
         later_s = loop_time() + AGAIN_S
         run = await self._find_run(wanted)
         if run is None:  # retention has deleted it, or this agent does not have it yet
-            may_arrive = self._context.replica.history.missing
+            may_arrive = self._context.replica.history.missing  # this agent's history still lacks records
             return Ending(again_s=later_s if may_arrive else None)
 
         ending = _from_record(run)
@@ -215,7 +216,10 @@ class Endings:
             return replace(ending, again_s=None if is_gone else later_s)
 
     async def _find_run(self, wanted: EndedRun) -> Run | None:
-        """Return a run from memory or from the history, or None if neither has it."""
+        """Return a run from memory or from the history, or None if neither has it.
+
+        `wanted` is the run's id and its end. If the table has forgotten the id, it is its project, job, tick and state.
+        """
         replica = self._context.replica
         run_id = wanted[0]
         try:
@@ -234,12 +238,17 @@ class Endings:
     async def _error_line(self, run: Run) -> str:
         """Return the last line of the attempt that made a run fail, or "" if no attempt did."""
         failed = first_failed(run)
+        # No instance has failed, it had no attempt, or only an operator has marked it as failed.
         if failed is None or failed.last is None or failed.reason is Reason.MARKED:
             return ""
         return await self.last_line(run, failed.plan.name, failed.last.number)
 
     async def last_line(self, run: Run, instance: str, number: int) -> str:
-        """Return the masked last line of an attempt's stderr, or else of its stdout. Raises as `ReadOutput`."""
+        """Return the masked last line of an attempt's stderr, or else of its stdout. Raises as `ReadOutput`.
+
+        Empty lines, warnings and notes are skipped. The result is "" for an approval, which has no output, and as long
+        as the API has not set `read_output`.
+        """
         named = run.instance(instance)
         is_approval = named is not None and named.plan.kind is InstanceKind.APPROVAL
         if self.read_output is None or is_approval:
@@ -303,17 +312,17 @@ def _cause_in_instance(run: Run, failed: Instance) -> Ending:
         return Ending(why, why, name)
     how = how_it_failed(failed)
     if failed.plan.kind is InstanceKind.APPROVAL:
-        guarded = run.instance(step_of(failed.plan))
+        guarded = run.instance(step_of(failed.plan))  # the task or step that needed the approval
         step = guarded.plan.name if guarded is not None and is_step(run, guarded) else ""
         return Ending(how, how, name, step=step, unapproved=is_unapproved(failed))
 
-    _instance, why = cause(run)
+    _instance, why = cause(run)  # `how`, with the value of a failed item
     is_hook = failed.plan.kind not in {InstanceKind.TASK, InstanceKind.SENSOR}
     return Ending(
         why,
         how,
         name,
-        explains=failed.reason is Reason.EXIT_CODE,
+        explains=failed.reason is Reason.EXIT_CODE,  # only then does its last line of output say why
         hook=name if is_hook else "",
         step=failed.plan.in_job if is_step(run, failed) else "",
     )
@@ -323,6 +332,7 @@ def _cause_at_gate(run: Run, shut_by: Gate) -> Ending:
     """Return the cause of a run that a dependency or its own past has ended, with the ticks that it still awaited."""
     unmet = [gate.plan for gate in run.gates if gate.state is not GateState.OPEN and gate.plan.ticks_ms]
     previous_ms = None
+    # `depends_on_past`; if the previous tick is unknown, the time just before stands in.
     if shut_by.plan.kind is GateKind.PAST:
         previous_ms = run.previous_ms or run.scheduled_at_ms - 1
     why = gate_sentence(shut_by)
@@ -338,7 +348,7 @@ def _given_reason(run: Run, action: str) -> str:
     """Return `: REASON` from the last entry for an action in the stored audit trail of a run, or "" without one."""
     for entry in reversed(run.audit):
         if entry.what.startswith(action):
-            text = re.sub(r"^cancel, as ", "cancel: ", entry.what)
+            text = re.sub(r"^cancel, as ", "cancel: ", entry.what)  # a cancel can also be stored as "cancel, as REASON"
             _action, colon, reason = text.partition(": ")
             return (colon + reason)[:LENGTH_MAX]
     return ""
