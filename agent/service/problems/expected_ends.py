@@ -41,7 +41,10 @@ class UsualDurations:
         self._known: dict[str, tuple[float, int]] = {}  # until when, milliseconds
 
     async def of(self, keys: Iterable[str]) -> dict[str, int]:
-        """Return the usual durations of some jobs in milliseconds, without jobs that have too little history."""
+        """Return the usual durations of some jobs in milliseconds, without jobs that have too little history.
+
+        That is the median of a job's newest successful runs. It is cached for KEPT_S.
+        """
         now_s = loop_time()
         usual = {}
         unknown = []
@@ -81,11 +84,11 @@ class ExpectedEnds:
         entered = set[int]()
         while stack:
             number = stack[-1]
-            if number not in entered:
+            if number not in entered:  # at the first visit, put the nodes above it on the stack
                 entered.add(number)
                 stack += [other for other in self._graph.awaited(number) if other not in entered]
             else:
-                stack.pop()
+                stack.pop()  # at the second visit, their ends are known
                 if number not in self.of_node:
                     self.of_node[number] = self._estimate(number)
             yield
@@ -97,9 +100,10 @@ class ExpectedEnds:
         """
         key = f"{run.project}/{run.job}"
         usual_ms = self._usual.get(key)
+        # The job has too little history, or an address, a sensor or a person decides.
         if usual_ms is None or _depends_on_outside(run):
             return None
-        if run.started_at_ms is None or not run.begun:
+        if run.started_at_ms is None or not run.begun:  # it still waits
             return self.after(key, self._now_ms, above)
         elapsed_ms = self._now_ms - run.started_at_ms
         if elapsed_ms > 2 * usual_ms + OVERRUN_MS:
@@ -115,7 +119,7 @@ class ExpectedEnds:
             above: the ends of what it waits for. If one is unknown, so is the result.
             runs: how many runs follow each other.
         """
-        if key not in self._usual:
+        if key not in self._usual:  # the job has too little history for a usual duration
             return None
         start_ms = max(self._now_ms, tick_ms)
         if_repaired = False
@@ -123,7 +127,7 @@ class ExpectedEnds:
             if end is None:
                 return None
             start_ms = max(start_ms, end.at_ms)
-            if_repaired |= end.if_repaired
+            if_repaired |= end.if_repaired  # whether the estimate assumes a repair that starts now
         return End(start_ms + runs * self._usual[key], if_repaired)
 
     def _estimate(self, number: int) -> End | None:
@@ -132,7 +136,7 @@ class ExpectedEnds:
         ticks = self._graph.nodes[number].ticks
         above = [self.of_node.get(other) for other in self._graph.awaited(number)]
         run = finder.run_of(ticks)
-        if run is not None:
+        if run is not None:  # the tick has an unfinished run
             return self.of_run(run, above)
 
         schedule = finder.table.rows.schedules.get(ticks.key)
@@ -144,7 +148,7 @@ class ExpectedEnds:
         if needs_repair and finder.is_superseded(ticks.key, ticks.last_ms):  # no repair starts it
             return None
 
-        at_once = schedule.terms.at_once or ticks.count
+        at_once = schedule.terms.at_once or ticks.count  # 0 = all may run at once
         if schedule.terms.depends_on_past:
             at_once = 1
         end = self.after(ticks.key, ticks.last_ms, above, runs=math.ceil(ticks.count / at_once))

@@ -89,9 +89,13 @@ class FailedEvents:
         return events, index
 
     async def _all_events(self, min_index: int) -> Kept[list[FailedEvent]]:
-        """Return the failed events of the whole cluster. They are read again unless the kept list still serves."""
+        """Return the failed events of the whole cluster, in a list that includes the log index `min_index`.
+
+        The last list is used again for a moment if nothing has changed, and for longer if reading it was costly.
+        """
         async with self._reading:
-            seen = (self._context.replica.applied_index, 0)
+            causes_read = 0  # this list does not depend on the causes of failures
+            seen = (self._context.replica.applied_index, causes_read)
             if self._kept is None or not self._kept.serves(seen, min_index, SHARE):
                 began_s = loop_time()
                 events = await self._read()
@@ -106,14 +110,15 @@ class FailedEvents:
 
     async def _of_tasks(self) -> list[FailedEvent]:
         """Return the open failed runs that tasks have started, or that `retry --latest` has put in their place."""
+        # Failures before the upgrade that made such runs problems do not count.
         since_ms = self._context.replica.table.rows.task_runs_since_ms
         of_tasks = replace(_FAILED, origin=Origin.MANUAL.value, ended_since_ms=since_ms, requested_by=BY_TASK)
         events = []
         async for first in self._runs(of_tasks):
-            if not first.requested_by.startswith(BY_TASK):
+            if not first.requested_by.startswith(BY_TASK):  # no task has started it
                 continue
             run: Run | None = first
-            while run is not None and not self._is_open(run):
+            while run is not None and not self._is_open(run):  # follow its replacements to one that is still failed
                 run = await self._successor(run)
             if run is not None:
                 events.append(FailedEvent.of(run))
@@ -127,7 +132,7 @@ class FailedEvents:
                 continue
             with suppress(Refusal):
                 successor = await self._queries.run(entry.what.removeprefix(prefix))
-                if successor.repeats == run.id:
+                if successor.repeats == run.id:  # it has really replaced this run; any operator can write a note
                     return as_named_now(self._context, successor)
         return None
 
@@ -143,7 +148,10 @@ class FailedEvents:
                 break
 
     async def awaited(self, run: Run, task: Caller) -> None:
-        """Close a failed run, because a task of the job that has started it gets its result and deals with it."""
+        """Close a failed run, because a task of the job that has started it gets its result and deals with it.
+
+        The requester of the run and the name of the calling `task` both have their job before the first slash.
+        """
         starting_job = run.requested_by.partition("/")[0]
         waiting_job = task.name.partition("/")[0]
         if self._is_open(run) and starting_job == waiting_job:
@@ -155,9 +163,10 @@ class FailedEvents:
         if run.state is not RunState.FAILED:
             return False
         finished = self._context.replica.table.rows.finished.get(run.id)
-        if finished is not None and finished.replaced:
+        if finished is not None and finished.replaced:  # `retry --latest` has created a run in its place
             return False
         notes_since_last_action = takewhile(lambda entry: entry.what.startswith(_NOTE), reversed(run.audit))
+        # A closing note says that it was dismissed, repeated, or handled by the task that awaited it.
         return not any(entry.what.startswith(_CLOSING) for entry in notes_since_last_action)
 
     async def views(self, events: Sequence[FailedEvent]) -> list[FailedEventView]:
@@ -213,6 +222,6 @@ def event_name(run: Run) -> str:
     """Return the words for the event of a run: with its key, its task, or the run that it repeats."""
     if run.requested_by.startswith(BY_TASK):
         return f"started by {run.requested_by.removeprefix(BY_TASK)}"
-    if run.repeats:
+    if run.repeats:  # the id of the run that it has replaced
         return f"the event of run {run.repeats}"
-    return run.audit[0].what.removeprefix("run: ")
+    return run.audit[0].what.removeprefix("run: ")  # the first entry of a webhook's run names the event

@@ -45,7 +45,11 @@ class Outline:
     listed_deadlines: list[Deadline]
 
     def listed_jobs(self) -> list[str]:
-        """Return the jobs whose days of data the report shows."""
+        """Return the jobs whose days of data the report shows.
+
+        These are the job of the oldest root, and the listed jobs that are roots, are blocked, or have a deadline in
+        danger.
+        """
         with_deadline = [deadline.key for deadline in self.listed_deadlines]
         return [self.oldest.key, *self.listed_roots, *self.listed_blocks, *with_deadline]
 
@@ -79,6 +83,7 @@ def outline_of(
     deadlines = yield from deadlines_of(graph, newest)
 
     def is_out_of_scope(key: str) -> bool:
+        """Return whether the caller has not asked for a job. As a sort key, this puts the requested jobs first."""
         return not scope.has(graph.finder.table, key)
 
     root_jobs = heapq.nsmallest(listed, roots, key=lambda key: _root_order(graph, roots[key], relevant))
@@ -109,7 +114,11 @@ def _by_job(graph: WaitGraph, numbers: Iterable[int]) -> Steps[NodesByJob]:
 
 
 def _root_order(graph: WaitGraph, numbers: Sequence[int], relevant: Container[int] | None) -> tuple[bool, bool, str]:
-    """Return the key that sorts root jobs: the relevant ones first, then those that hold up others, then by name."""
+    """Return the key that sorts root jobs: the relevant ones first, then those that hold up others, then by name.
+
+    `numbers` are the root nodes of one job. `relevant` has the nodes of the requested jobs and those above them, or is
+    None if all count.
+    """
     is_relevant = relevant is None or any(number in relevant for number in numbers)
     holds_up_others = any(map(graph.under, numbers))
     return not is_relevant, not holds_up_others, graph.key_of(numbers[0])

@@ -42,16 +42,20 @@ class Group:
 
     @property
     def ids(self) -> set[str]:
-        """All ids that select some of its roots."""
+        """The ids that select some of its roots: its own, and those that the roots had before a repair took them."""
         return {self.id, *self.former.values()}
 
     def is_selected(self, root: int, ids: Container[str]) -> bool:
-        """Return whether one of some ids selects a root of this group."""
+        """Return whether `ids` has the id of this group, or the one that a root had before a repair took it."""
         return self.id in ids or self.former.get(root) in ids
 
     @property
     def order(self) -> tuple[int, bool, int, str]:
-        """Its place in a list apart from deadlines, the most urgent first."""
+        """Its place in a list apart from deadlines, the most urgent first.
+
+        Groups sort by their kind, failures first. Within a kind, those that block other ticks lead, and then the larger
+        ones.
+        """
         return _URGENCY[self.kind], not self.blocks, -self.ticks, self.id
 
 
@@ -65,9 +69,9 @@ def kind_of(node: Node) -> str:
     """Return why some ticks are open, or would be if they were not closed."""
     if node.kind is not None:
         return node.kind
-    if is_stuck(node.ticks):
+    if is_stuck(node.ticks):  # closed: they have ended without a success, but need no repair
         return KINDS.get(node.ticks.state, OpenKind.MISSED)
-    return UNFINISHED_KIND
+    return UNFINISHED_KIND  # they only take their time
 
 
 def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Group], dict[int, Group]]]:
@@ -86,10 +90,10 @@ def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Gro
         group = groups[group_id]
         group.roots.append(number)
         group.ticks += node.ticks.count
-        if number in graph.below:
+        if number in graph.below:  # it holds up other ticks
             group.blocks = True
         if repair is not None:
-            group.former[number] = cause_id
+            group.former[number] = cause_id  # the id from before the repair still selects this root
         group_of[number] = group
         yield
 
@@ -111,7 +115,7 @@ def _cause_ids(graph: WaitGraph, roots: list[int]) -> Steps[list[str]]:
         node = graph.nodes[number]
         _project, job = job_of(node.ticks.key)
         cause = general_cause(graph, number)
-        if cause.explains:
+        if cause.explains:  # the task has exited with an error, so its last line says why
             lines.append((job, cause.output))
             detail = cause.how  # such as "exit code 2"
         else:
@@ -136,6 +140,7 @@ def _repair_of(graph: WaitGraph, node: Node) -> str | None:
     ticks = node.ticks
     if node.kind is None or graph.is_foreign(ticks.key):
         return None
+    # It has not ended yet, and is no new try after a failure.
     if node.kind is not OpenKind.REPAIRING and not is_stuck(ticks):
         return None
     of_last_tick = graph.finder.replay_of(ticks)

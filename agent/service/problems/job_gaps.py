@@ -53,7 +53,7 @@ class JobGaps:
         self._known: dict[str, Gaps] = {}
 
     def of(self, key: str) -> Gaps:
-        """Return the gaps of a job, as they were at the first call for it."""
+        """Return the ticks that a job lacks: ended, unfinished or queued. Later calls return the first result."""
         gaps = self._known.get(key)
         if gaps is None:
             gaps = self._read(key)
@@ -61,18 +61,18 @@ class JobGaps:
         return gaps
 
     def _read(self, key: str) -> Gaps:
-        """Collect the gaps of a job from its record and its schedule. A deleted job has none."""
-        claims = self._claims(key)
+        """Collect the ticks that a job lacks, from its record and its schedule. A deleted job lacks none."""
+        claims = self._claims(key)  # the running replays that have the job
         record = self._records.of_applied_job(key)
         if record is None:
             return Gaps((), (), (), claims)
 
         ended, unfinished = self._records.still_needed(key, record)
-        unrecorded = self._unrecorded.missed_or_overdue(key, record)
+        unrecorded = self._unrecorded.missed_or_overdue(key, record)  # its schedule has stopped or is behind
         if unrecorded:
             ended = sorted(ended + unrecorded, key=FIRST_MS)
         queued: list[Ticks] = []
-        if ended and self._has_backfills:
+        if ended and self._has_backfills:  # ticks that wait for their turn in a backfill are not open
             ended, queued = self._set_queued_aside(key, ended)
         return Gaps(tuple(ended), tuple(unfinished), tuple(queued), claims)
 
@@ -90,17 +90,22 @@ class JobGaps:
             replay = claim.replay
             if not replay.plan.jobs[claim.position].has(tick_ms):
                 continue
+            # A repair has no cursor, so all its ticks seem ahead until it is done with the job.
             if is_ahead(replay, (claim.position, tick_ms)) and not self._had_finished(claim, tick_ms):
-                return replay.parts[0]
+                return replay.parts[0]  # a repair has the id of its first replay
         return None
 
     def _had_finished(self, claim: Claim, tick_ms: int) -> bool:
-        """Return whether a replay's run of a tick had already ended when the claim was read."""
+        """Return whether a replay's run of a tick had already ended when the claim was read.
+
+        A claim is a running replay that has the job, as it was at the log index `claim.index`.
+        """
         rows = self._table.rows
         run_id = rows.ticks.get(key_of(claim.replay, claim.position, tick_ms), "")
         finished = rows.finished.get(run_id)
         if finished is None or finished.index > claim.index:
             return False
+        # A resumed replay may run the tick once more.
         return has_had_run(self._table, claim.replay, claim.position, tick_ms)
 
     def without_queued(self, ticks: Ticks) -> list[Ticks]:

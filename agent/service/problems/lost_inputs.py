@@ -17,7 +17,7 @@ from agent.service.problems.wait_nodes import ENDED_BY_RUN
 def lost_inputs(graph: WaitGraph, number: int) -> Iterator[Ticks]:
     """Yield the failed ticks that a new run of a root would wait for: of its upstream jobs, then of its own past."""
     node = graph.nodes[number]
-    if node.ending is not None:
+    if node.ending is not None:  # the record of its run has been read, and names its inputs
         yield from _of_upstreams(graph, node.ticks.key, node.ending)
     previous = _failed_previous_tick(graph.finder, node.ticks)
     if previous is not None:
@@ -34,6 +34,7 @@ def _of_upstreams(graph: WaitGraph, key: str, ending: Ending) -> Iterator[Ticks]
         if job_of(upstream) not in job_links.upstreams(finder.table, job_of(key)):
             continue
         for ticks in finder.records.unsuccessful(upstream, first_ms, last_ms):
+            # Its run has ended without a success, and no later success stands for it.
             if ticks.state in ENDED_BY_RUN and not _is_rebuilt(finder, ticks):
                 yield ticks
 
@@ -41,6 +42,7 @@ def _of_upstreams(graph: WaitGraph, key: str, ending: Ending) -> Iterator[Ticks]
 def _is_rebuilt(finder: OpenTickFinder, ticks: Ticks) -> bool:
     """Return whether a later success stands for some ticks, so that a new run would not wait for them."""
     terms = finder.table.rows.schedules[ticks.key].terms
+    # It has `needs_ticks: latest`, or is a function without a window.
     replaces_all_data = terms.supersedes or terms.whole_function
     return replaces_all_data and finder.is_superseded(ticks.key, ticks.last_ms)
 
@@ -54,6 +56,7 @@ def _failed_previous_tick(finder: OpenTickFinder, ticks: Ticks) -> Ticks | None:
     if previous_ms is None:
         return None
     previous = past.tick_before(finder.table, *job_of(key), ticks.first_ms, previous_ms)
+    # Nothing failed comes before it: there is no such tick, its task is done, or it has no ended run.
     if previous is None or previous.done or previous.state not in ENDED_BY_RUN:
         return None
     return one_tick(key, previous.tick_ms, previous.state)
