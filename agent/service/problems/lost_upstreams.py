@@ -17,6 +17,7 @@ NOTES_MAX: Final = 10  # (P12)
 def upstream_notes(table: Table, scope: Scope, reach: Reach) -> Steps[list[str]]:
     """Return a note for each deleted or unscheduled job, with the selected jobs that ran after it."""
     jobs_by_cause: dict[str, list[str]] = {}
+    # Jobs with `schedule.after` that get no runs because of the job `source` before them.
     stranded_jobs = yield from all_stranded(table, reach)
     for stranded in stranded_jobs:
         project, name = stranded.source

@@ -80,7 +80,7 @@ class OpenTickFinder:
         self._unfinished: dict[tuple[str, int], Unfinished] = {}
 
     def needs(self, project: str, job: str) -> Needs:
-        """Return which ticks a job needs."""
+        """Return whether a job needs a success of each tick or only of its latest, and what in its spec says so."""
         return self.records.needs(f"{project}/{job}")
 
     def open_ticks(self, project: str, job: str) -> list[OpenTicks]:
@@ -88,10 +88,11 @@ class OpenTickFinder:
         key = f"{project}/{job}"
         gaps = self.gaps.of(key)
         found = list(gaps.ended)
+        # No tick runs or waits, and the schedule is not catching up.
         if not gaps.unfinished and key not in self.table.schedule_changes.catching_up:
             return found
 
-        found += self._backlog(key)
+        found += self._backlog(key)  # due ticks behind a blocked catch-up
         for tick in map(self.unfinished, gaps.unfinished):
             if tick.kind is None:
                 continue
@@ -108,7 +109,7 @@ class OpenTickFinder:
         """Return the successful ticks of a job that are stale, oldest first. `ranges` limits them to one cause."""
         key = f"{project}/{job}"
         record = self.records.of_applied_job(key)
-        if record is None or not record.stale.ends:
+        if record is None or not record.stale.ends:  # the job is deleted, or has no stale tick
             return []
         marks = record.stale if ranges is None else ranges
         return self.records.successes_within(key, record, marks)
@@ -160,10 +161,11 @@ class OpenTickFinder:
     def catches_up_with(self, key: str) -> Ticks | None:
         """Return the newest unfinished tick of a schedule that is catching up. Later ticks have no run yet."""
         run_ids = self.table.schedule_changes.catching_up.get(key)
-        if not run_ids or self.records.of_applied_job(key) is None:
+        if not run_ids or self.records.of_applied_job(key) is None:  # no run catches up, or the job is deleted
             return None
         rows = self.table.rows
         schedule = rows.schedules.get(key)
+        # The schedule has stopped, or has lost `catch_up` since.
         if schedule is None or not (schedule.runs and schedule.catches_up):
             return None
 
@@ -178,7 +180,7 @@ class OpenTickFinder:
 
         It belongs to their own job, or to one that this job runs after.
         """
-        if ticks.state is not TickState.NONE:
+        if ticks.state is not TickState.NONE:  # they have a state, so the schedule has come to them
             return None
         for key in (ticks.key, *followed_jobs(self.table, ticks.key)):
             reached = self.catches_up_with(key)
@@ -240,6 +242,7 @@ class OpenTickFinder:
             else:
                 stack.pop()
                 if not tick.decided and self._is_held(tick, awaited):
+                    # A dismissed or superseded tick is not open, but still blocks those below it.
                     is_closed = self.records.is_closed(tick.ticks.key, tick.ticks.last_ms)
                     tick.kind = None if is_closed else OpenKind.BLOCKED
                     tick.held = True
@@ -247,12 +250,13 @@ class OpenTickFinder:
             yield
 
     def _is_held(self, tick: Unfinished, awaited: list[Unfinished]) -> bool:
-        """Return whether a tick waits for something that is in trouble. `awaited` are its unfinished holders."""
-        if tick.no_tick is not None:
+        """Return whether a tick is blocked by what it waits for. `awaited` has the unfinished ticks among that."""
+        if tick.no_tick is not None:  # it waits for a time that is no tick of the upstream job
             return True
         for other in awaited:
-            if other.kind is not None or other.held:
+            if other.kind is not None or other.held:  # that tick is open, or is blocked itself
                 return True
+        # The awaited ticks that have ended or have no run.
         return any(self.holds(tick.run, ticks) for ticks in tick.holders if ticks.state not in UNFINISHED)
 
     def holds(self, run: Run | None, ticks: Ticks) -> bool:
@@ -260,8 +264,10 @@ class OpenTickFinder:
 
         They do if they need an operator, if they are behind a blocked catch-up, or if they are open.
         """
+        # They have ended without a success, and no backfill is about to run all of them.
         if is_stuck(ticks) and self.gaps.without_queued(ticks):
             waits_in_replay = run is not None and run.replay
+            # The run of a replay is not blocked by a tick that a replay is about to run.
             if not (waits_in_replay and self.replay_of(ticks)):
                 return True
         earlier = self.stopped_before(ticks)
@@ -287,29 +293,30 @@ class OpenTickFinder:
         holders = []
         no_tick = None
         for other in awaited:
-            if self._is_no_tick(other):
+            if self._is_no_tick(other):  # that time is no tick of its job, and never gets a result
                 no_tick = no_tick or other
             else:
                 state = self.records.effective_state(other.key, other.state)
                 holders.append(replace(other, state=state))
 
         due_ms = self._deadline_ms(ticks, run)
-        kind = self._own_trouble(ticks, run, due_ms)
+        kind = self._own_trouble(ticks, run, due_ms)  # it is failing, being repaired, or overdue
+        # A dismissed or superseded tick is not open.
         if kind is not None and self.records.is_closed(ticks.key, ticks.last_ms):
             kind = None
         return Unfinished(ticks, run, tuple(holders), due_ms, kind, no_tick=no_tick)
 
     def _own_trouble(self, ticks: Ticks, run: Run | None, due_ms: int | None) -> OpenKind | None:
         """Return why an unfinished tick is open whatever it waits for, or None."""
-        if run is not None and _is_failing(run):
+        if run is not None and _is_failing(run):  # a part has failed, and the rest goes on
             return OpenKind.FAILED
-        if run is not None and had_no_success(self.table, run):
+        if run is not None and had_no_success(self.table, run):  # it runs again after a failure or a miss
             kind = OpenKind.REPAIRING
         elif due_ms is not None and due_ms <= self.now_ms:
             kind = OpenKind.OVERDUE
         else:
             return None
-        return None if self.gaps.is_backfilled(ticks, run) else kind
+        return None if self.gaps.is_backfilled(ticks, run) else kind  # the work of a backfill is no problem
 
     def _is_no_tick(self, awaited: Ticks) -> bool:
         """Return whether an awaited time belongs to no tick of its job, so that it never gets a state.
@@ -319,23 +326,25 @@ class OpenTickFinder:
         """
         key = awaited.key
         at_ms = awaited.last_ms
+        # It has a state, or its job is not applied.
         if awaited.state is not TickState.NONE or self.records.of_applied_job(key) is None:
             return False
-        if self.timelines.within(key, at_ms - 1, at_ms, TickState.NONE):
+        if self.timelines.within(key, at_ms - 1, at_ms, TickState.NONE):  # it is a tick
             return False
         timeline = self.timelines.of(key)
-        if at_ms > timeline.through_ms or self.replay_of(awaited):  # a new run would wait for it too
+        # It is after the end of the schedule, or a replay runs it. A new run would wait for it too.
+        if at_ms > timeline.through_ms or self.replay_of(awaited):
             return False
         next_ms = timeline.next_ms(at_ms)
         if next_ms is None:
             return True
         next_span_begins_ms = self.timelines.before_ms(key, next_ms)
-        return next_span_begins_ms >= at_ms
+        return next_span_begins_ms >= at_ms  # else the state of the next tick covers that time too
 
     def _awaited_without_run(self, ticks: Ticks) -> list[Ticks]:
         """Return what keeps a tick of a job with `after` from getting its run: the followed tick, or earlier runs."""
         awaited = self.records.followed(ticks)
-        if ticks.state is TickState.DUE:
+        if ticks.state is TickState.DUE:  # the followed tick has succeeded, but waiting runs can hold up the job
             for earlier_ms in stopped_at(self.table, ticks.key, ticks.last_ms):
                 awaited.append(one_tick(ticks.key, earlier_ms, TickState.RUNNING))
         return awaited
@@ -348,9 +357,9 @@ class OpenTickFinder:
         if run is not None and not _is_first_run(run):
             return None
         of_job_ms = self.timelines.deadline_ms(ticks.key, ticks.last_ms)
-        if run is None or not run.wants:
+        if run is None or not run.wants:  # without notification rules, a run has no deadline of its own
             return of_job_ms
-        deadlines = (of_job_ms, *sla.durations(run))
+        deadlines = (of_job_ms, *sla.durations(run))  # when its limits on durations end
         return min(filter(None, deadlines), default=None)
 
 
@@ -376,11 +385,12 @@ def had_no_success(table: Table, run: Run) -> bool:
     """Return whether the tick of an unfinished run had failed, was cancelled or was missed before this run."""
     if _is_first_run(run):
         return False
-    if run.retried:
+    if run.retried:  # the same run had ended before. Its fail hooks, teardowns and dropped items do not count
         deciding = (one for one in run.instances if one.plan.kind not in SIDE_KINDS and not one.dropped)
         return not all(map(_had_worked, deciding))
 
     finished = table.rows.finished
+    # The run that it has replaced, and all runs of its tick.
     run_ids = (run.repeats, *table.awaiting.runs_of(run.project, run.job, run.scheduled_at_ms))
     earlier_runs = [finished[run_id] for run_id in run_ids if run_id in finished]
     if earlier_runs:
@@ -390,13 +400,14 @@ def had_no_success(table: Table, run: Run) -> bool:
     schedule = table.rows.schedules.get(f"{run.project}/{run.job}")
     if schedule is None:
         return False
-    missed = missed_range(schedule.missed, run.scheduled_at_ms)
+    missed = missed_range(schedule.missed, run.scheduled_at_ms)  # no earlier run is known
+    # A miss does not count if the schedule was disabled, or the tick was settled elsewhere.
     return missed is not None and missed.reason not in _NOT_OWED
 
 
 def _had_worked(instance: Instance) -> bool:
     """Return whether an instance of a retried or cleared run had succeeded before that."""
-    if instance.clears:
+    if instance.clears:  # the number of its last attempt before it was cleared; 0 = none
         before = instance.attempt(instance.clears)
         return before is not None and before.state in _WORKED
     has_items = instance.plan.at_once is not None  # the items are instances too, and are judged instead

@@ -32,6 +32,7 @@ class Backfills:
     """The running backfills of one job."""
 
     def __init__(self, table: Table, timelines: Timelines, key: str) -> None:
+        """Collect the backfills that still have ticks to start for the job `key`."""
         self._table = table
         self._timelines = timelines
         self._job = job_of(key)
@@ -61,7 +62,7 @@ class Backfills:
         With a backfill of 3 and 4 March, the range from 1 to 5 March has three parts, and the middle one is queued.
         All ticks before `before_ms` count as queued too.
         """
-        queued = Ranges()
+        queued = Ranges()  # the state RUNNING stands for "queued" here
         if before_ms != NEVER:
             queued = queued.put(Span(NEVER, before_ms - 1, TickState.RUNNING))
         for replay, position in self._backfills:
@@ -76,6 +77,8 @@ class Backfills:
 
     def _yet_to_run(self, replay: Replay, position: int, ticks: Ticks) -> Iterator[tuple[int, int]]:
         """Yield the parts (first tick, last tick) of a range to which one backfill may still give runs."""
+        # Ticks that never had a run need no check one by one, unless the backfill lists some ticks only to keep them
+        # from starting (`withheld`).
         wants_all_planned = ticks.state in WITHOUT_RUN and not terms_of(replay).withheld
         for first_ms, last_ms in replay.plan.jobs[position].stretches:
             planned = self._timelines.cut(ticks, first_ms, last_ms)
@@ -85,5 +88,6 @@ class Backfills:
                 yield planned.first_ms, planned.last_ms
                 continue
             for tick_ms in reversed(self._timelines.newest(planned, LOOKED_AT_MAX)):
+                # It has had no run since the plan, and is not dismissed.
                 if is_wanted(self._table, replay, position, tick_ms):
                     yield tick_ms, tick_ms

@@ -29,7 +29,7 @@ async def ticks_in_scope(finder: OpenTickFinder, by_job: ByJob, scope: Scope, da
     of_days: dict[str, list[Ticks]] = {}
     async for key, ranges in in_slices(of_jobs.items()):
         period = windows.ticks(key, scope.days, finder.now_ms)
-        if not period:
+        if not period:  # no tick of the job has these days
             continue
         for ticks in ranges:
             part = finder.timelines.cut(ticks, *period)
@@ -39,8 +39,11 @@ async def ticks_in_scope(finder: OpenTickFinder, by_job: ByJob, scope: Scope, da
 
 
 def relevant_nodes(survey: Survey, selected: ByJob, *, all_days: bool) -> Steps[set[int] | None]:
-    """Return the nodes of the selected open ticks, and the nodes that hold them up. None stands for all nodes."""
-    if all_days and len(selected) == len(survey.nodes):
+    """Return the nodes of the selected open ticks, and the nodes that hold them up. None stands for all nodes.
+
+    `all_days` is True if the request has not limited the days.
+    """
+    if all_days and len(selected) == len(survey.nodes):  # each job with open ticks is selected
         return None
     graph = survey.graph
     starts = [
@@ -111,7 +114,10 @@ def _harmless_groups(graph: WaitGraph, groups: Sequence[Group]) -> Steps[set[str
 
 
 def by_next_deadline(problem: ProblemGroupView) -> tuple[bool, float]:
-    """Return the key that sorts problems: by their next deadline, then those with passed ones, then all others."""
+    """Return the key that sorts problems: by their next deadline, then those with passed ones, then all others.
+
+    The deadlines of a problem that is being repaired do not count.
+    """
     deadlines = [] if problem.kind == OpenKind.REPAIRING else problem.deadlines
     coming = [deadline.due.timestamp() for deadline in deadlines if not deadline.passed]
     return not deadlines, min(coming, default=math.inf)

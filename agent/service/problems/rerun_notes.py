@@ -34,11 +34,14 @@ class RerunNotes:
         self._problems = problems
 
     async def added_to(self, done: Accepted, rights: Rights, *, latest: bool = False) -> Accepted:
-        """Return the result of a retry or clear with its notes. With `latest`, a new run has the applied job."""
+        """Return the result of a retry or clear with its notes. With `latest`, a new run has the applied job.
+
+        The notes warn if the run keeps an old spec, may overwrite newer data, or waits for a failed tick.
+        """
         run = done.run
         assert run is not None
         tasks = {instance.plan.name for instance in run.instances if instance.plan.kind is InstanceKind.TASK}
-        repeats_a_task = latest or not tasks.isdisjoint(done.names)
+        repeats_a_task = latest or not tasks.isdisjoint(done.names)  # `names` has the instances that run again
         notes = []
         if not latest:
             notes.append(await self._old_spec(run, rights))
@@ -48,7 +51,11 @@ class RerunNotes:
         return replace(done, notes=(*done.notes, *filter(None, notes)))
 
     async def after_mark(self, before: Run, done: Accepted) -> Accepted:
-        """Return the result of a mark with the repair of bad data, if it has failed a successful run of a tick."""
+        """Add a note to the result of a mark that has declared the successful run of a tick failed.
+
+        The note names the repair of that tick and its readers. `before` is the run before the mark. The result for any
+        other run stays as it is.
+        """
         if before.state is not RunState.SUCCESS or before.origin not in TICK_ORIGINS:
             return done
         project = before.project
@@ -74,6 +81,7 @@ class RerunNotes:
 
     async def _old_data(self, run: Run) -> str:
         """Return a note if a run may overwrite newer data, as that of 3 March does after 4 March has run. Else ""."""
+        # The run is of no tick, or the cluster keeps no tick records.
         if run.origin not in TICK_ORIGINS or not self._problems.available:
             return ""
         if not has_newer_data(self._context.replica.table, run.project, run.job, run.scheduled_at_ms):
@@ -88,7 +96,7 @@ class RerunNotes:
         lacks_input = run.state is RunState.UPSTREAM_FAILED or any(gate.waits for gate in run.gates)
         if not lacks_input:
             return ""
-        outlook = await self._outlooks.of(run, Reach.of(rights))
+        outlook = await self._outlooks.of(run, Reach.of(rights))  # its roots are the ticks at the top of the waits
         if outlook is None:
             return ""
         for root in outlook.roots:

@@ -21,9 +21,12 @@ from agent.service.stale.tick_links import TickLinks, job_of, parts
 
 
 async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes], reach: Reach) -> DependencyPlanView:
-    """Return the `revisions`, `restates` and `warnings` for the drafts of an apply. Raises Refusal, BlobError.
+    """Return which ticks the new revisions in the drafts of an apply would make stale. Raises Refusal, BlobError.
 
     It counts only the ticks of jobs within the reach, by the dependencies that are applied now.
+
+    `revisions` has an entry for each revised job, and `restates` the number of stale ticks of each affected job.
+    `warnings` names the revisions without an effect.
     """
     planned = await asyncio.to_thread(terms_in, drafts)
     table = catalog.table
@@ -41,9 +44,9 @@ async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes]
         if not terms.scheduled:
             plan.warnings.append(f"{name}: its revision has no effect, because it has no schedule")
             continue
-        if row is None or not reach.has_job(table, key):
+        if row is None or not reach.has_job(table, key):  # it has no ticks yet, or the caller may not read it
             continue
-        if not revisions.has_effect(row, terms):
+        if not revisions.has_effect(row, terms):  # the job has state, or another scheduler runs it
             plan.warnings.append(f"{name}: {NO_EFFECT}")
             continue
         outdated = await examination.outdate(key, terms.revision_since, table.rows.time_ms)
@@ -97,7 +100,11 @@ async def _count(links: TickLinks, key: str, ticks: Ranges) -> int:
 
 
 async def _has_later_data(table: Table, links: TickLinks, key: str, ticks: Ranges) -> bool:
-    """Return whether a repair needs `--older` for the first of these ticks."""
+    """Return whether a repair needs `--older` for the first of these ticks.
+
+    It does if a later tick has data, and only the job's window suggests that all its ticks are needed. Each run of such
+    a job might replace all data.
+    """
     job = await links.job(key)
     if job is None or not needed_ticks(job.own.bundle.job, job.own.bundle.preset).by_window:
         return False
