@@ -32,7 +32,7 @@ def cause(run: Run) -> tuple[str, str]:
     if failed is not None:
         return failed.plan.name, _which_item(run, failed) + how_it_failed(failed)
     shut_by = run.shut_by
-    if shut_by is not None:
+    if shut_by is not None:  # a gate has ended the run
         return "", f"{shut_by.plan.kind} dependency: {shut_by.message or shut_by.state}"
     return "", run.reason or ""
 
@@ -51,7 +51,8 @@ def _which_item(run: Run, failed: Instance) -> str:
 def _item_text(item_json: str) -> str:
     """Return the value of an item for a message: a text without its quotes, other values as JSON, and both cut."""
     value = msgspec.json.decode(item_json)
-    if isinstance(value, dict) and value.keys() == IDLE.keys():  # it stands for an element of a step's value
+    # A placeholder for an element of the value that a step has returned; show its label.
+    if isinstance(value, dict) and value.keys() == IDLE.keys():
         value = value["label"]
     text = value if isinstance(value, str) and value else item_json
     if len(text) > VALUE_MAX:

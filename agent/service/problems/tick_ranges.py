@@ -88,6 +88,7 @@ class Timelines:
         if schedule is None or record is None:
             return self.of(key)
         timetable = schedule.terms.timetable
+        # `periods` has its former timetables, and a job with `schedule.after` has no interval.
         if timetable.interval and not record.periods:
             return timetable
         return self.of(key)

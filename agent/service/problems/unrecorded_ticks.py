@@ -31,9 +31,10 @@ class UnrecordedTicks:
         """
         schedule = self._table.rows.schedules[key]
         stop_reason = stopped(schedule) or TickState.NONE
+        # A record is not `filled` while the leader has yet to enter the job's older runs.
         if stop_reason is TickState.DISABLED or not record.filled:
             return []
-        if schedule.terms.after:
+        if schedule.terms.after:  # it also misses ticks if a job that it runs after has stopped itself
             span = self._span_of_stopped_chain(key)
             if span is not None:
                 return self._open_within(key, span, KINDS[span.state])
@@ -43,7 +44,7 @@ class UnrecordedTicks:
             return []
         after_ms = self.decided_ms(key)
         through_ms = self._last_due_ms(key, after_ms, only_overdue=is_running)
-        kind = KINDS.get(stop_reason, OpenKind.OVERDUE)
+        kind = KINDS.get(stop_reason, OpenKind.OVERDUE)  # missed if the schedule has stopped, else overdue
         return self._open_within(key, Span(after_ms, through_ms, stop_reason), kind)
 
     def blocked_after(self, key: str, after_ms: int) -> list[OpenTicks]:
@@ -52,7 +53,11 @@ class UnrecordedTicks:
         return self._open_within(key, Span(after_ms, through_ms, TickState.NONE), OpenKind.BLOCKED)
 
     def decided_ms(self, key: str) -> int:
-        """Return the time up to which the schedule of a job has run or left out every tick."""
+        """Return the time up to which the schedule of a job has run or left out every tick.
+
+        That is the schedule's mark, unless the schedule began later (`since_ms`) or skips the ticks up to a later time
+        (`skip_ms`).
+        """
         rows = self._table.rows
         schedule = rows.schedules[key]
         mark_ms = schedule_ticks.mark_ms(rows, *job_of(key))
@@ -65,7 +70,7 @@ class UnrecordedTicks:
         """
         until_now = Span(NEVER, self._now_ms, TickState.NONE)
         for after_ms, through_ms, reason in reasons(self._table, key, until_now):
-            if reason in UNINTENDED:
+            if reason in UNINTENDED:  # too many failures or an invalid job, and no operator's choice
                 return Span(after_ms, through_ms, TickState(reason))
         return None
 
@@ -107,6 +112,7 @@ class UnrecordedTicks:
         """Return whether the timetable alone shows that no tick after a time is due. That saves building a timeline."""
         schedule = self._table.rows.schedules[key]
         timetable = schedule.terms.timetable
+        # It runs after another job, or ticks of a former timetable may be due.
         if not timetable.interval or schedule.earlier:
             return False
         next_ms = self._upcoming.next_ms(timetable, after_ms)

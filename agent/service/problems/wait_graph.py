@@ -37,7 +37,11 @@ class WaitGraph(WaitNodes):
         self.below: dict[int, list[int]] = {}
 
     def awaited(self, number: int) -> tuple[int, ...]:
-        """Return all nodes that a node waits for. The first call for a node adds its edges to the graph."""
+        """Return all nodes that a node waits for. The first call for a node adds its edges to the graph.
+
+        `node.above` gets the awaited nodes that are at fault, and `below` the same edges in reverse. The node of a job
+        that the caller may not read gets none, and so is a root.
+        """
         node = self.nodes[number]
         if node.awaited is None:
             node.awaited, faulty = self._edges_of(node)
@@ -65,9 +69,9 @@ class WaitGraph(WaitNodes):
         faulty: dict[int, None] = {}
         for ticks in holders:
             if ticks.state in UNFINISHED:
-                blocks = self.finder.unfinished(ticks).held
+                blocks = self.finder.unfinished(ticks).held  # the awaited tick is blocked itself
             else:
-                blocks = is_stuck(ticks) and self.finder.holds(run, ticks)
+                blocks = is_stuck(ticks) and self.finder.holds(run, ticks)  # it has ended, and needs an operator
             for number in self.of_ticks(ticks):
                 awaited[number] = None
                 if blocks or self.nodes[number].kind is not None:
@@ -75,18 +79,22 @@ class WaitGraph(WaitNodes):
         return tuple(awaited), tuple(faulty or awaited)
 
     def _edges_of(self, node: Node) -> Edges:
-        """Find what a node waits for, or what it has ended for. A tick that has failed by itself has no edges."""
+        """Find what a node waits for, or what it has ended for. A tick that has failed by itself has no edges.
+
+        Return all these nodes, and those of them that are at fault.
+        """
         ticks = node.ticks
         if ticks.state in UNFINISHED:
             tick = self.finder.tick(ticks)
             return self.of_waits(tick.holders, tick.run)
-        if ticks.state is TickState.NONE:
+        if ticks.state is TickState.NONE:  # the schedule has not come to them
             return self._edges_behind_catch_up(ticks)
-        if ticks.state is TickState.FOLLOWED_FAILED:
+        if ticks.state is TickState.FOLLOWED_FAILED:  # with `schedule.after`: the followed tick has failed
             return self.of_waits(self.finder.records.followed(ticks), None)
-        if ticks.state is TickState.BLOCKED:
+        if ticks.state is TickState.BLOCKED:  # a backfill or repair could not start them
             blockers = self._blockers_in_backfill(ticks)
             return blockers, blockers
+        # A dependency has ended the run, whose record has been read.
         if ticks.state is TickState.UPSTREAM_FAILED and node.ending is not None:
             awaited, _faulty = self.of_waits(self._ended_for(ticks, node.ending), None)
             faulty = tuple(number for number in awaited if _still_blocks(self.nodes[number]))
@@ -94,9 +102,12 @@ class WaitGraph(WaitNodes):
         return (), ()
 
     def _edges_behind_catch_up(self, ticks: Ticks) -> Edges:
-        """Return the edges of undecided ticks: to the tick that a catch-up has reached, and to their future inputs."""
+        """Return the edges of undecided ticks: to the tick that a catch-up has reached, and to their future inputs.
+
+        Return all these nodes, and those of them that are at fault. An open future input is always at fault.
+        """
         reached = self.finder.catches_up_with(ticks.key) or self.finder.stopped_before(ticks)
-        if reached is None:
+        if reached is None:  # neither the job nor one that it runs after is catching up
             return (), ()
         awaited, faulty = self.of_waits([reached], None)
         inputs = tuple(self._future_inputs(ticks, reached))
@@ -105,12 +116,12 @@ class WaitGraph(WaitNodes):
     def _future_inputs(self, ticks: Ticks, reached: Ticks) -> Iterator[int]:
         """Yield the open nodes for which undecided ticks will wait once a catch-up gets past the tick `reached`."""
         table = self.finder.table
-        if reached.key != ticks.key:
+        if reached.key != ticks.key:  # the catch-up is that of a job which this one runs after
             followed_job = followed_jobs(table, ticks.key)[0]
-            yield from self._awaited_later(ticks, followed_job, 0)
+            yield from self._awaited_later(ticks, followed_job, window_ms=0)
             return
         run = self.finder.tick(reached).run
-        if run is None:
+        if run is None:  # no gates show what later runs will await
             return
         for plan in strict_gates(run):  # later runs have the same dependencies, and a window of about the same length
             upstream = job_names.meant(table, f"{plan.project}/{plan.job}")
@@ -165,12 +176,12 @@ class WaitGraph(WaitNodes):
     def _ended_for(self, ticks: Ticks, ending: Ending) -> Iterator[Ticks]:
         """Yield the ticks for which a run has ended as upstream_failed, as far as they still have no success."""
         table = self.finder.table
-        if ending.previous_ms is not None:
+        if ending.previous_ms is not None:  # `depends_on_past` has ended it
             previous_ms = min(ending.previous_ms, ticks.first_ms - 1)  # the ending can be borrowed from a later tick
             previous = past.tick_before(table, *job_of(ticks.key), ticks.first_ms, previous_ms)
             if previous is not None and not previous.done:
                 yield one_tick(ticks.key, previous.tick_ms, previous.state)
-        for name, first_ms, last_ms in ending.awaited:
+        for name, first_ms, last_ms in ending.awaited:  # the dependencies that were not met
             upstream = job_names.meant(table, name)
             yield from self.finder.records.unsuccessful(upstream, first_ms, last_ms)
 

@@ -111,9 +111,10 @@ class WaitNodes:
         for ticks in open_ticks:
             if ticks.state in UNFINISHED:
                 numbers += self.of_ticks(one_tick(key, ticks.last_ms, ticks.state))
-            elif ticks.kind is OpenKind.BLOCKED and ticks.state is not TickState.BLOCKED:  # behind a catch-up
+            # They have no run yet, because they are behind a blocked catch-up.
+            elif ticks.kind is OpenKind.BLOCKED and ticks.state is not TickState.BLOCKED:
                 numbers.append(self._add(Node(ticks, ticks.kind)))
-        ended = self._ended_nodes(key)
+        ended = self._ended_nodes(key)  # all its other open ticks
         if ended:
             numbers = sorted([*ended, *numbers], key=self.last_ms)
         return self._open_by_job.setdefault(key, tuple(numbers))
@@ -144,13 +145,13 @@ class WaitNodes:
         """
         tick = self.finder.unfinished(ticks)
         run = tick.run
-        if run is None or not self.reach.has(run.project, run.namespace):
+        if run is None or not self.reach.has(run.project, run.namespace):  # it has no run that the caller may read
             return self._add(Node(ticks, tick.kind))
         node = Node(ticks, tick.kind, run.id)
         failed = first_failed(run) if tick.kind is OpenKind.FAILED else None
         if failed is not None:
             node.ended_run = (run.id, failed.since_ms)
-            node.ending = self._known_ending(node.ended_run, 0)
+            node.ending = self._known_ending(node.ended_run, newer_count=0)
         return self._add(node)
 
     def _ended_nodes(self, key: str) -> tuple[int, ...]:
@@ -184,12 +185,12 @@ class WaitNodes:
         if gap is None:
             return ()
         parts = self.finder.gaps.without_queued(gap)
-        if is_whole_range and parts == [gap]:
+        if is_whole_range and parts == [gap]:  # nothing is cut off, so create the nodes here
             has_later_success = gap.last_ms < self.finder.succeeded_ms(gap.key)
             return self._add_range(gap, None, older=has_later_success)
         numbers: list[int] = []
         for part in parts:
-            numbers += self.of_ticks(part)
+            numbers += self.of_ticks(part)  # a smaller range can have its nodes already
         return numbers
 
     def _add_range(self, ticks: Ticks, kind: OpenKind | None, *, older: bool) -> list[int]:
@@ -200,6 +201,7 @@ class WaitNodes:
         """
         key = ticks.key
         state = ticks.state
+        # The state itself is the cause, as for missed ticks, or the caller may not see it.
         if state not in _WITH_OWN_CAUSE or self.is_foreign(key):
             return [self._add(Node(ticks, kind, older=older))]
 
@@ -207,7 +209,7 @@ class WaitNodes:
         numbers = []
         later_ending = None
         for newer_count, tick_ms in enumerate(newest_first):
-            if tick_ms == newest_first[-1]:
+            if tick_ms == newest_first[-1]:  # the oldest node takes the rest of the range
                 part = Ticks(key, ticks.first_ms, tick_ms, ticks.count - newer_count, state)
             else:
                 part = one_tick(key, tick_ms, state)
@@ -222,7 +224,11 @@ class WaitNodes:
         return numbers[::-1]
 
     def _fill_in_run(self, node: Node, newer_count: int) -> None:
-        """Give a node the ended run of its last tick, and the ending of that run if it has been read."""
+        """Give a node the ended run of its last tick, and the ending of that run if it has been read.
+
+        An ending says how a run has failed. `newer_count` is the number of newer ticks in the range, whose runs are
+        read first.
+        """
         table = self.finder.table
         ticks = node.ticks
         project, job = job_of(ticks.key)
@@ -238,7 +244,10 @@ class WaitNodes:
         node.run_id = run_id
 
     def _known_ending(self, run: EndedRun, newer_count: int) -> Ending | None:
-        """Return how a run has ended. If that has not been read yet, note the run in `unread` and return None."""
+        """Return how a run has ended. If that has not been read yet, note the run in `unread` and return None.
+
+        `newer_count` is the number of newer ticks in the run's range. Runs with fewer are read first.
+        """
         ending = self._endings.get(run, self.reach)
         if ending is None:
             self.unread[run] = newer_count

@@ -43,7 +43,10 @@ _UNRECORDED: Final[dict[str, TickState]] = {
 
 
 def is_stuck(ticks: Ticks) -> bool:
-    """Return whether awaited ticks get no success without an operator."""
+    """Return whether awaited ticks get no success without an operator.
+
+    That holds for ticks without a success that neither run nor wait, and that their schedule has come to (not NONE).
+    """
     return ticks.state not in UNFINISHED and ticks.state is not TickState.NONE
 
 
@@ -56,11 +59,13 @@ def holders_of(table: Table, run: Run) -> list[Ticks]:
             continue
         if gate.plan.kind is GateKind.TICKS and gate.plan.ticks_ms:
             holders += _unmet_ticks(table, gate.plan)
-        elif gate.plan.kind is GateKind.PAST:
+        elif gate.plan.kind is GateKind.PAST:  # `depends_on_past`
             previous = past_of(table, run)
             if previous is not None and not previous.done:
                 holders.append(one_tick(key, previous.tick_ms, previous.state))
 
+    # With `max_active_runs: 1`, a queued run waits for that of the previous tick. One that has lent its place waits for
+    # the borrower instead.
     waits_for_only_place = run.held and run.max_active == 1 and not run.lends
     if waits_for_only_place and run.previous_ms is not None:
         previous_runs = table.awaiting.runs_of(run.project, run.job, run.previous_ms)
@@ -86,7 +91,9 @@ def _unmet_ticks(table: Table, plan: GatePlan) -> Iterator[Ticks]:
     key = f"{plan.project}/{plan.job}"
     record = table.rows.records.get(key)
     is_strict = plan.rule in (TriggerRule.ALL_SUCCESS, TriggerRule.NONE_FAILED)
+    # A rule that accepts failures and is still undecided waits only for the unfinished ticks.
     tolerates_ended = not is_strict and decide(plan.rule, awaited_tick_states(table, plan)) is Decision.WAIT
+    # The recorded state is all that counts, unless a later success of the job can stand for a tick (`supersedes`).
     record_decides = is_strict and key in table.rows.schedules and not supersedes(table, plan)
 
     states = (record or TickRecord()).states
@@ -102,6 +109,7 @@ def _unmet_ticks(table: Table, plan: GatePlan) -> Iterator[Ticks]:
         else:
             one_by_one = recorded in UNFINISHED or record is None
             for part, at_gate in _parts_by_state(table, plan, times, one_by_one=one_by_one):
+                # It has succeeded, was skipped or superseded, or the gate does without it.
                 if at_gate in _GOOD or is_met(plan, at_gate):
                     continue
                 if tolerates_ended and at_gate in _ENDED:
@@ -113,7 +121,7 @@ def _tick_state(recorded: TickState, at_gate: str) -> TickState:
     """Return the recorded state of an awaited tick. Without one, derive it from what the gate sees."""
     if recorded is not TickState.NONE:
         return recorded
-    return _UNRECORDED.get(at_gate, TickState.RUNNING)
+    return _UNRECORDED.get(at_gate, TickState.RUNNING)  # all other states at a gate are those of unfinished runs
 
 
 def _state_at_gate(table: Table, plan: GatePlan, tick_ms: int) -> str:
@@ -135,6 +143,8 @@ def _parts_by_state(
     """Yield the ticks of one recorded range in parts, each with the state that a gate sees.
 
     To save look-ups, the range is halved only until the first and the last tick of a part agree.
+
+    With `one_by_one`, each tick is a part of its own.
     """
     state = _state_at_gate(table, plan, times[0])
     if len(times) == 1:
