@@ -23,6 +23,7 @@ from agent.jobspec.checks.job_checks import (
     relocate,
     without_schedule,
 )
+from agent.jobspec.checks.lookback_checks import lookback_problems
 from agent.jobspec.checks.window_checks import window_warnings
 from agent.jobspec.errors import PluginError, Position, Problem, Severity, SpecError, has_errors, in_text_order
 from agent.jobspec.files import params
@@ -378,7 +379,7 @@ def _try(
     secrets = Masked()
     trial = try_bundle(bundle, at=TRIAL_AT, secrets=secrets, assets=file.assets, executor=executor)
     resources = job_resources(bundle, trial.tasks, TRIAL_AT, secrets, file.assets)
-    windows = window_warnings(bundle, datetime.now(UTC), file.path)
+    windows = window_warnings(bundle, datetime.now(UTC), file.path) + lookback_problems(bundle, file.path)
     found = (
         relocate(problem, file.path, positions, tuple(file.assets))
         for problem in (*trial.problems, *trial.warnings, *resources.problems, *windows)

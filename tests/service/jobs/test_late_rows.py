@@ -1,0 +1,71 @@
+"""What an apply says about the jobs below a load that fetches late rows."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from agent.jobspec.tables.dbt_models import Batching
+from tests.api.dbt_jobs import INCREMENTAL, dbt_house
+from tests.api.harness import in_loop
+from tests.api.repairing import job
+from tests.chaos.days.oracle import BUILD, DAY, LATE_SHAPES, LOAD, REPORT, Job
+from tests.chaos.days.project import Project
+from tests.chaos.warehouse.api import Refused
+
+LATE_LOAD = replace(LOAD, lookback=3 * DAY)
+
+
+def warned_jobs(jobs, **sizes: str) -> list[str]:
+    """Return the jobs that get a warning. sizes: of the windows that are not one tick long."""
+    project = Project(jobs)
+    for name, size in sizes.items():
+        project.more[name] = {"task": project._spec(project.jobs[name])["task"] | {"window": {"size": size}}}
+    warnings = []
+
+    async def story(project):
+        warnings.extend(await project.apply())
+
+    project.play(story)
+    return [one["file"].removesuffix("/job.yaml") for one in warnings]
+
+
+def test_each_reader_of_a_lookback_needs_a_decision() -> None:
+    assert warned_jobs((LATE_LOAD, BUILD, REPORT)) == ["build", "report"]
+    assert warned_jobs((LATE_LOAD, BUILD, replace(REPORT, on_stale="wait"))) == ["build"]
+    assert warned_jobs((*LATE_SHAPES["mail"], Job("archive", "report", 5, ("mail",)))) == []
+
+
+def test_a_reader_with_a_shorter_window_misses_the_late_rows_of_a_rolling_load() -> None:
+    assert warned_jobs((LOAD, BUILD, REPORT), load="3d") == ["report"]
+    assert warned_jobs((LOAD, BUILD, REPORT), load="3d", report="3d") == []
+    assert warned_jobs((LOAD, BUILD, REPORT)) == []
+
+
+@pytest.mark.parametrize("name", ["load", "follower"])
+def test_a_lookback_with_a_rolling_window_is_refused(name: str) -> None:
+    with pytest.raises(Refused, match=rf"{name}/job.yaml.*behavior.lookback"):
+        warned_jobs((LATE_LOAD, Job("follower", "report", 2, ("load",), lookback=DAY)), **{name: "3d"})
+
+
+@in_loop
+async def test_an_incremental_model_below_a_lookback_needs_one_of_three_cures(tmp_path: Path) -> None:
+    load = job("load", days=5, writes=["raw.orders"], behavior={"lookback": "3d"})
+    behavior = {"needs_ticks": "latest", "on_stale": "run"}
+    microbatch = {"kind": "microbatch"}
+    async with dbt_house(tmp_path) as dbt:
+
+        async def is_warned(mode: str, **kinds: dict) -> bool:
+            dbt.kinds = kinds
+            applied = await dbt.apply(load, config={"INCREMENTAL": mode}, days=5, behavior=behavior)
+            return any(one["key"] == "behavior" for one in applied["warnings"])
+
+        assert await is_warned("repair", orders=INCREMENTAL)
+        assert await is_warned("show", orders=microbatch)
+        assert not await is_warned("show", orders=microbatch | {"batching": Batching(lookback=4)})
+        assert not await is_warned("repair", orders=microbatch)
+        assert not await is_warned("repair", orders=INCREMENTAL | {"handles_late_rows": True})
+        assert not await is_warned("refresh", orders=INCREMENTAL)
+        assert not await is_warned("repair", costs=INCREMENTAL), "this model does not read the load"
