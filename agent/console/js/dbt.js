@@ -29,7 +29,8 @@ export function nodeName(id) {
 }
 
 /** Whether a node has failed or warned, and is of a kind whose SQL prime keeps. @param {Node} node */
-const hasFaultySql = ([id, status]) => /^(model|snapshot|test)\./.test(id) && (status === "warn" || !STATES.has(status));
+const hasFaultySql = ([id, status]) =>
+  /^(model|snapshot|test)\./.test(id) && (status === "warn" || !STATES.has(status));
 /** @param {string} run @param {string} node its id @param {string} text */
 export function sqlButton(run, node, text) {
   const click = () => showCompiled(nodeName(node).name, get(`/runs/${run}/sql`, { node }));
@@ -45,7 +46,14 @@ function row(node, run) {
     "li",
     { key: id },
     badge(state, text),
-    el("span", { "data-hint": id }, name, " ", el("span", { class: "quiet small" }, kind), run && hasFaultySql(node) && [" ", sqlButton(run, id, "SQL")]),
+    el(
+      "span",
+      { "data-hint": id },
+      name,
+      " ",
+      el("span", { class: "quiet small" }, kind),
+      run && hasFaultySql(node) && [" ", sqlButton(run, id, "SQL")],
+    ),
     el("span", { class: "quiet" }, seconds === null ? "" : span(Math.max(seconds, 0.1))),
     message && el("samp", { class: `wide is-${state}` }, message),
   );
@@ -136,7 +144,11 @@ export function dbtNodes() {
             ),
             found.length > most && showMore(() => (most += PAGE)),
           ),
-        el("ul", { class: "list" }, found.slice(0, most).map((node) => row(node, runWithSql))),
+        el(
+          "ul",
+          { class: "list" },
+          found.slice(0, most).map((node) => row(node, runWithSql)),
+        ),
       );
     },
   };

@@ -1,4 +1,4 @@
-// The dependencies of a project's jobs and dbt models, with their states now or at an earlier time, and their last days.
+// A project's jobs and dbt models as a graph, with their states now or at an earlier time, and their last days.
 import { get, getNewer, part } from "./api.js";
 import { CELLS, stateOf } from "./days.js";
 import { say } from "./dialogs.js";

@@ -17,7 +17,7 @@ const LANE_HEAD = 28;
  * @typedef {{item: Item | null, column: number, tall: number, y: number, wish: number, from: Spot[], to: Spot[]}} Spot
  */
 /** @typedef {Edge & {whole: Spot[]}} Path */
-/** `first` and `last` are columns. @typedef {Item & {first: number, last: number, top: number, bottom: number}} Frame */
+/** It spans some columns. @typedef {Item & {first: number, last: number, top: number, bottom: number}} Frame */
 
 /**
  * Lay out the jobs. An edge that spans several columns reserves space in each, so that it never crosses a job.

@@ -54,7 +54,11 @@ function modelLine({ id, table, cause, first, last, refreshable }) {
     { class: "soft", key: id },
     tableLink(table),
     `, ${days}: ${CAUSES[cause]}.`,
-    !refreshable && [" It stays so, because of ", el("code", {}, "full_refresh: false"), ". Correct it, and dismiss it."],
+    !refreshable && [
+      " It stays so, because of ",
+      el("code", {}, "full_refresh: false"),
+      ". Correct it, and dismiss it.",
+    ],
   );
 }
 

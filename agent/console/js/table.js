@@ -137,7 +137,10 @@ export default function table() {
     const owners = [...new Set(jobsOf(found.writers).map((one) => one.owner))].join(", ");
     return crown(
       [el("a", { href: `/ui/tables${query({ project: session.chosen })}` }, "Tables"), found.name],
-      [el("h1", {}, shortName(found.name)), outdated && !error ? badge("stale", "Out of date") : tableBadge(found.state)],
+      [
+        el("h1", {}, shortName(found.name)),
+        outdated && !error ? badge("stale", "Out of date") : tableBadge(found.state),
+      ],
       [
         found.description && el("p", { class: "prose" }, found.description),
         why && el("p", { class: `prose ${error ? "is-failed" : "soft"}` }, withCommands(why)),
@@ -146,7 +149,8 @@ export default function table() {
           { class: "facts" },
           through && el("li", { key: "through" }, "Complete through ", el("b", {}, through)),
           found.kind && el("li", { key: "kind" }, "Materialized as ", el("b", {}, found.kind)),
-          typeof found.total_rows === "number" && el("li", { key: "size" }, el("b", {}, count(found.total_rows, "row"))),
+          typeof found.total_rows === "number" &&
+            el("li", { key: "size" }, el("b", {}, count(found.total_rows, "row"))),
           rows !== null &&
             el(
               "li",

@@ -4,7 +4,16 @@ import { el, thead } from "./dom.js";
 import { pagedList } from "./paged-list.js";
 import { parameters } from "./session.js";
 import { badge } from "./states.js";
-import { KINDS, completeThrough, firstOf, jobLink, resultWord, rowCount, tableBadge, tableLink } from "./table-names.js";
+import {
+  KINDS,
+  completeThrough,
+  firstOf,
+  jobLink,
+  resultWord,
+  rowCount,
+  tableBadge,
+  tableLink,
+} from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas["TablesAnswer"]} Answer */
 
@@ -65,7 +74,11 @@ export default function tables() {
     const kinds = new Set(["", ...KINDS, kind, ...(answer?.tables.map((table) => table.kind ?? "") ?? [])]);
     const click = () => list.filter({ by: isGrouped() ? null : "job" });
     return [
-      el("button", { type: "button", class: "chip", "aria-pressed": String(isGrouped()), on: { click } }, "Group by job"),
+      el(
+        "button",
+        { type: "button", class: "chip", "aria-pressed": String(isGrouped()), on: { click } },
+        "Group by job",
+      ),
       el(
         "select",
         { key: "kind", "aria-label": "Kind", on: { change: (event) => list.filter({ kind: event.target.value }) } },
