@@ -83,7 +83,7 @@ def _repaired(plan: RepairPlan, tick: PlannedTick) -> r.RepairedTickView:
         action=tick.action,
         run=tick.run_id or None,
         keeps=list(tick.keeps),
-        changed=tick.changed,
+        changed=tick.job_changed,
         why=tick.why,
         ends_stale=tick.ends_stale,
         relies_on=tick.relies_on and "/".join(tick.relies_on),
@@ -132,7 +132,7 @@ async def _alike(ticks: Sequence[PlannedTick]) -> list[list[PlannedTick]]:
     """Return ticks in groups of one job that the plan treats alike."""
     groups: dict[tuple[object, ...], list[PlannedTick]] = {}
     async for tick in in_slices(ticks):
-        kind = tick.state, tick.action, tick.left, tick.cured_by, tick.hold, tick.under_way, tick.ends_stale
+        kind = tick.state, tick.action, tick.why_left_out, tick.cured_by, tick.hold, tick.under_way, tick.ends_stale
         groups.setdefault((tick.key, kind), []).append(tick)
     return [*groups.values()]
 

@@ -62,7 +62,7 @@ class Dangers:
 
     def superseded(self, case: Candidate) -> Exclusion | None:
         """Return why a tick must not run, if its job needs only its latest tick and a later one takes that place."""
-        if not case.job.latest:
+        if not case.job.needs_only_latest:
             return None
         if self.is_overtaken(case):  # a later tick has run, or is next
             return Exclusion(LeftOut.SUPERSEDED, "a later run covers it")
@@ -97,14 +97,14 @@ class Dangers:
         """
         job = case.job
         tick = case.tick
-        if not job.ordered:
+        if not job.must_run_in_order:
             return False
         waiting = self._waiting_ticks(job.key)
         if tick.tick_ms < waiting.marked_ms:  # an operator has marked the waiting run of a later tick as a success
             return True
         # A later run waits only for a free place, while this tick has ended or was missed.
         later_is_next = tick.tick_ms < waiting.queued_ms and tick.state not in _UNDECIDED
-        if job.latest and later_is_next:
+        if job.needs_only_latest and later_is_next:
             return True
         return has_newer_data(self._table, *job.key, tick.tick_ms)
 

@@ -25,7 +25,16 @@ from agent.service.repair.dangers import Dangers
 from agent.service.repair.dbt_jobs import DbtJobs
 from agent.service.repair.missing_inputs import MissingInputs
 from agent.service.repair.other_work import OtherWork
-from agent.service.repair.plan import ELSEWHERE, INCLUDED_BY, Exclusion, Hold, Including, LeftOut, PlannedTick, Unread
+from agent.service.repair.plan import (
+    INCLUDED_BY,
+    LEFT_TO_OTHER_WORK,
+    Exclusion,
+    Hold,
+    Including,
+    LeftOut,
+    PlannedTick,
+    Unread,
+)
 from agent.service.repair.planning import Candidate, Planning, Tick
 
 
@@ -54,10 +63,10 @@ class Exclusions:
             return
         # `why_forced` is set for a dbt job whose models need a run.
         request_allows_repeats = self._rules.stale or self._rules.is_backfill or bool(case.job.why_forced)
-        # Only a build gets here with a repeat that was not requested. If none of its readers runs (`unread`), it needs
+        # Only a build gets here with a repeat that was not requested. If none of its readers runs, it needs
         # `--stale` like any other job.
-        if repeats and not request_allows_repeats and tick.unread is Unread.RUNS:
-            tick.unread = Unread.NEEDS_STALE
+        if repeats and not request_allows_repeats and tick.if_no_reader_runs is Unread.RUNS:
+            tick.if_no_reader_runs = Unread.NEEDS_STALE
 
     def _first_reason(self, case: Candidate, missing: Tick | None, *, repeats: bool) -> Exclusion | None:
         """Return the weightiest reason to leave a tick out, or None. missing: an input of it that nothing runs."""
@@ -109,8 +118,7 @@ class Exclusions:
             return None
         run = case.unfinished_run
         if run is not None:
-            # `changed`: the applied job differs from that of the run.
-            new_run_would_differ = tick.changed or _awaits_other_ticks(run, case.above.gates)
+            new_run_would_differ = tick.job_changed or _awaits_other_ticks(run, case.above.gates)
             if not new_run_would_differ:
                 return Exclusion(LeftOut.RUNNING, "its run waits, and a repair would not help it")
         is_asked_for = self._rules.is_backfill or self._planning.is_named(tick)
@@ -127,7 +135,7 @@ class Exclusions:
             return False  # it must wait for that build
         if case.unfinished_run is not None:
             # The job has changed since that run was created, and no later tick forbids a new one.
-            needs_new_run = tick.changed and not self._dangers.is_overtaken(case)
+            needs_new_run = tick.job_changed and not self._dangers.is_overtaken(case)
             return not needs_new_run
         schedule = self._table.rows.schedules[tick.path]
         if not schedule.runs or not self._planning.starts_as_follower(tick):  # `schedule.after` would not start it
@@ -243,9 +251,9 @@ class Exclusions:
         """Leave a tick out, and note whether it will start without the repair. lacks_input: it would wait in vain."""
         tick = case.tick
         tick.exclusion = reason
-        if lacks_input and tick.left in INCLUDED_BY:  # an option would include it, but would not suffice
+        if lacks_input and tick.why_left_out in INCLUDED_BY:  # an option would include it, but would not suffice
             tick.add_to_cause("its input must run first")
-        if tick.left in ELSEWHERE:  # it is left to another run, replay or repair, which can be stuck
+        if tick.why_left_out in LEFT_TO_OTHER_WORK:  # another run, replay or repair
             tick.stalled = self._other_work.is_stalled(case, lacks_input=lacks_input)
         elif self._planning.runs_input_of(tick):  # that input could start it
             self._hold(case, lacks_input=lacks_input)
@@ -259,7 +267,7 @@ class Exclusions:
         if missing is None or not self._rules.is_backfill:
             return None
         # Other work runs the tick, or its job is excepted, so the load is not the reason.
-        if case.tick.left in ELSEWHERE or case.tick.left is LeftOut.EXCEPTED:
+        if case.tick.why_left_out in LEFT_TO_OTHER_WORK or case.tick.why_left_out is LeftOut.EXCEPTED:
             return None
         project, job, _tick_ms = missing
         key = project, job
@@ -290,10 +298,10 @@ class Exclusions:
     def _would_write_old_data(self, case: Candidate) -> bool:
         """Return whether a waiting run would follow a later tick, read a wrong model, or have old spec and input."""
         tick = case.tick
-        if tick.left in {LeftOut.SUPERSEDED, LeftOut.OUTDATED_MODEL} or self._dangers.is_overtaken(case):
+        if tick.why_left_out in {LeftOut.SUPERSEDED, LeftOut.OUTDATED_MODEL} or self._dangers.is_overtaken(case):
             return True
         # The applied job differs from that of the run, and an input stays stale. That counts only with `--stale`.
-        is_outdated = bool(tick.changed) and tick.stale_input is not None
+        is_outdated = bool(tick.job_changed) and tick.stale_input is not None
         return self._rules.stale and is_outdated
 
 

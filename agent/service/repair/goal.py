@@ -89,7 +89,7 @@ class GoalWriter:
         assert prepared is not None
         ticks = [tick for tick in job.ticks.values() if tick.in_goal]
         run = prepared.command(self._context, self._caller, Origin.REPLAY, overlap=prepared.overlap_of_operator)
-        one_by_one = job.ordered or run.depends_on_past
+        one_by_one = job.must_run_in_order or run.depends_on_past
         periods = tuple(stretches(prepared.bundle.timeline, ticks))
         return replace(
             replay_job(prepared.bundle, periods),
@@ -113,8 +113,8 @@ class GoalWriter:
         jobs = [job.planned for job in batch]
         terms = replace(
             shared,
-            ordered=_jobs_where(jobs, lambda job: job.ordered),
-            latest=_jobs_where(jobs, lambda job: job.latest),
+            ordered=_jobs_where(jobs, lambda job: job.must_run_in_order),
+            latest=_jobs_where(jobs, lambda job: job.needs_only_latest),
             builds=_jobs_where(jobs, lambda job: job.is_build),
             awaited=_jobs_where(jobs, lambda job: job.awaited),  # new scheduled runs wait for the repair's older ticks
             withheld=_ticks_where(jobs, lambda tick: tick.hold is Hold.WITHHOLD),  # these get no run at all

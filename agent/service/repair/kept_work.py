@@ -26,7 +26,7 @@ from agent.runtable.ticks.tick_record import state_of
 from agent.service.actions.retry_selection import choose, replaced_steps, to_retry
 from agent.service.repair.job_edits import Edits, as_upgraded, changed_steps, work_of
 
-KEEP_NOTHING: Final = frozenset({TickState.SUCCESS, TickState.MARKED_FAILED})  # of such a tick, all runs again
+ONCE_SUCCESSFUL: Final = frozenset({TickState.SUCCESS, TickState.MARKED_FAILED})  # of such a tick, all runs again
 BEFORE_TASK: Final = frozenset({InstanceKind.SETUP, InstanceKind.PRE})
 ONLY_WAIT: Final = frozenset({InstanceKind.SENSOR, InstanceKind.APPROVAL})
 
@@ -34,7 +34,7 @@ ONLY_WAIT: Final = frozenset({InstanceKind.SENSOR, InstanceKind.APPROVAL})
 def repeats_task(table: Table, job: JobKey, tick_ms: int, run: Run | None, kept: Sequence[KeptInstance]) -> bool:
     """Return whether a task or an item that has succeeded would run again. run: None = the history lacks it."""
     state = state_of(table, *job, tick_ms)
-    if state in KEEP_NOTHING:  # it has succeeded, even if it was marked as failed since
+    if state in ONCE_SUCCESSFUL:  # it has succeeded, even if it was marked as failed since
         return True
     if run is None:
         return has_data(table, job, tick_ms, state)

@@ -24,7 +24,7 @@ def spare_needless_ticks(planning: Planning) -> None:
     awaited_ms = defaultdict[JobKey, set[int]](set)
     builds_with_readers: set[JobKey] = set()
     for job in reversed(list(plan.jobs.values())):
-        if job.latest:
+        if job.needs_only_latest:
             if job.key not in builds_with_readers:
                 _spare_unread_build(job)
             _spare_older_ticks(planning, job, awaited_ms[job.key])
@@ -41,9 +41,9 @@ def spare_needless_ticks(planning: Planning) -> None:
 def _spare_unread_build(job: PlannedJob) -> None:
     """Take back the runs of a build that were allowed only for the sake of its readers, none of which runs."""
     for tick in job.ticks_to_run:
-        if tick.unread is Unread.DROPPED:  # the plan had added it only for them
+        if tick.if_no_reader_runs is Unread.DROPPED:  # the plan had added it only for them
             del job.ticks[tick.tick_ms]
-        elif tick.unread is Unread.NEEDS_STALE:  # it would repeat a success without `--stale`, so list it as left out
+        elif tick.if_no_reader_runs is Unread.NEEDS_STALE:  # it would repeat a success without `--stale`
             tick.exclusion = _UNREAD
 
 

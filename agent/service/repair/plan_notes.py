@@ -11,12 +11,12 @@ from agent.runtable.table import Table
 from agent.runtable.views.explain_gates import replay_command
 from agent.service.auth.reach import stopped_at
 from agent.service.problems.open_ticks import OpenTickFinder
-from agent.service.repair.plan import ELSEWHERE, Including, LeftOut, PlannedJob, RepairPlan
+from agent.service.repair.plan import LEFT_TO_OTHER_WORK, Including, LeftOut, PlannedJob, RepairPlan
 from agent.service.repair.planning import Planning
 from agent.util.text import listed
 
 FREQUENT_MS: Final = 3_600_000  # between two ticks
-_RUN_ELSEWHERE_OR_SUPERSEDED: Final = ELSEWHERE | {LeftOut.SUPERSEDED}  # such a tick needs no operator
+_RUN_ELSEWHERE_OR_SUPERSEDED: Final = LEFT_TO_OTHER_WORK | {LeftOut.SUPERSEDED}  # such a tick needs no operator
 
 
 def notes_on(planning: Planning) -> Iterator[str]:
@@ -50,7 +50,7 @@ def notes_on_retry(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[s
     if repair_id:
         names = listed([plan.name_of(tick) for tick in plan.ticks])
         yield f"the repair {repair_id} runs these after it, with the jobs as they are applied now: {names}"
-    left = [plan.name_of(tick) for tick in plan.left_out if tick.left not in _RUN_ELSEWHERE_OR_SUPERSEDED]
+    left = [plan.name_of(tick) for tick in plan.left_out if tick.why_left_out not in _RUN_ELSEWHERE_OR_SUPERSEDED]
     if left:
         yield f"these do not follow it: {listed(left)}; `prime repair --dry-run` shows why"
     yield from stopped_at(table, plan.stopped)
@@ -89,7 +89,7 @@ def _is_soon_overtaken(job: PlannedJob, finder: OpenTickFinder) -> bool:
 
     If the repair of 08:00 and 09:00 is still at 08:00 when the schedule starts 10:00, then 09:00 may no longer run.
     """
-    if not job.ordered or job.latest:  # its ticks may run in any order, or a later one covers them
+    if not job.must_run_in_order or job.needs_only_latest:
         return False
     if len(job.ticks_to_run) < 2:
         return False

@@ -270,4 +270,4 @@ def _may_run(tick: PlannedTick) -> bool:
     if tick.runs:
         return True
     is_missing = tick.is_open and tick.state is not TickState.STALE
-    return is_missing and tick.left is LeftOut.STALE
+    return is_missing and tick.why_left_out is LeftOut.STALE

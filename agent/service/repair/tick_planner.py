@@ -22,7 +22,7 @@ from agent.service.repair.dangers import ONLY_NAMED
 from agent.service.repair.dbt_jobs import DbtJobs
 from agent.service.repair.exclusions import Exclusions
 from agent.service.repair.inheritance import EarlierRuns
-from agent.service.repair.kept_work import KEEP_NOTHING, repeats_task
+from agent.service.repair.kept_work import ONCE_SUCCESSFUL, repeats_task
 from agent.service.repair.new_input import has_new_input
 from agent.service.repair.other_work import OtherWork
 from agent.service.repair.partial_builds import NewRun, PartialBuilds
@@ -79,7 +79,7 @@ class TickPlanner:
                     await self._add_tick(case)
                 # The tick of a build, which is dropped again if none of its readers runs.
                 elif tick_ms == found.for_readers_ms:
-                    case.tick.unread = Unread.DROPPED
+                    case.tick.if_no_reader_runs = Unread.DROPPED
                     await self._add_tick(case)
         job.ticks = dict(sorted(job.ticks.items()))
 
@@ -152,7 +152,7 @@ class TickPlanner:
         tick = case.tick
         if not any(upstream.gets_result for upstream in inputs):
             return False
-        if case.job.latest and self._planning.has_no_later_success(tick.key, tick.tick_ms):
+        if case.job.needs_only_latest and self._planning.has_no_later_success(tick.key, tick.tick_ms):
             return True
         return self._planning.starts_as_follower(tick)
 
@@ -160,7 +160,7 @@ class TickPlanner:
         """Return whether an open tick has not failed by itself, and reads a build that the plan repairs."""
         if not tick.is_open or tick.state not in HELD_UP:
             return False
-        return any(self._plan.jobs[build.key].mends for build in tick.builds)
+        return any(self._plan.jobs[build.key].repairs_selected_tick for build in tick.builds)
 
     def _follows_repair(self, case: Candidate, inputs: Sequence[PlannedTick]) -> bool:
         """Return whether a tick waits for its planned `inputs`, is open below them, or has data that they outdate."""
@@ -204,7 +204,7 @@ class TickPlanner:
 
         job.ticks[tick.tick_ms] = tick
         tick.repeats_fresh = stays_fresh and bool(job.why_forced)  # it runs only for its dbt models
-        tick.changed = _has_job_changed(case)
+        tick.job_changed = _has_job_changed(case)
         kept = await self._kept(case)
         repeats = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept)
         self._exclusions.decide(case, repeats=repeats)
@@ -213,7 +213,7 @@ class TickPlanner:
             tick.why = why_anyway or _why_it_runs(tick.state, edits)
             await self._describe_run(case, kept)
             return
-        if edits and tick.left is LeftOut.STALE:  # it needs `--stale`, and the edited steps explain why
+        if edits and tick.why_left_out is LeftOut.STALE:  # it needs `--stale`, and the edited steps explain why
             tick.add_to_cause(edits)
         if stays_fresh:
             tick.state = TickState.SUCCESS  # it is left out, and stays a fresh success
@@ -236,7 +236,7 @@ class TickPlanner:
             return
         if not self._planning.caller_may_run(job.key):
             return
-        if job.latest:
+        if job.needs_only_latest:
             plan.up_to_date.append(job.name)
         else:
             plan.done += 1
@@ -250,7 +250,7 @@ class TickPlanner:
         prepared = case.job.prepared
         assert prepared is not None
         # A tick that has succeeded, even if it was marked as failed since, runs again as a whole.
-        if case.run is None or case.tick.state in KEEP_NOTHING:
+        if case.run is None or case.tick.state in ONCE_SUCCESSFUL:
             return ()
         renewed = self._gets_new_input(case.tick)
         if has_new_input(self._table, case.run, case.above, case.own_past, renewed=renewed):
@@ -262,7 +262,7 @@ class TickPlanner:
     async def _words_on_edited_steps(self, case: Candidate) -> str:
         """Return a sentence that names the steps which have succeeded in a tick's run and were edited since, or ""."""
         assert case.job.prepared is not None
-        if case.run is None or not case.tick.changed:  # no run is known, or the job is as that run had it
+        if case.run is None or not case.tick.job_changed:  # no run is known, or the job is as that run had it
             return ""
         steps = await self._earlier.changed_steps(case.run, case.job.prepared.bundle)
         if not steps:
@@ -282,7 +282,7 @@ class TickPlanner:
         # The first run of a job with state, or a job that takes its rows.
         if tick.key in self._planning.selection.first_loads:
             tick.why = _FIRST_LOAD if needs_first_load(self._table, tick.key) else "it takes the batch of a first load"
-        elif case.job.latest and (self._rules.is_backfill or tick.only_for_readers):
+        elif case.job.needs_only_latest and (self._rules.is_backfill or tick.only_for_readers):
             tick.why += "; one run covers all days"
         tick.why += await self._words_on_models(case, kept)
         if tick.ends_stale:
@@ -305,7 +305,7 @@ class TickPlanner:
         """Return how many models the repair of a failed dbt run builds, as an addition to its reason; else ""."""
         prepared = case.job.prepared
         # There is no failed work to continue without a run, or if that had succeeded.
-        if case.run is None or prepared is None or case.tick.state in KEEP_NOTHING:
+        if case.run is None or prepared is None or case.tick.state in ONCE_SUCCESSFUL:
             return ""
         new = NewRun(prepared.bundle, prepared.plans, kept, case.above, case.own_past)
         rebuild = await self._builds.of(case.run, new, self._why_all_models(case))

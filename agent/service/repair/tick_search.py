@@ -86,7 +86,7 @@ class TickSearch:
             periods = _merged([*periods, (success_ms, now_ms)])
 
         # The repair of a build helps the ticks of any day that the build has held up.
-        repairs_build = any(upstream.mends and upstream.key in reader.builds for upstream in above)
+        repairs_build = any(upstream.repairs_selected_tick and upstream.key in reader.builds for upstream in above)
         open_periods = [(NEVER, now_ms)] if repairs_build else periods
         async for tick_ms in in_slices(self._new(self._open_ticks(job.key, open_periods), found)):
             found.open_below.add(tick_ms)

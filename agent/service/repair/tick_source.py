@@ -15,7 +15,7 @@ from agent.runtable.ticks.tick_record import state_of
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.repair.inheritance import EarlierRuns, alarms_of
-from agent.service.repair.kept_work import KEEP_NOTHING, repeats_task
+from agent.service.repair.kept_work import ONCE_SUCCESSFUL, repeats_task
 from agent.service.repair.new_input import has_new_input
 from agent.service.repair.partial_builds import NewRun, PartialBuilds
 from agent.service.repair.tick_inputs import inputs_at
@@ -57,7 +57,7 @@ class RepairTickSource:
         notified_failures = () if run is None else alarms_of(run)  # a success of the new run resolves these
         # Nothing is kept without a record of the run, or of a tick that has succeeded, even if it was marked as failed
         # since.
-        if run is None or state in KEEP_NOTHING:
+        if run is None or state in ONCE_SUCCESSFUL:
             repeats_successful_task = repeats_task(table, key, tick_ms, run, kept=())
             return Inheritance(run_id, ended_index, (), repeats_successful_task, notified_failures, None)
 
