@@ -147,6 +147,7 @@ if TYPE_CHECKING:
         for_each: Iterable[Any] | _Upstream = ...,
         args: Mapping[str, Any] = ...,
         state: Mapping[str, Any] = ...,
+        check_rows: bool = ...,
         approval: Mapping[str, Any] | None = ...,
         store: str = ...,
         reads: Sequence[str] = ...,
@@ -180,6 +181,7 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         approval: the function starts only after a person approves. It has `text`, `by` and `within`, all optional.
         store: the fsspec URL of a folder for values above 1 MiB. Default: the agents keep them.
         reads, writes: the names of tables. A job waits for the jobs that write what it reads.
+        check_rows: False if a day with far fewer rows than usual is not to be reported as doubtful.
         keys: any top-level key of a job.yaml.
     """
 

@@ -321,6 +321,7 @@ class DayCell(TypedDict, closed=True):
     first: str | None
     last: str | None
     asking: int
+    doubtful: int
 
 class DayTickView(TypedDict, closed=True):
     scheduled_at: str
@@ -392,6 +393,7 @@ DismissBody = TypedDict("DismissBody", {
     "dry_run": NotRequired[bool],
     "runs": NotRequired[Sequence[str]],
     "events": NotRequired[bool],
+    "doubtful": NotRequired[bool],
     "models": NotRequired[Sequence[str]],
     "from": NotRequired[str | None],
     "to": NotRequired[str | None],
@@ -406,6 +408,21 @@ class DismissalView(TypedDict, closed=True):
     index: int
     runs: list[str]
     models: list[str]
+
+class DoubtfulTickView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    job: str
+    scheduled_at: str
+    data: DataDays | None
+    table: str
+    rows: int
+    usual: int
+    why: str
+    day: str | None
+    command: str
+    advice: list[str]
+    dismiss_command: str
 
 class DrainBody(TypedDict):
     on: NotRequired[bool]
@@ -551,6 +568,16 @@ class GraphAnswer(TypedDict, closed=True):
     edges: list[EdgeView]
     truncated: bool
 
+class GraphModelView(TypedDict, closed=True):
+    id: str
+    table: str
+    kind: str | None
+    state: TableState
+    result: str | None
+    outdated: OutdatedCause | None
+    parents: list[ModelParentView]
+    readers: list[str]
+
 class GridAnswer(TypedDict, closed=True):
     instances: list[GridRowView]
     runs: list[GridRunView]
@@ -632,6 +659,12 @@ class JobDetailView(TypedDict, closed=True):
     variables: list[str]
     schedule: ScheduleView | None
     files: dict[str, str]
+
+class JobModelsView(TypedDict, closed=True):
+    job: str
+    model_count: int
+    outdated_count: int
+    models: list[GraphModelView]
 
 class JobRunBody(TypedDict):
     scheduled_at: NotRequired[str | None]
@@ -886,6 +919,14 @@ ModelDaysView = TypedDict("ModelDaysView", {
     "from": str,
     "to": str,
 }, closed=True)
+
+class ModelGraphAnswer(TypedDict, closed=True):
+    jobs: list[JobModelsView]
+    meta: MetaView
+
+class ModelParentView(TypedDict, closed=True):
+    table: str
+    job: str
 
 class ModelTestView(TypedDict, closed=True):
     id: str
@@ -1224,6 +1265,8 @@ class ProblemGroupView(TypedDict, closed=True):
     table_count: int
     models: list[ProblemModelView]
     ready_readers: list[str]
+    counted_ticks: int
+    command_advice: list[str]
 
 class ProblemModelView(TypedDict, closed=True):
     id: str
@@ -1257,6 +1300,8 @@ class ProblemsAnswer(TypedDict, closed=True):
     ending_schedules: list[EndingScheduleView]
     ending_schedule_count: int
     asking_runs: int
+    doubtful_ticks: list[DoubtfulTickView]
+    doubtful_tick_count: int
     outdated_models: list[OutdatedModelView]
     outdated_model_count: int
     meta: MetaView
@@ -1709,6 +1754,9 @@ class StaleGroupView(TypedDict, closed=True):
     narrowed: bool
     advice: list[str]
     revision: int | None
+    data: DataDays | None
+    lookback: bool
+    counted_ticks: int
     tables: list[str]
     table_count: int
 
@@ -1810,6 +1858,7 @@ class TableTickView(TypedDict, closed=True):
     output: str
     data: DataDays | None
     asking: bool
+    doubt: str
 
 class TableView(TypedDict, closed=True):
     name: str
@@ -2109,6 +2158,8 @@ class ListTablesQuery(TypedDict):
     namespace: NotRequired[str | None]
     search: NotRequired[str | None]
     only_problems: NotRequired[bool | None]
+    kind: NotRequired[str | None]
+    by: NotRequired[Literal["job", "name"] | None]
     limit: NotRequired[int | None]
     cursor: NotRequired[str | None]
 
@@ -2125,6 +2176,18 @@ class ShowTableSqlQuery(TypedDict):
     name: NotRequired[str | None]
     project: NotRequired[str | None]
     test: NotRequired[str | None]
+
+class ShowRunSqlQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+    node: NotRequired[str | None]
+
+class ShowModelGraphQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+    project: NotRequired[str | None]
+    folded: NotRequired[str | None]
+    unfolded: NotRequired[str | None]
 
 class ShowRequestQuery(TypedDict):
     min_index: NotRequired[int | None]
@@ -2406,6 +2469,10 @@ class Client(client.Client):
     def get(self, path: tuple[Literal["table"]], **query: Unpack[ShowTableQuery]) -> TableAnswer: ...
     @overload
     def get(self, path: tuple[Literal["table"], Literal["sql"]], **query: Unpack[ShowTableSqlQuery]) -> TableSqlView: ...
+    @overload
+    def get(self, path: tuple[Literal["runs"], str, Literal["sql"]], **query: Unpack[ShowRunSqlQuery]) -> TableSqlView: ...
+    @overload
+    def get(self, path: tuple[Literal["model-graph"]], **query: Unpack[ShowModelGraphQuery]) -> ModelGraphAnswer: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["requests"], str], **query: Unpack[ShowRequestQuery]) -> RunAnswer: ...
     @overload

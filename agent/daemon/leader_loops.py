@@ -46,6 +46,7 @@ def leader_loops(
         "replays": partial(run_replays, replica, service.replays.gates_of),
         "schedules": partial(run_schedules, replica, service.scheduled_runs),
         "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),
+        "doubts": service.doubts.run_forever,
         "problem alerts": service.problem_alerts.run_forever,
         "notifier": notifier.run_forever,
     }

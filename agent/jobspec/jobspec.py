@@ -191,6 +191,7 @@ class BehaviorSpec:
         workspace: True if the instances of a run share a folder, else UNSET.
         wait_for_window: True if a run also waits for the upstream ticks whose windows overlap its own, else UNSET.
         starts_disabled: True if a new job waits for `job enable`, else UNSET.
+        check_rows: False if no tick of the job is doubtful for its few rows, else UNSET.
         on_stale, lookback: as written. `when_stale` has the default.
     """
 
@@ -212,6 +213,7 @@ class BehaviorSpec:
     wait_for_window: bool | UnsetType = UNSET
     max_active_steps: int | UnsetType = UNSET
     starts_disabled: bool | UnsetType = UNSET
+    check_rows: bool | UnsetType = UNSET
     on_stale: OnStale | UnsetType = UNSET
     lookback: str | UnsetType = UNSET
 

@@ -79,6 +79,8 @@ AnyCommand = (
     | c.MarkRun
     | c.DismissTicks
     | c.FoundStale
+    | c.PutDoubts
+    | c.DismissDoubts
     | c.PutLedger
     | c.NoteRun
     | c.SetPool
@@ -105,7 +107,7 @@ _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
     18: (c.AnnounceProblem, c.StartRepairTick, c.EndRepairPart),
     19: (c.SetSlot, c.RetryBlocked, c.SetKeptFolder, c.SubmitPausable),
     20: (c.PutState, c.Decide),
-    21: (c.PutLedger,),
+    21: (c.PutLedger, c.PutDoubts, c.DismissDoubts),
 }
 LEVELS: Final = dict.fromkeys(get_args(AnyCommand), 1) | {one: at for at, added in _ADDED.items() for one in added}
 _NO_LEVEL: Final = 0x80  # first bytes from here on begin a msgpack array

@@ -18,3 +18,4 @@ DAG_LIMITS: Final = 20  # `pool_slots` and `max_active_tis_per_dag` take effect
 VALUE_CRC: Final = 21  # the pieces of a large value can have a CRC-32C in place of a SHA-256
 ON_STALE: Final = 21  # the leader repairs stale ticks by itself
 LEDGER: Final = 21  # incremental dbt models have a ledger, and can be refreshed
+DOUBTS: Final = 21  # tick records have doubtful ticks

@@ -228,7 +228,7 @@ class Table:
         elif isinstance(row, Replay) and row.plan.repair is not None:
             size -= 6
         elif isinstance(row, TickRecord):
-            size -= 10
+            size -= 13  # two of them for the longer header of an array with more than 15 fields
         elif isinstance(row, Secret):
             size -= 1
         if isinstance(row, Row):

@@ -40,6 +40,7 @@ from agent.service.notifications import Notifications
 from agent.service.pipelines import Pipelines
 from agent.service.pools import Pools
 from agent.service.problems.dismissing import Dismissing
+from agent.service.problems.doubts import Doubts
 from agent.service.problems.failed_events import FailedEvents
 from agent.service.problems.outlooks import Outlooks
 from agent.service.problems.problems import Problems
@@ -60,6 +61,7 @@ from agent.service.submit.webhooks import Webhooks
 from agent.service.tables.affected import affected_by
 from agent.service.tables.look import Shared
 from agent.service.tables.outdated_models import OutdatedModels
+from agent.service.tables.stale_tables import stale_tables
 from agent.service.tables.tables import Tables
 from agent.service.tests import Tests
 
@@ -85,7 +87,9 @@ class Service:
         self.stale = StaleTicks(context, self.catalog)
         self.queries = Queries(context)
         of_tables = Shared(context, self.catalog)
-        self.problems = Problems(context, self.catalog, self.stale, partial(affected_by, of_tables))
+        self.problems = Problems(
+            context, self.catalog, self.stale, partial(affected_by, of_tables), partial(stale_tables, of_tables)
+        )
         self.data_days = self.problems.data_days
         self.runs = Runs(context, self.catalog, self.queries)
         self.dags = Dags(context, self.catalog)
@@ -114,7 +118,8 @@ class Service:
         self.alert_causes = AlertCauses(
             self.queries, self.problems.endings, self.outlooks, self.data_days, of_tables.failed
         )
-        self.problem_alerts = ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts)
+        self.doubts = Doubts(context, self.catalog, of_tables.runs)
+        self.problem_alerts = ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts, self.doubts)
         self.rerun_notes = RerunNotes(context, self.run_specs, self.outlooks, self.problems)
         self.dismissing = Dismissing(self.problems, self.dismissals, self.stale, self.failed_events)
         self.board = JobBoard(context, self.problems)

@@ -102,6 +102,11 @@ class JobWindows:
         except ValueError as error:
             raise Refusal("invalid", f"the window of {key}: {error}; select its ticks by time", 422) from error
 
+    def day(self, key: str, tick_ms: int) -> str | None:
+        """Return the day or the hour of a tick's data, None without a window. It serves as a `TickName`."""
+        data = self.of(key, tick_ms)
+        return None if data is None else data.label
+
     def day_and_tick(self, key: str, tick_ms: int) -> str | None:
         """Return `words` for a tick that has days of data, else None. It serves as a `TickName`."""
         return self.words(key, tick_ms) if self.of(key, tick_ms) else None

@@ -61,7 +61,16 @@ TEST_TIMEOUT_S = 150
 AGENT = "agent-1"
 CALLBACK_HOST = "callbacks.test:1"
 # The leader's loops that only `Prime.start` starts: they act by the time of day, or send requests.
-ON_REQUEST = {"schedules", "tick deadlines", "tick records", "stale ticks", "problem alerts", "http gates", "notifier"}
+ON_REQUEST = {
+    "schedules",
+    "tick deadlines",
+    "tick records",
+    "stale ticks",
+    "problem alerts",
+    "doubts",
+    "http gates",
+    "notifier",
+}
 P = ParamSpec("P")
 
 

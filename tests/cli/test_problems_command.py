@@ -47,7 +47,7 @@ def test_a_job_that_waits_for_its_own_past_is_not_said_to_block_itself(applied: 
     shell_job(folder, "ledger", "exit 3", f"{DAILY}behavior: {{depends_on_past: true}}\n")
     assert applied("job", "apply").code == 0
     assert applied("replay", "create", "ledger", "2024-01-04", "2024-01-05", "--wait").code == 1
-    assert "blocks    other ticks of ledger" in applied("problems", "--job", "ledger").out
+    assert "blocks    other runs of ledger" in applied("problems", "--job", "ledger").out
     for at in ("2024-01-05", TICK):
         assert applied("problems", "dismiss", "ledger", "--at", at, "--dry-run", "-o", "json").json()["ticks"] == 1
     assert applied("problems", "dismiss", "ledger", "--reason", "tried").code == 0
@@ -69,10 +69,10 @@ def test_stale_ticks_do_not_point_to_a_later_failure(applied: Prime, folder: Pat
     assert applied("replay", "create", "sums", "2024-01-03", TICK, "--wait").code == 1
     assert applied("replay", "create", "sums", "2024-01-03", "--wait").code == 0
     shown = applied("problems", "--job", "sums").out
-    assert ("1 tick stale" in shown, "first, as" in shown) == (True, False)
+    assert ("1 run stale" in shown, "first, as" in shown) == (True, False)
     runs = applied("run", "list", "--job", "sums", "-o", "json").json()["runs"]
     explained = applied("run", "explain", next(run["id"] for run in runs if "01-04T" in run["scheduled_at"])).out
-    assert ("--stale" in explained, "1 missing tick" in explained) == (True, True)
+    assert ("--stale" in explained, "1 missing run" in explained) == (True, True)
 
 
 def test_a_repair_that_has_waited_for_a_replay_says_to_repair_again(
@@ -111,7 +111,7 @@ def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.C
     ticks = {"job": "rates", "kind": "failed", "closed": False, "count": 2, "first": TICK}
     root = {"ticks": ticks | {"last": "2024-01-06T02:00:00Z"}, "why": "ask its owner", "output": "", "command": ""}
     show_outlook({"roots": [root], "root_count": 1, "expected_end": None, "if_repaired": False})
-    assert "rates (2 ticks since 2024-01-05T02:00Z)" in capsys.readouterr().out
+    assert "rates (2 runs since 2024-01-05T02:00Z)" in capsys.readouterr().out
 
 
 def test_only_an_explicit_project_narrows_the_dismissal_of_a_problem(applied: Prime, folder: Path) -> None:

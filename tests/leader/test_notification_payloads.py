@@ -40,7 +40,7 @@ def event(kind: EventKind = EventKind.FAILURE, message: str = "exit_code", name:
         "5e0f" * 6, kind, "e", "p", "0123456789abcdef", name, "ns", name, "b", at_ms, at_ms, at_ms, at_ms, "failed",
         instance=name, attempt=3, message=message,
     )  # fmt: skip
-    return msgspec.structs.replace(made, problem=announcement("k").facts) if kind is EventKind.PROBLEM else made
+    return msgspec.structs.replace(made, problem=announcement("k").facts) if kind in ("problem", "doubtful") else made
 
 
 def wish(channel: str, severity: str = "", team: str = "") -> NotificationTarget:
@@ -247,4 +247,4 @@ def test_every_channel_names_the_day_of_the_data_before_the_tick() -> None:
         assert ("2026-01-01" in text, "2026-01-02" in text) == (True, False)
     assert sent(hook)["data"] == {"label": "2026-01-01", "from": "2026-01-01", "to": "2026-01-01"}
     text = sent(message(event(EventKind.PROBLEM), wish("slack://#x"), SLACK, now_ms=0, cause=cause))["text"]
-    assert text.index("2026-01-01") < text.index("2026-01-02")
+    assert ("2026-01-01" in text, "2026-01-02" in text) == (True, False)

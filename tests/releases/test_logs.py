@@ -24,6 +24,8 @@ def test_every_log_of_a_release_gives_the_codes_the_records_and_the_table_of_the
         if rows.level >= levels.BUILDS and RELEASES.index(release) < RELEASES.index("0.24.0"):
             # A cluster gets there only without agents of that release.
             expected.task_runs_since_ms = rows.task_runs_since_ms
+        if rows.level >= levels.DOUBTS and RELEASES.index(release) <= RELEASES.index("0.24.0"):
+            expected.doubts_since_ms = rows.doubts_since_ms  # likewise
         assert rows == expected
 
 

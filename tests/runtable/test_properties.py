@@ -48,7 +48,7 @@ from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.question_rows import Question
 from agent.runtable.rows.replay_rows import RepairTerms, ReplayPlan, Reprocess
 from agent.runtable.rows.session_rows import Session
-from agent.runtable.rows.tick_rows import StaleEdit, TickRecord
+from agent.runtable.rows.tick_rows import Doubt, StaleEdit, TickRecord
 from agent.runtable.table import Table, unpack_run
 from agent.runtable.views.explain import explain
 from agent.runtable.views.explain_gates import explain_gates
@@ -564,6 +564,20 @@ class RunTableMachine(RuleBasedStateMachine):
         record = next((f.record for f in reversed(driver.finished) if f.run.id == run_id), b"")
         row = driver.table.rows.finished.get(run_id)
         driver.say(c.MarkRun(driver.now_ms, run_id, record, row.index if row else 0, "why", "me", "a1", failed=failed))
+
+    @rule(pick=PICK, dismissed=st.booleans())
+    def a_tick_is_doubted(self, pick: int, dismissed: bool) -> None:
+        driver = self.driver
+        rows = driver.table.rows
+        states = rows.records.get("p/j", TickRecord()).states
+        spans = [*states.within(0, driver.now_ms)]
+        tick_ms = spans[pick % len(spans)].through_ms
+        driver.say(c.PutDoubts(driver.now_ms, "p/j", (Doubt(tick_ms, "t", 0, 10),), rows.index))
+        if dismissed:
+            driver.say(c.DismissDoubts(driver.now_ms, (("p/j", tick_ms),), rows.index, "x", By()))
+        record = rows.records.get("p/j", TickRecord())
+        assert record.states == states  # P13
+        assert {states.at(doubt.tick_ms) for doubt in record.doubts} <= {"success", "running"}
 
     @rule(pick=PICK, root=st.sampled_from(["", "p/k"]), dismissed=st.booleans())
     def ticks_are_dismissed_or_found_stale(self, pick: int, root: str, dismissed: bool) -> None:

@@ -63,6 +63,7 @@ class DismissBody(s.Request, frozen=True):
     - `namespace`, `jobs`: their missing ticks.
     - `since`, `until`: only ticks in this period, both included. `from`, `to`: the same by days of data.
     - `stale`: the ticks that are stale because of these ticks, instead of missing ones.
+    - `doubtful`: their doubtful ticks, instead of missing ones. The accepted counts then count as usual.
     - `seen`: the `index` of the list that the user has seen. A newer result of one of the ticks refuses the request.
     - `runs`: in place of ticks, these failed runs of events. `events`: all those of `namespace` or `jobs`.
     - `models`: in place of ticks, these out-of-date dbt models of one job, each as `[+]NAME[+]`.
@@ -80,6 +81,7 @@ class DismissBody(s.Request, frozen=True):
     dry_run: bool = False
     runs: Names = ()
     events: bool = False
+    doubtful: bool = False
     models: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=500)], ...], msgspec.Meta(max_length=100)] = ()
     first: date | None = msgspec.field(default=None, name="from")
     last: date | None = msgspec.field(default=None, name="to")
@@ -150,6 +152,7 @@ async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
         until_ms=None if sent.until is None else milliseconds(sent.until),
         days=DaySpan.of(sent.first, sent.last),
         stale=sent.stale,
+        doubtful=sent.doubtful,
         seen=sent.seen,
         dry_run=sent.dry_run,
         runs=sent.runs,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import click
 
 from agent.cli.commands import outdated_models
-from agent.cli.commands.days import note_period, period_of_days, period_options
+from agent.cli.commands.days import note_period, one_day_option, period_options, take_period
 from agent.cli.commands.job_choice import as_query, choice_options, take_choice
 from agent.cli.common import (
     RUN_FAILED,
@@ -33,7 +33,14 @@ if TYPE_CHECKING:
     from agent.cli import api
 
     Group = api.ProblemGroupView | api.StaleGroupView
-    OfJob = api.JobTicksView | api.DeadlineView | api.StaleGroupView | api.FailedEventView | api.EndingScheduleView
+    OfJob = (
+        api.JobTicksView
+        | api.DeadlineView
+        | api.StaleGroupView
+        | api.FailedEventView
+        | api.EndingScheduleView
+        | api.DoubtfulTickView
+    )
 
 NAMES_MAX: Final = 4  # jobs in one line
 DEADLINES_MAX: Final = 3
@@ -63,6 +70,7 @@ _HAPPENED: Final = {
 )
 @choice_options
 @period_options
+@one_day_option
 @click.option("--problem", help="Show one problem with all its jobs.", metavar="ID")
 @click.option("-L", "--limit", default=10, show_default=True, type=click.IntRange(1, 200), help="Problems, at most.")
 @click.option(
@@ -73,9 +81,10 @@ _HAPPENED: Final = {
 @format_option
 @click.pass_context
 def problems(context: click.Context, /, *, check: bool, **selection: Any) -> None:
-    """Show the ticks whose data is missing or stale: their causes, what they block, and what repairs them.
+    """Show the days whose data is missing or stale: their causes, what they block, and what repairs them.
 
-    It also shows the failed runs of events, until they are retried or dismissed, and lists of times that end.
+    It also shows doubtful days, which have far fewer rows than usual, the failed runs of events, and lists of times
+    that end.
     """
     if context.invoked_subcommand is not None:
         given = [name for name in selection if name != "limit" and selection[name]]
@@ -91,7 +100,7 @@ def _list(client: api.Client, selection: dict[str, Any], *, check: bool) -> None
     if choice.keys() - {"namespace"} == {"jobs"} and len(choice["jobs"]) == 1 and "*" not in choice["jobs"][0]:
         project, _, selection["job"] = choice.pop("jobs")[0].rpartition("/")  # without a project, of any
         selection["project"] = project or selection["project"]
-    selection |= as_query(choice) | period_of_days(selection.pop("first"), selection.pop("last"))
+    selection |= as_query(choice) | take_period(selection)
     note_period(selection)
     until_s = time.monotonic() + UNREAD_S
     response = client.get(("problems",), consistent=True, **selection)
@@ -117,6 +126,10 @@ def _show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     projects = {one["project"] for one in entries} | {one["project"] for one in events}
     projects |= {one["project"] for one in ending}
     lines += outdated_models.lines_of(response)
+    doubts = response.get("doubtful_ticks", [])
+    projects |= {doubt["project"] for doubt in doubts}
+    for doubt in doubts:
+        lines += ["", *_doubt(doubt, _Names(with_project=len(projects) > 1))]
     for event in events:
         lines += ["", *_event(event, _Names(with_project=len(projects) > 1))]
     for one in ending:
@@ -131,10 +144,11 @@ def _show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     left_out = response["problem_count"] - len(response["problems"]) + response["stale_count"] - len(response["stale"])
     left_out += response.get("failed_event_count", 0) - len(events)
     left_out += response.get("ending_schedule_count", 0) - len(ending)
+    left_out += response.get("doubtful_tick_count", 0) - len(doubts)
     if left_out:
         formatting.note(f"\n{count(left_out, 'more problem')} not shown; use --limit, --project, --namespace or --job")
     if response["unread"]:
-        formatting.note(f"\nthe causes of {count(response['unread'], 'tick')} are still being read; ask again soon")
+        formatting.note(f"\nthe causes of {count(response['unread'], 'run')} are still being read; ask again soon")
     show_applied(response)
 
 
@@ -151,21 +165,56 @@ class _Names:
         """Return the first of a number of names. roots: entries with other ticks, perhaps of the same jobs."""
         own = {*map(self.one, roots)}
         first = map(self.one, entries[:NAMES_MAX])
-        shown = [f"other ticks of {name}" if name in own else name for name in first]
+        shown = [f"other runs of {name}" if name in own else name for name in first]
         return ", ".join(shown) + (f" and {number - len(shown)} more" if number > len(shown) else "")
 
 
+def _unit(entries: Sequence[api.JobTicksView], number: int) -> str:
+    """Return the word in which a number of ticks is counted: `day` if the entries show that each is one, else `run`."""
+    are_all_listed = sum(entry["count"] for entry in entries) >= number
+    return "day" if are_all_listed and all(map(_is_daily, entries)) else "run"
+
+
+def _is_daily(entry: api.JobTicksView) -> bool:
+    """Return whether each tick of an entry has the data of one whole day."""
+    data = entry.get("data")
+    if not data or ":" in data["label"]:  # the label of a shorter window has its hour
+        return False
+    of_data = datetime.fromisoformat(data["to"]) - datetime.fromisoformat(data["from"])
+    of_ticks = datetime.fromisoformat(entry["last"]) - datetime.fromisoformat(entry["first"])
+    return abs(of_data - of_ticks) <= timedelta(hours=1) and entry["count"] <= of_data.days + 1
+
+
+def _period(problem: api.ProblemGroupView) -> str:
+    """Return the day of a problem, or how many days or runs it has and since when."""
+    roots = problem["roots"]
+    number = problem["root_ticks"]
+    days = {formatting.day(root) or when(root["last"]) for root in roots}
+    if number == len(roots) and len(days) == 1:
+        return days.pop()
+    unit = _unit(roots, number) if problem["root_jobs"] == 1 else "run"
+    return f"{count(number, unit)} since {_first_day(problem) or when(problem['since'])}"
+
+
 def _summary(response: api.ProblemsAnswer) -> str:
-    stale = f"; {count(response['stale_ticks'], 'stale tick')}" if response["stale_ticks"] else ""
+    """Return the first line, with the totals. Scripts can rely on its beginning `no missing ticks`."""
+    stale = ""
+    if response["stale_ticks"]:
+        entries = [entry for group in response["stale"] for entry in group["ticks"]]
+        unit = _unit(entries, response["stale_ticks"])
+        stale = f"; {count(response['stale_ticks'], f'stale {unit}')}"
     events = f"; {count(response['failed_event_count'], 'failed event')}" if response.get("failed_event_count") else ""
     events += f"; {count(ending, 'ending schedule')}" if (ending := response.get("ending_schedule_count")) else ""
     if outdated := response.get("outdated_model_count"):
         events += f"; {count(outdated, 'model')} out of date"
+    if doubtful := response.get("doubtful_tick_count"):
+        events += f"; {doubtful} doubtful"
     if asking := response.get("asking_runs"):
         events += f"; {count(asking, 'run')} {formatting.ASKING}, see `prime approval list`"
     if not response["open_ticks"]:
         return f"no missing ticks{stale}{events}"
-    ticks = count(response["open_ticks"], "missing tick")
+    entries = [entry for group in response["problems"] for entry in (*group["roots"], *group["blocks"])]
+    ticks = count(response["open_ticks"], f"missing {_unit(entries, response['open_ticks'])}")
     jobs = count(response["open_jobs"], "job")
     return f"{count(response['problem_count'], 'problem')}: {ticks} in {jobs}{stale}{events}"
 
@@ -174,10 +223,7 @@ def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
     first = problem["roots"][0]
     alone = problem["root_jobs"] == 1
     subject = names.one(first) if alone else count(problem["root_jobs"], "job")
-    ticks = formatting.day(first) or when(first["last"])
-    if problem["root_ticks"] > 1:
-        ticks = f"{problem['root_ticks']} ticks since {_first_day(problem) or when(problem['since'])}"
-    yield headline(f"{subject} ({ticks})", problem["kind"], _why(problem))
+    yield headline(f"{subject} ({_period(problem)})", problem["kind"], _why(problem))
     if problem["output"]:
         yield f"  {formatting.cell(problem['output'])}"
     if not alone:
@@ -206,21 +252,34 @@ def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
 
 
 def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.ProblemGroupView]) -> Iterator[str]:
-    ticks = f"{count(stale['stale_ticks'], 'tick')} {formatting.coloured('stale', 'yellow')}"
+    unit = _unit(stale["ticks"], stale["stale_ticks"])
+    ticks = f"{count(stale['stale_ticks'], unit)} {formatting.coloured('stale', 'yellow')}"
     if stale.get("revision"):
-        yield f"{ticks}: their data is from before revision {stale['revision']} of {names.one(stale)}"
+        yield f"{ticks}: written before revision {stale['revision']} of {names.one(stale)}"
+    elif stale.get("lookback"):
+        yield f"{ticks}: {names.one(stale)} loads these days again (lookback)"
     else:
-        yield f"{ticks}: the data of {names.one(stale)} has changed or was marked as failed after they read it"
+        yield f"{ticks}: made from data of {names.one(stale)} that has since changed or was marked as failed"
     yield _line("jobs", names.some(stale["ticks"], stale["stale_jobs"]))
-    if days := [data for one in stale["ticks"] if (data := one.get("data"))]:
-        ends = sorted(end for data in days for end in data["label"].split(".."))
-        yield _line("data", "..".join(dict.fromkeys((ends[0], ends[-1]))))
+    if data := stale.get("data"):
+        yield _line("data", data["label"])
     yield from _tables(stale, "" if names.with_project else stale["project"])
     yield from _repair(stale)
     yield from (_line("note", text) for text in stale.get("advice", ()))  # older agents do not send it
     roots = (root for problem in problems for root in problem["roots"] if names.one(root) == names.one(stale))
     if any(root["first"] <= ticks["last"] for root in roots for ticks in stale["ticks"]):
-        yield _line("", f"repair the problem of {names.one(stale)} first, as these ticks may wait for it")
+        yield _line("", f"repair the problem of {names.one(stale)} first, as these days may wait for it")
+
+
+def _doubt(doubt: api.DoubtfulTickView, names: _Names) -> Iterator[str]:
+    """Yield the lines about a day with far fewer rows than usual, and its two remedies."""
+    day = doubt["data"]["label"] if doubt["data"] else when(doubt["scheduled_at"])
+    yield headline(f"{names.one(doubt)} ({day})", "doubtful", doubt["why"])
+    if doubt["command"]:
+        yield _line("reload", doubt["command"])
+    for text in doubt["advice"]:
+        yield _line("note", text)
+    yield _line("dismiss", doubt["dismiss_command"])
 
 
 def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
@@ -312,10 +371,11 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
         ticks = root["ticks"]
         period = formatting.day(ticks) or when(ticks["last"])
         if ticks["count"] > 1:
-            period = f"{ticks['count']} ticks since {_first_day(ticks) or when(ticks['first'])}"
+            unit = _unit([ticks], ticks["count"])
+            period = f"{count(ticks['count'], unit)} since {_first_day(ticks) or when(ticks['first'])}"
         subject = f"{formatting.cell(ticks['job'])} ({period})"
         output = f": {formatting.cell(root['output'])}" if root["output"] else ""
-        closed = "; the tick is closed, but has no success" if ticks["closed"] else ""
+        closed = "; it is not listed as missing, but has no data" if ticks["closed"] else ""
         formatting.sentence(f"root cause: {headline(subject, ticks['kind'], _why(root))}{output}{closed}")
     if outlook["root_count"] > len(outlook["roots"]):
         formatting.advice(f"and {count(outlook['root_count'] - len(outlook['roots']), 'more job')}: `prime problems`")
@@ -325,7 +385,8 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
         formatting.advice(f"note: {formatting.cell(text)}")
     if others := outlook.get("other_open_ticks"):
         job = _Names(with_project=True).one(others)
-        formatting.advice(f"its job has {count(others['count'], 'missing tick')}: `prime problems --job {job}`")
+        missing = count(others["count"], f"missing {_unit([others], others['count'])}")
+        formatting.advice(f"its job has {missing}: `prime problems --job {job}`")
     if expected(outlook):
         click.echo(f"this run {expected(outlook)}")
 
@@ -335,10 +396,12 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
 @click.option("--problem", "ids", multiple=True, help="A problem with what only it holds up. Repeatable.", metavar="ID")
 @click.option("--namespace", help="Only jobs of this namespace.")
 @period_options
+@one_day_option
 @click.option("--at", help="Only this tick, or the ticks of this date.", metavar="TIME")
 @click.option("--since", help="Only ticks due from this time on: RFC 3339, a date, or an age (2d).", metavar="TIME")
 @click.option("--until", help="Only ticks due up to this time. A date includes that day.", metavar="TIME")
 @click.option("--stale", is_flag=True, help="Dismiss the ticks that are stale because of these ticks.")
+@click.option("--doubtful", is_flag=True, help="Accept the row counts of the doubtful days of these jobs.")
 @click.option("--run", "runs", multiple=True, help="The failed run of an event. Repeatable.", metavar="RUN")
 @click.option("--events", is_flag=True, help="Dismiss the failed events of these jobs, in place of ticks.")
 @click.option(
@@ -355,12 +418,14 @@ def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project
     This is no success, so runs that depend on the ticks go on waiting. A new result of a tick ends its dismissal.
     """
     if not options["reason"].strip() and not options["dry_run"]:
-        fail("expected --reason TEXT, which says why these ticks need no repair", USAGE)
+        fail("expected --reason TEXT, which says why no repair is needed", USAGE)
     period = period_of_ticks(options.pop("since"), options.pop("until"), options.pop("at"))
-    period |= period_of_days(options.pop("first"), options.pop("last"))
+    period |= take_period(options)
     if ids and (jobs or period):
         fail("expected either --problem ID, or jobs and a period; --project and --namespace narrow both", USAGE)
     events = {key: value for key in ("runs", "events") if (value := options.pop(key))}  # older agents refuse the keys
+    if not options["doubtful"]:
+        del options["doubtful"]  # older agents refuse the key
     if not any((ids, jobs, period, options["namespace"], "runs" in events)):
         fail("expected --problem ID, --run RUN, jobs, --namespace or a period", USAGE)
     if not options["models"]:
@@ -388,21 +453,22 @@ def _show_dismissed_events(response: api.DismissalView, *, dry_run: bool) -> Non
 
 def _show_dismissed(response: api.DismissalView, *, dry_run: bool) -> None:
     if not response["ticks"]:
-        click.echo("no such ticks are missing or stale; nothing was dismissed")
+        click.echo("nothing was dismissed, because no such day is listed; see `prime problems`")
         return
     rows = [
         (f"{one['project']}/{one['job']}", one["kind"], one["count"], one["first"], one["last"], formatting.day(one))
         for one in response["dismissed"]
     ]
     formatting.table(["JOB", "KIND", "TICKS", "FIRST", "LAST", "DATA"], rows)
-    what = f"{count(response['ticks'], 'tick')} of {count(response['jobs'], 'job')}"
+    unit = _unit(response["dismissed"], response["ticks"])
+    what = f"{count(response['ticks'], unit)} of {count(response['jobs'], 'job')}"
     cut = f" ({response['jobs'] - len(rows)} are not listed)" if response["jobs"] > len(rows) else ""
     click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {what}{cut}")
     if response["unfinished"]:
         formatting.note(
-            f"note: not ended yet: {count(response['unfinished'], 'tick')}; they may still run, and a failure or a "
-            "cancel makes them missing again. To prevent that, stop a catch-up and cancel the runs, and then dismiss"
+            f"note: not ended yet: {count(response['unfinished'], 'run')}. A failure or a cancel lists them again. "
+            "To close them for good, stop any catch-up, cancel the runs, and dismiss again"
         )
     if response["still_blocked"]:
-        ticks = count(response["still_blocked"], "tick")
+        ticks = count(response["still_blocked"], "run")
         formatting.note(f"note: still missing downstream: {ticks}; see `prime problems`")

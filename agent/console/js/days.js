@@ -20,6 +20,7 @@ export const CELLS = {
   complete: ["✓", "complete"],
   missing: ["✕", "missing"],
   stale: ["≠", "stale"],
+  doubtful: ["?", "doubtful, few rows"],
   running: ["▸", "running or waiting"],
   approval: ["!", "waiting for approval"],
   unloaded: ["○", "never loaded"],
@@ -31,8 +32,9 @@ const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowD
 
 const WEEKDAY = new Intl.DateTimeFormat("en-GB", { weekday: "narrow", timeZone: "UTC" });
 /** @param {Cell} cell */
-export function stateOf({ state, unloaded, asking }) {
+export function stateOf({ state, unloaded, doubtful, asking }) {
   if (state === "running" && asking) return "approval";
+  if (doubtful && state !== "missing" && state !== "stale") return "doubtful";
   return state === "gap" && unloaded ? "unloaded" : state;
 }
 /** The ticks of some successive cells of a job, as a range for a repair. @param {Row} row @param {Cell[]} cells */
@@ -225,6 +227,7 @@ export default function days() {
         ticks > 1 && count(ticks, "tick"),
         open && `${open} missing`,
         stale && `${stale} stale`,
+        one.doubtful && `${one.doubtful} doubtful`,
         one.asking && `${one.asking} waiting for approval`,
         unloaded && `${unloaded} never loaded`,
       ];

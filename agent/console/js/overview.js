@@ -18,7 +18,17 @@ import {
   when,
   withCode,
 } from "./format.js";
-import { closedIds, eventLines, problemLines, readProblems, staleLines, withOutput } from "./problems.js";
+import {
+  closedIds,
+  doubtLines,
+  eventLines,
+  missingUnit,
+  problemLines,
+  readProblems,
+  staleUnit,
+  staleLines,
+  withOutput,
+} from "./problems.js";
 import { repair } from "./repair.js";
 import { guarded, lacks } from "./rights.js";
 import { done, kindOf, splitBar } from "./replay-grid.js";
@@ -93,6 +103,7 @@ export default function overview() {
         approvals.view(),
         problems && failedEvents(problems, more),
         problems && stale(problems, more),
+        problems && doubtful(problems, more),
         activity(data, ruler),
         el("div", { class: "thirds" }, active(data, replays), next(data), failures(data)),
         agents(cluster, events),
@@ -153,7 +164,7 @@ function verdict(data, problems, all, more, paused) {
   const shown = apart.length > SHOWN + 2 ? apart.slice(0, SHOWN) : apart;
   const hidden = troubled - (problems?.open_jobs ?? 0) - (jobs.length - apart.length) - shown.length;
   const open = problems?.open_ticks
-    ? `${count(problems.problem_count, "problem")}, ${count(problems.open_ticks, "missing tick")}`
+    ? `${count(problems.problem_count, "problem")}, ${count(problems.open_ticks, `missing ${missingUnit(problems)}`)}`
     : "";
   const click = () => repair("Repair all problems", { project: session.project }, closedIds(problems?.problems ?? []));
   return el(
@@ -173,11 +184,13 @@ function verdict(data, problems, all, more, paused) {
               ? "Some events have failed"
               : problems?.stale_ticks
                 ? "Nothing has failed, but some data is stale"
-                : problems?.notes?.length
-                  ? "Some jobs wait for an agent or a job that is gone"
-                  : problems?.ending_schedule_count
-                    ? "Some schedules need more times"
-                    : "All jobs are healthy",
+                : problems?.doubtful_tick_count
+                  ? "Nothing has failed, but some days have few rows"
+                  : problems?.notes?.length
+                    ? "Some jobs wait for an agent or a job that is gone"
+                    : problems?.ending_schedule_count
+                      ? "Some schedules need more times"
+                      : "All jobs are healthy",
       ),
       el("span", { class: "quiet" }, open || rest.join(", ")),
       (problems?.problem_count ?? 0) > 1 &&
@@ -221,11 +234,30 @@ const stale = (problems, more) =>
     el(
       "div",
       { class: "head" },
-      el("h2", { id: "stale-title" }, count(problems.stale_ticks, "stale tick")),
+      el("h2", { id: "stale-title" }, count(problems.stale_ticks, `stale ${staleUnit(problems)}`)),
       el("span", { class: "quiet" }, "They have succeeded, and block nothing"),
     ),
     el("ul", { class: "attention" }, staleLines(problems)),
     others(problems.stale.length, problems.stale_count, more),
+  );
+/** @param {Problems} problems @param {() => void} more */
+const doubtful = (problems, more) =>
+  problems.doubtful_tick_count > 0 &&
+  el(
+    "section",
+    { "aria-labelledby": "doubtful-title", key: "doubtful" },
+    el(
+      "div",
+      { class: "head" },
+      el("h2", { id: "doubtful-title" }, "Doubtful days"),
+      el(
+        "span",
+        { class: "quiet" },
+        `${problems.doubtful_tick_count} with far fewer rows than usual. They block nothing`,
+      ),
+    ),
+    el("ul", { class: "attention" }, doubtLines(problems)),
+    others(problems.doubtful_ticks.length, problems.doubtful_tick_count, more),
   );
 /** @param {Trouble} one */
 function trouble(one) {

@@ -2,7 +2,20 @@
 import { get, getNewer, post, postOnce } from "./api.js";
 import { ask, check, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
-import { clipped, count, period, sentence, tickTime, time, withCode, withCommands } from "./format.js";
+import {
+  DAY,
+  HOUR,
+  clipped,
+  count,
+  dataText,
+  period,
+  sentence,
+  tickText,
+  tickTime,
+  time,
+  withCode,
+  withCommands,
+} from "./format.js";
 import { reopens, repair } from "./repair.js";
 import { done, splitBar } from "./replay-grid.js";
 import { guarded, lacks, lacksAll, may } from "./rights.js";
@@ -18,7 +31,6 @@ import { firstOf, tableLink } from "./table-names.js";
 /** @typedef {Schemas["RepairAnswer"]["repair"]} Repair */
 /** @typedef {Answer & {repairs: Map<string, Repair>, project: unknown}} Problems */
 
-const IN_DIALOG = /^(--|a repair )/; // advice about options and repairs, which the console offers itself
 const NAMED = 3; // jobs and deadlines in a line
 
 /**
@@ -44,6 +56,40 @@ export async function readProblems(filters) {
   const found = await Promise.all(ids.map((id) => getNewer(`/repairs/${id}`)));
   const repairs = new Map(ids.map((id, place) => [id, found[place]?.repair]));
   return { ...answer, repairs, project: filters.project || undefined };
+}
+
+/** Whether each tick of an entry has the data of one whole day. @param {Ticks} ticks */
+function isDaily({ data, first, last, count }) {
+  if (!data || data.label.includes(":")) return false; // the label of a shorter window has its hour
+  const ofData = Date.parse(data.to) - Date.parse(data.from);
+  const ofTicks = Date.parse(last) - Date.parse(first);
+  return Math.abs(ofData - ofTicks) <= HOUR && count <= ofData / DAY + 1;
+}
+/** "day" if the entries show that each tick is one, else "run". @param {Ticks[]} all @param {number} total */
+function unitOf(all, total) {
+  const listed = all.reduce((sum, one) => sum + one.count, 0);
+  return listed >= total && all.every(isDaily) ? "day" : "run";
+}
+/** The word in which the heading and the entries count missing ticks. @param {Answer} answer */
+export function missingUnit({ problems, open_ticks }) {
+  const all = problems.flatMap((one) => [...one.roots, ...one.blocks]);
+  return unitOf(all, open_ticks);
+}
+/** The same for stale ticks. @param {Answer} answer */
+export function staleUnit({ stale, stale_ticks }) {
+  const all = stale.flatMap((one) => one.ticks);
+  return unitOf(all, stale_ticks);
+}
+/**
+ * An entry's share of the number in the heading, and how many of its ticks count for another entry or project.
+ * @param {{counted_ticks?: number}} one older agents do not send it @param {number} total @param {string} unit
+ */
+function share(one, total, unit) {
+  const counted = one.counted_ticks ?? total;
+  return [
+    counted > 0 && el("p", { class: "quiet small" }, count(counted, unit)),
+    total > counted && el("p", { class: "quiet small" }, `${total - counted} counted elsewhere`),
+  ];
 }
 
 /** Why something failed, with the last line that it wrote. @param {{why: string, output: string}} one */
@@ -81,7 +127,7 @@ function details(id, all, total) {
   return el(
     "details",
     { key: "ticks", "data-problem": id, on: { toggle: (event) => event.target.open && rest > 0 && session.refresh() } },
-    el("summary", {}, "Ticks by job"),
+    el("summary", {}, "Days by job"),
     el(
       "ul",
       { class: "list pairs choices" },
@@ -99,13 +145,13 @@ function details(id, all, total) {
           el(
             "span",
             { class: "soft" },
-            one.count > 1 && `${count(one.count, "tick")}, `,
+            one.count > 1 && `${count(one.count, unitOf([one], one.count))}, `,
             period(one),
             one.expected_end && ["; ", expected(one)],
           ),
         ),
       ),
-      rest > 0 && el("li", { class: "quiet" }, `And ${count(rest, "more tick")}`),
+      rest > 0 && el("li", { class: "quiet" }, `And ${count(rest, "more run")}`),
     ),
   );
 }
@@ -193,7 +239,7 @@ export const problemLines = (answer) =>
             one.root_jobs > 1 ? `${one.changed_jobs} of these jobs changed since` : "The job has changed since",
           ),
         one.advice
-          .filter((text) => !IN_DIALOG.test(text))
+          .filter((text) => !one.command_advice?.includes(text))
           .map((text) => el("p", { class: "soft small" }, withCode(sentence(text)))),
         !repairable && one.command && el("p", { class: "soft small" }, "Use ", el("code", {}, one.command)),
         under && [
@@ -204,7 +250,7 @@ export const problemLines = (answer) =>
             el(
               "a",
               { href: `/ui/replays/${under.id}` },
-              `${under.backfill ? "Backfill" : "Repair"} under way: ${done(under)} of ${count(under.ticks, "tick")}`,
+              `${under.backfill ? "Backfill" : "Repair"} under way: ${done(under)} of ${count(under.ticks, "run")}`,
             ),
           ),
         ],
@@ -214,11 +260,11 @@ export const problemLines = (answer) =>
         "div",
         { class: "since" },
         el("p", {}, (one.root_ticks > one.root_jobs || !one.data) && "Since ", tickTime(one.since, one.data)),
-        el("p", { class: "quiet small" }, count(foreign || one.roots[0].closed ? one.blocked_ticks : total, "tick")),
+        share(one, foreign || one.roots[0].closed ? one.blocked_ticks : total, missingUnit(answer)),
       ),
       actions(
         one.id,
-        foreign ? `the ticks downstream of ${name}` : name,
+        foreign ? `the days downstream of ${name}` : name,
         answer,
         repairable && mend,
         one.roots,
@@ -241,10 +287,14 @@ export const staleLines = (answer) =>
         el(
           "p",
           { class: "soft" },
-          one.revision ? `From before revision ${one.revision} of ` : "Read data of ",
+          one.revision
+            ? `From before revision ${one.revision} of `
+            : one.lookback
+              ? "Loaded again by the lookback of "
+              : "Read data of ",
           projectMark(one),
           may("viewer", one) ? el("a", { href: jobPath({ ...one, name: one.job }) }, one.job) : one.job,
-          !one.revision && " that has changed since",
+          !one.revision && !one.lookback && " that has changed since",
         ),
         tables(one),
         details(one.id, one.ticks, one.stale_ticks),
@@ -252,18 +302,73 @@ export const staleLines = (answer) =>
       el(
         "div",
         { class: "since" },
-        el("p", {}, period(one.ticks[0])),
-        el("p", { class: "quiet small" }, count(one.stale_ticks, "tick")),
+        el("p", {}, one.data ? dataText(one.data) : period(one.ticks[0])),
+        share(one, one.stale_ticks, staleUnit(answer)),
       ),
       actions(
         one.id,
-        `the ticks downstream of ${fullName(one)}`,
+        `the days downstream of ${fullName(one)}`,
         answer,
         (title) => repair(title, { ...selection(one, answer), stale: true }),
         one.ticks,
       ),
     ),
   );
+
+/** @typedef {Schemas["DoubtfulTickView"]} Doubt */
+/** The entries of a list of doubtful days. @param {Problems} answer */
+export const doubtLines = (answer) =>
+  answer.doubtful_ticks.map((one) => {
+    const name = `${fullName(one)}, ${tickText(one)}`;
+    /** @param {string} text @param {() => void} click */
+    const button = (text, click) => {
+      const props = { key: text, type: "button", "aria-label": `${text}: ${name}`, on: { click } };
+      return el("button", guarded(lacks("operator", one), props), text);
+    };
+    return el(
+      "li",
+      { key: `${one.project}/${one.job}/${one.scheduled_at}` },
+      badge("doubtful"),
+      el(
+        "div",
+        { class: "what" },
+        el("p", {}, fullyNamed({ ...one, name: one.job })),
+        el(
+          "p",
+          { class: "soft reason" },
+          tableLink(one.table),
+          ` got ${count(one.rows, "row")}, usually at least ${one.usual.toLocaleString("en-GB")}`,
+        ),
+      ),
+      el("div", { class: "since" }, el("p", {}, tickTime(one.scheduled_at, one.data))),
+      el(
+        "div",
+        { class: "act row" },
+        one.day && button("Reload", () => reload(one, name)),
+        button("Dismiss", () => dismissDoubt(one, name, answer.index)),
+      ),
+    );
+  });
+/** Open the backfill of a doubtful day and the jobs below it. @param {Doubt} one @param {string} name */
+function reload({ project, job, day }, name) {
+  const backfill = { from: day, to: day, again: true };
+  repair(`Reload ${name}`, { project, jobs: [job], backfill, downstream: true });
+}
+/** @param {Doubt} one @param {string} name @param {number} seen the log index of the list */
+function dismissDoubt({ project, job, scheduled_at, rows }, name, seen) {
+  const tick = { project, jobs: [job], since: scheduled_at, until: scheduled_at };
+  ask({
+    title: `Dismiss the doubt about ${name}`,
+    word: "Dismiss",
+    body: reasonField(true),
+    effect: async () => `Accepts ${count(rows, "row")} as right. Later days are compared with this count too.`,
+    act: async (form) => {
+      await post("/problems/dismiss", { ...tick, doubtful: true, reason: form.reason.value, seen });
+      session.refresh();
+      return "Dismissed the doubt.";
+    },
+  });
+}
 
 /** The entries of a list of failed events. @param {Problems} answer */
 export const eventLines = (answer) =>
@@ -354,19 +459,24 @@ function dismiss(id, name, { project, index: seen }) {
     word: "Dismiss",
     body: reasonField(true),
     effect: async () => {
-      const { ticks, jobs, unfinished, still_blocked } = await plan;
-      if (!ticks) throw new Error("None of these ticks can be dismissed.");
+      const { dismissed, ticks, jobs, unfinished, still_blocked } = await plan;
+      if (!ticks) throw new Error("None of these days can be dismissed.");
       return [
-        el("b", {}, `Closes ${count(ticks, "tick")} of ${count(jobs, "job")} without a run.`),
-        " Their data stays missing or stale, and a missing tick meets no dependency.",
-        unfinished > 0 && el("p", {}, `Unfinished ticks (${unfinished}) may still run. A failure opens them again.`),
-        still_blocked > 0 && el("p", {}, `Downstream ticks that stay missing: ${still_blocked}.`),
+        el("b", {}, `Closes ${count(ticks, unitOf(dismissed, ticks))} of ${count(jobs, "job")} without a repair.`),
+        " Their data stays missing or stale. Runs that wait for it go on waiting.",
+        unfinished > 0 && el("p", {}, `Unfinished runs (${unfinished}) go on. A failure lists them again.`),
+        still_blocked > 0 && el("p", {}, `Downstream runs that stay blocked: ${still_blocked}.`),
       ];
     },
     act: async (form) => {
-      const { ticks } = await post("/problems/dismiss", { problems: [id], project, reason: form.reason.value, seen });
+      const { dismissed, ticks } = await post("/problems/dismiss", {
+        problems: [id],
+        project,
+        reason: form.reason.value,
+        seen,
+      });
       session.refresh();
-      return `Dismissed ${count(ticks, "tick")}.`;
+      return `Dismissed ${count(ticks, unitOf(dismissed, ticks))}.`;
     },
   });
 }

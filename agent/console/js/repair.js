@@ -70,7 +70,7 @@ function optionsOf(tick) {
 const CLOSED = "closed"; // the option for closed roots and dismissed inputs, which a plan has only if they are named
 
 /** Whether a repair may need closed ticks of a problem. @param {{command: string}} one a problem or a root cause */
-export const reopens = ({ command }) => /^prime (repair( .*)? --(tick|include)|replay) /.test(command);
+export const reopens = ({ command }) => /^prime (repair( .*)? --(tick|include)|replay|backfill) /.test(command);
 /**
  * Return the closed roots and dismissed inputs of a problem that the user may run.
  * @param {string} problem @returns {Promise<LeftOut[]>}
@@ -233,8 +233,8 @@ export function repair(title, selection, closed = [], replay = undefined) {
           "div",
           { class: "row" },
           check({ name: "upstream" }, "Also upstream jobs"),
-          check({ name: "downstream" }, "Also downstream jobs"),
-          check({ name: "again" }, "Run successful and dismissed days again"),
+          check({ name: "downstream", checked: selection.downstream }, "Also downstream jobs"),
+          check({ name: "again", checked: selection.backfill.again }, "Run successful and dismissed days again"),
         ),
       el(
         "label",

@@ -33,6 +33,7 @@ export const WORDS = {
   repairing: "Repairing",
   unfinished: "Unfinished",
   stale: "Stale",
+  doubtful: "Doubtful",
 };
 /** @type {Record<string, string>} */
 export const ORIGINS = {
@@ -86,6 +87,10 @@ const SHAPES = {
     ["path", { d: "M1.8 14.6a6.2 5.6 0 0 1 12.4 0z" }],
   ],
   queued: [["circle", { cx: 8, cy: 8, r: 6.2, class: "rim", "stroke-dasharray": "2.4 2.47" }]],
+  doubtful: [
+    ["circle", { cx: 8, cy: 8, r: 6.2, class: "rim" }],
+    ["path", { d: "M6.3 6.5A1.7 1.7 0 1 1 8 8.2v.5M8 11v.2", class: "rim" }],
+  ],
   stale: [
     ["circle", { cx: 8, cy: 8, r: 6.2, class: "rim" }],
     ["path", { d: "M8 4.6V8l2.4 1.6", class: "rim" }],

@@ -10,12 +10,12 @@ import { rowCount } from "./table-names.js";
 /**
  * `adds`: it wrote only the new rows of a model, or all in a refresh, so that no number of rows is unusual.
  * @typedef {Pick<Tick, "scheduled_at" | "data" | "state" | "cell" | "rows" | "seconds"> &
- * {told?: string, adds?: boolean}} Point
+ * {doubt?: string, told?: string, adds?: boolean}} Point
  */
 /** @typedef {"rows" | "seconds"} Measure */
 
 const TICKS = 20;
-const FACTOR = 3; // a value that is so many times the usual one, or so small a part of it, stands out
+const FACTOR = 3; // a value that is so many times the usual one stands out; the agent judges few rows
 const KNOWN_MIN = 4; // ticks with a value before there is a usual one
 const SECONDS_MIN = 10; // a shorter run does not stand out
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
@@ -27,14 +27,13 @@ function usual(ticks, measure) {
 }
 /** What is unusual about a value; "" = nothing. @param {Point} tick @param {Measure} measure @param {number} median */
 function oddity(tick, measure, median) {
+  if (measure === "rows" && tick.doubt) return `doubtful: ${tick.doubt}`;
   const value = tick[measure];
   if (value === null || !median || tick.state !== "success") return "";
   const times = `${Math.round(value / median).toLocaleString("en-GB")} times`;
   if (measure === "seconds") return value >= Math.max(SECONDS_MIN, median * FACTOR) ? `${times} as long as usual` : "";
   if (tick.adds) return "";
-  if (value === 0) return "no rows";
-  if (value >= median * FACTOR) return `${times} the usual rows`;
-  return value <= median / FACTOR ? `${Math.ceil((100 * value) / median)} % of the usual rows` : "";
+  return value >= median * FACTOR ? `${times} the usual rows` : "";
 }
 /** @param {Point} tick */
 function hint(tick) {

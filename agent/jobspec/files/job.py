@@ -68,6 +68,7 @@ from agent.jobspec.jobspec import (
     WindowSpec,
 )
 from agent.jobspec.limits import ENTRIES_MAX
+from agent.jobspec.python_calls import is_dag
 from agent.jobspec.state import why_not_repeated
 from agent.jobspec.timing import cron, time_lists
 from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
@@ -108,6 +109,7 @@ _MOVED = {
     "retry_delay": "behavior.retry.delay",
     "start": "schedule.start_date",
     "timezone": "schedule.location",
+    "check_rows": "behavior.check_rows",
     "config": "task.config",
     "depends_on_past": "behavior.depends_on_past",
     "end_date": "schedule.end_date",
@@ -240,6 +242,8 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     check_approvals(job, reader)
     check_on_stale(job, reader)
+    if job.behavior.check_rows is False and is_dag(job):
+        reader.child("behavior").problem("check_rows", "the rows of a DAG are never checked; remove this key")
     reader.close(_MOVED)
     return job
 
@@ -365,6 +369,7 @@ def _behavior(reader: Reader) -> BehaviorSpec:
         workspace=reader.boolean("workspace", False) or UNSET,
         wait_for_window=reader.boolean("wait_for_window", False) or UNSET,
         max_active_steps=steps_max or UNSET,
+        check_rows=UNSET if reader.boolean("check_rows", True) else False,
         on_stale=reader.choice("on_stale", OnStale, None) or UNSET,
         lookback=read_lookback(reader) or UNSET,
     )

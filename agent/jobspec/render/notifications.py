@@ -37,6 +37,7 @@ EVENTS: Final = {
     "missed": "missed",
     "problem": "problem",
     "approval": "approval",
+    "doubtful": "doubtful",
 }
 """The valid values of `on`, and their events."""
 SLA_MISS: Final = "sla_miss"

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from agent.jobspec.data_windows import DataDays, labelled
+from agent.jobspec.data_windows import DataDays
 from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
 from agent.runtable.rows.notification_rows import PROBLEM_GONE, Event, EventKind, ProblemFacts
 from agent.runtable.views.explain_gates import replay_command
@@ -38,6 +38,7 @@ class Cause:
         data: the days of the data of its ticks; None = the job has no window.
         tables: the first of the `table_count` dbt models that a failed run affects, the failed ones first.
         approval: a sentence about the question that the run waits for, such as who may decide; "" = none.
+        command: what runs the missed ticks of the event; "" = none is known.
     """
 
     error: str = ""
@@ -46,6 +47,7 @@ class Cause:
     tables: tuple[str, ...] = ()
     table_count: int = 0
     approval: str = ""
+    command: str = ""
 
 
 NO_CAUSE: Final = Cause()
@@ -147,7 +149,7 @@ def summary(notice: Notice) -> str:
     event = notice.event
     cause = notice.cause
     if event.problem is not None:
-        return _problem_summary(event.problem, gone=event.state == PROBLEM_GONE)
+        return _problem_summary(event.problem, cause.data, gone=event.state == PROBLEM_GONE)
     what = f"{event.project}/{event.job}" + (f" ({event.instance})" if event.instance else "")
     what += f" for {cause.data.label}" if cause.data is not None and event.kind is not EventKind.REPLAY else ""
     if event.kind is EventKind.APPROVAL:
@@ -164,14 +166,24 @@ def summary(notice: Notice) -> str:
     return f"{what} {text}" + (f"; it waits for {cause.upstream}" if cause.upstream else "")
 
 
-def _problem_summary(facts: ProblemFacts, *, gone: bool) -> str:
+def _problem_summary(facts: ProblemFacts, data: DataDays | None, *, gone: bool) -> str:
+    """Return a problem or a doubt in one sentence. `data` is that of its oldest tick.
+
+    A problem also ends by a dismissal, so the sentence for its end does not claim that the data was loaded.
+    """
     jobs = _some(facts.jobs[:NAMES_MAX], facts.job_count)
+    if not facts.ticks:
+        return f"Resolved: the schedule of {jobs} needs no more times" if gone else f"{jobs}: {facts.why}"
+
+    when = timestamp(facts.since_ms) if data is None else data.label
+    if facts.ticks > 1:
+        when = f"{facts.ticks} runs since {when}"
+    subject = f"{jobs} ({when})"
+    if facts.kind == EventKind.DOUBTFUL:
+        return f"Resolved: {subject} is no longer listed as doubtful" if gone else f"{subject} is doubtful: {facts.why}"
     if gone:
-        return f"the problem of {jobs} is gone ({facts.why})"
-    if not facts.ticks:  # of a schedule
-        return f"problem of {jobs}: {facts.why}"
-    ticks = f"{facts.ticks} ticks" if facts.ticks > 1 else "1 tick"
-    return f"problem of {jobs}: {ticks} {facts.kind.replace('_', ' ')} ({facts.why})"
+        return f"Resolved: nothing is left to repair for {subject}"
+    return f"{subject} {facts.kind.replace('_', ' ')}: {facts.why}"
 
 
 def _some(names: Sequence[str], count: int) -> str:
@@ -213,9 +225,8 @@ def details_of(notice: Notice) -> list[str]:
     details = [f"run {event.run_id}"] if event.run_id else []
     if event.problem is None:
         details += [f"scheduled at {timestamp(event.scheduled_at_ms)}"]
-    elif event.problem.ticks:
-        details += [f"since {labelled(notice.cause.data, event.scheduled_at_ms)}"]
-    details += [f"last at {missed['to']}", f"to run them: {missed['replay']}"] if missed is not None else []
+    if missed is not None:
+        details += [f"last at {missed['to']}", f"to run them: {notice.cause.command or missed['replay']}"]
     details += [f"severity {rule.severity}"] if rule.severity else []
     details += [f"team {rule.team}"] if rule.team else []
     return details

@@ -1,4 +1,4 @@
-"""The commands about ticks that need no run: an operator dismisses them, or they are found to be stale.
+"""The commands about ticks that need no run: an operator dismisses them, or they are found to be stale or doubtful.
 
 These are handlers of `apply.py`. Only a gate `on_source` reads what they write.
 """
@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from agent.runtable import commands as c
 from agent.runtable.handlers.catalog import record_change
 from agent.runtable.rows.model import NEVER
-from agent.runtable.rows.tick_rows import DISMISSED_MAX, Span, StaleEdit, TickRecord, TickState
+from agent.runtable.rows.tick_rows import DISMISSED_MAX, DOUBTS_MAX, Span, StaleEdit, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, stale_ticks
 from agent.util.text import listed
@@ -90,3 +90,42 @@ def found_stale(table: Table, cmd: c.FoundStale) -> str:
     for number in range(cmd.after + 1, cmd.through + 1):
         del rows.results[number]
     return "ok"
+
+
+def put_doubts(table: Table, cmd: c.PutDoubts) -> str:
+    """Add doubts to a record. A tick that has one keeps it, and a tick with a newer result gets none."""
+    record = table.rows.records.get(cmd.key)
+    if record is None:
+        return "unknown_job"
+    by_tick = {doubt.tick_ms: doubt for doubt in record.doubts}
+    for doubt in cmd.doubts:
+        if _is_same_success(table, cmd.key, doubt.tick_ms, cmd.seen_index):
+            by_tick.setdefault(doubt.tick_ms, doubt)
+    newest = sorted(by_tick)[-DOUBTS_MAX:]
+    table.put_record(cmd.key, replace(record, doubts=tuple(by_tick[tick_ms] for tick_ms in newest)))
+    return "ok"
+
+
+def dismiss_doubts(table: Table, cmd: c.DismissDoubts) -> str:
+    """Mark doubts as dismissed, all or none. They keep their entries, so a new leader does not raise them again."""
+    if not cmd.why or not 0 < len(cmd.ticks) <= SPANS_MAX:
+        return "invalid"
+    by_job: dict[str, set[int]] = {}
+    for key, tick_ms in cmd.ticks:
+        if not _is_same_success(table, key, tick_ms, cmd.seen_index):
+            return "new_result"
+        by_job.setdefault(key, set()).add(tick_ms)
+    for key, times in by_job.items():
+        record = table.rows.records[key]
+        doubts = tuple(replace(doubt, dismissed=True) if doubt.tick_ms in times else doubt for doubt in record.doubts)
+        table.put_record(key, replace(record, doubts=doubts))
+    jobs = listed(list(by_job), _NAMED_MAX)
+    last = timestamp(max(tick_ms for _key, tick_ms in cmd.ticks))
+    record_change(table, cmd.by, f"dismiss doubtful ticks of {jobs} up to {last}: {cmd.why}")
+    return "ok"
+
+
+def _is_same_success(table: Table, key: str, tick_ms: int, seen_index: int) -> bool:
+    """Return whether a tick is successful, and no run of it has ended after a log index."""
+    seen = c.SeenTicks(key, tick_ms - 1, tick_ms, TickState.SUCCESS)
+    return _refuse(table, seen, seen_index) is None

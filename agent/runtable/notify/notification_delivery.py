@@ -34,7 +34,15 @@ WAIT_MAX_MS: Final = 3_600_000  # the longest pause that an endpoint can ask for
 TEXT_MAX: Final = 500  # characters of a message or an error
 _HEALTHY: Final = Endpoint()
 _ENDS: Final = frozenset(
-    {EventKind.FAILURE, EventKind.SUCCESS, EventKind.RESOLVED, EventKind.REPLAY, EventKind.MISSED, EventKind.PROBLEM}
+    {
+        EventKind.FAILURE,
+        EventKind.SUCCESS,
+        EventKind.RESOLVED,
+        EventKind.REPLAY,
+        EventKind.MISSED,
+        EventKind.PROBLEM,
+        EventKind.DOUBTFUL,
+    }
 )
 """The kinds that report the state of a run, a replay, missed ticks or a problem: only the last one counts."""
 

@@ -40,7 +40,7 @@ def _notify(table: Table, key: str, row: Announcement, state: str) -> None:
     made = f"{rows.cluster}/{rows.generation}/{rows.index}/{key}"
     event = Event(
         hashlib.sha256(made.encode(errors="surrogatepass")).hexdigest()[:24],
-        EventKind.PROBLEM,
+        EventKind.DOUBTFUL if row.facts.kind == EventKind.DOUBTFUL else EventKind.PROBLEM,
         row.endpoint,
         row.place,
         "",

@@ -798,6 +798,7 @@ class TableImage(Row):
     kept: dict[str, KeptFolder] = {}  # by `project/namespace`
     states: dict[str, StoredState] = {}  # of jobs by `project/job`, and of assets by `asset_key`
     task_runs_since_ms: Count = 0  # the upgrade from which failed runs that tasks have started are problems
+    doubts_since_ms: Count = 0  # the upgrade from which the row counts of successes are judged
 
 
 def first_image(cluster: str = "", agents: Mapping[str, Agent] | None = None) -> TableImage:

@@ -30,6 +30,7 @@ class EventKind(StrEnum):
     MISSED = "missed"  # ticks of a schedule got no run
     PROBLEM = "problem"  # ticks with one cause are open, or no longer
     APPROVAL = "approval"  # an instance has asked a person
+    DOUBTFUL = "doubtful"  # a successful tick has far fewer rows than usual, or no longer
 
 
 class EventState(StrEnum):
@@ -132,7 +133,7 @@ class Event(msgspec.Struct, array_like=True, gc=False, frozen=True):
         failed: the instance whose failure has caused the event; "" = none.
         exit_code: of that instance, or of the task of a successful run.
         item: that instance's value of `for_each`, as JSON. A long one is cut, and is a text then.
-        problem: of the kind PROBLEM.
+        problem: of the kinds PROBLEM and DOUBTFUL.
     """
 
     id: str

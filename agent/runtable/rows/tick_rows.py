@@ -23,6 +23,7 @@ BUILDS_MAX: Final = 64  # successes of a build whose start is known (P12)
 ROOTS_MAX: Final = 20  # jobs because of which the ticks of one job are stale (P12)
 RESULTS_MAX: Final = 100_000  # that are not examined yet; older ones are dropped (P12)
 LEDGER_BYTES_MAX: Final = 512 * 1024  # of one job (P12)
+DOUBTS_MAX: Final = 32  # doubtful ticks of one job, the newest (P12)
 FOR_EVER: Final = 2**62  # a time after all times
 
 
@@ -223,6 +224,21 @@ class TickResult(FrozenRow, frozen=True):
     restated: Count = 0
 
 
+class Doubt(FrozenRow, frozen=True):
+    """A successful tick that has written far fewer rows to a table than earlier ticks did.
+
+    Attributes:
+        usual: the lowest count of the ticks that it was compared with.
+        dismissed: an operator has accepted its count.
+    """
+
+    tick_ms: int
+    table: str
+    rows: Count
+    usual: Count
+    dismissed: bool = False
+
+
 class TickRecord(FrozenRow, frozen=True):
     """The record of a job that has a schedule or had one. It moves with a rename, and stays as long as the schedule.
 
@@ -241,6 +257,7 @@ class TickRecord(FrozenRow, frozen=True):
         refreshed_index: the log index at which the job's part of an automatic repair last ended.
         covered_index: the log index up to which that repair knew the changes of data, or at which it was cancelled.
         ledger: of a dbt job: what its incremental models lack. Only `agent/lineage` reads these bytes.
+        doubts: oldest first, each until its tick has a new result.
     """
 
     states: Ranges = Ranges()
@@ -258,6 +275,7 @@ class TickRecord(FrozenRow, frozen=True):
     refreshed_index: Count = 0
     covered_index: Count = 0
     ledger: bytes = b""
+    doubts: tuple[Doubt, ...] = ()
 
     @property
     def at_limit(self) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
@@ -55,3 +55,15 @@ class Dismissals:
         command = c.DismissTicks(now_ms, spans, seen, why, caller.by(context.agent), root)
         refuse_large(command, remedy)
         return Accepted((await context.propose(command)).index, names=tuple(dict.fromkeys(each.key for each in spans)))
+
+    async def dismiss_doubts(self, ticks: Sequence[tuple[str, int]], caller: Caller, seen_index: int) -> int:
+        """Dismiss doubtful ticks (`project/job`, time), all or none, and return the log index. Raises as `dismiss`."""
+        context = self._context
+        remedy = "dismiss fewer jobs or a shorter period at a time"
+        if len(ticks) > SPANS_MAX:
+            raise Refusal("too_large", f"expected at most {SPANS_MAX} doubtful ticks, got {len(ticks)}; {remedy}", 413)
+        why = one_line(caller.why)
+        command = c.DismissDoubts(context.now_ms(), tuple(ticks), seen_index, why, caller.by(context.agent))
+        refuse_large(command, remedy)
+        applied = await context.propose(command)
+        return applied.index

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from agent.errors import Refusal
-from agent.jobspec.data_windows import DataDays, labelled
+from agent.jobspec.data_windows import DataDays
 from agent.leader.notify.notice import NO_CAUSE, Cause
 from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.notification_rows import Event, EventKind
@@ -22,12 +22,13 @@ from agent.service.auth.reach import Reach
 from agent.service.data_days import DataDayFinder
 from agent.service.problems.endings import Endings
 from agent.service.problems.outlooks import Outlooks
+from agent.service.problems.repair_options import backfill_command
 from agent.service.queries import Queries
 from agent.service.tables.failed_models import FailedModels
 from agent.store.errors import StoreError
 from agent.util.table_names import short_name
 from agent.util.text import listed
-from agent.util.timestamps import milliseconds, moment
+from agent.util.timestamps import milliseconds, moment, timestamp
 
 log: Final = logging.getLogger(__name__)
 
@@ -69,7 +70,12 @@ class AlertCauses:
 
     async def of(self, event: Event) -> Cause:
         """Return the cause of an event and the days of its data, as far as they can be read now."""
-        return replace(await self._cause(event), data=await self._data(event))
+        cause = replace(await self._cause(event), data=await self._data(event))
+        if not event.ticks:
+            return cause
+        key = f"{event.project}/{event.job}"
+        windows = await self._days.of_jobs([key])
+        return replace(cause, command=backfill_command(key, event.scheduled_at_ms, event.last_tick_ms, windows))
 
     async def _cause(self, event: Event) -> Cause:
         if not event.run_id or event.kind not in _WITH_CAUSE:
@@ -89,7 +95,7 @@ class AlertCauses:
                     return Cause(approval=f"The run is {ASKING}.")
                 if run.shut_by is not None:
                     windows = await self._days.of_jobs([f"{run.shut_by.plan.project}/{run.shut_by.plan.job}"])
-                    found = Cause(upstream=gate_sentence(run.shut_by, windows.day_and_tick))
+                    found = Cause(upstream=gate_sentence(run.shut_by, windows.day))
                 if run.state is RunState.UPSTREAM_FAILED or any(gate.waits for gate in run.gates):
                     return await self._root(run) or found
         except (Refusal, StoreError, OSError, TimeoutError) as error:
@@ -117,7 +123,8 @@ class AlertCauses:
         if root is None:
             return None
         ticks = root.ticks
-        tick = f"{ticks.project}/{ticks.job} {labelled(ticks.data, milliseconds(ticks.last))}"
+        day = ticks.data.label if ticks.data else timestamp(milliseconds(ticks.last))
+        tick = f"{ticks.project}/{ticks.job} {day}"
         return Cause(error=root.output, upstream=f"{tick}: {ticks.kind.replace('_', ' ')} ({root.why})")
 
 

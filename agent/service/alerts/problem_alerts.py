@@ -10,27 +10,31 @@ A list of times is a problem of its own, once when its end is near and once when
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import logging
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.jobspec.render.notifications import NotificationTarget, targets_of
-from agent.runtable import commands as c
 from agent.runtable.rows.notification_rows import Announcement, EventKind, ProblemFacts
-from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.alerts.alert_causes import reach_of_alerts
+from agent.service.alerts.announcements import (
+    Place,
+    Subscribers,
+    Subscriptions,
+    announce,
+    announcement_key,
+    endpoints_of,
+)
+from agent.service.alerts.doubt_alerts import DoubtAlerts
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
-from agent.service.notifications import endpoint_name
+from agent.service.problems.doubts import Doubts
 from agent.service.problems.groups import Group
-from agent.service.problems.job_needs import BATCH
 from agent.service.problems.open_kinds import OpenKind
 from agent.service.problems.problem_views import JobTicksView, ProblemGroupView
 from agent.service.problems.problems import Problems
@@ -56,9 +60,6 @@ NAMED_MAX: Final = 20  # jobs in each list of a message (P12)
 TEXT_MAX: Final = 500  # characters of a cause
 _ENDING: Final = ("schedule_ends", "schedule_ended")  # the kinds of these problems
 
-Place = tuple[str, str]  # project, namespace
-Subscribers = dict[str, Sequence[NotificationTarget]]  # by `project/job`
-
 
 @dataclass(frozen=True, slots=True)
 class _Wanted:
@@ -73,12 +74,14 @@ class _Wanted:
 class ProblemAlerts:
     """The loop. What it remembers may be lost without harm."""
 
-    def __init__(self, context: Context, catalog: Catalog, problems: Problems, alerts: TickAlerts) -> None:
+    def __init__(
+        self, context: Context, catalog: Catalog, problems: Problems, alerts: TickAlerts, judge: Doubts
+    ) -> None:
         self._context = context
-        self._catalog = catalog
         self._problems = problems
         self._alerts = alerts
-        self._targets: dict[str, Sequence[NotificationTarget]] = {}  # by spec, of the jobs with open ticks
+        self._subscriptions = Subscriptions(catalog, EventKind.PROBLEM)
+        self._doubts = DoubtAlerts(context, catalog, problems, alerts, judge)
         self._seen: set[str] = set()  # the keys of the messages that the last look would have sent
 
     async def run_forever(self) -> None:
@@ -105,11 +108,11 @@ class ProblemAlerts:
         term = replica.term
         census = await self._problems.census()
         ending = await paced(ending_lists(replica.table, self._context.now_ms()))
-        subscribers = await self._subscribers({*census.open, *ending})
+        subscribers = await self._subscriptions.among({*census.open, *ending})
         places = {place: jobs for place, jobs in subscribers.items() if not census.open.keys().isdisjoint(jobs)}
         announced: dict[Place, dict[str, Announcement]] = {place: {} for place in places}
         for key, row in replica.table.rows.announced.items():
-            if row.facts.kind not in _ENDING:
+            if row.facts.kind not in (*_ENDING, EventKind.DOUBTFUL):
                 announced.setdefault((row.project, row.namespace), {})[key] = row
         for place, rows in announced.items():
             try:
@@ -119,6 +122,7 @@ class ProblemAlerts:
                 log.warning("a problem was not announced", extra={"namespace": "/".join(place), "error": str(error)})
         self._seen = seen
         await self._reconcile_lists(ending, subscribers, term)
+        await self._doubts.reconcile(census.doubts, term)
 
     async def _reconcile_lists(
         self, ending: dict[str, EndingScheduleView], subscribers: dict[Place, Subscribers], term: int
@@ -131,10 +135,10 @@ class ProblemAlerts:
             if one is not None and row.facts.kind in _ENDING[: 1 + one.ended]:
                 known.add((row.endpoint, job, row.facts.kind))
             else:
-                await self._propose(key, None, term)
+                await announce(self._context, key, None, term)
         async for job, one in in_slices(ending.items()):
             targets = subscribers.get((one.project, one.namespace), {}).get(job, ())
-            for endpoint, place in dict(_endpoints(table, job, targets)).items():
+            for endpoint, place in dict(endpoints_of(table, job, targets)).items():
                 if (endpoint, job, _ENDING[one.ended]) not in known:
                     await self._announce_list(one, endpoint, place, term)
 
@@ -142,30 +146,14 @@ class ProblemAlerts:
         job = f"{one.project}/{one.job}"
         kind = _ENDING[one.ended]
         last_ms = milliseconds(one.last)
-        key = _key(endpoint, kind, job, last_ms)
+        key = announcement_key(endpoint, kind, job, last_ms)
         facts = ProblemFacts(key, kind, one.why, "", last_ms, 0, (job,), 1, (), 0, "", (one.advice,))
         try:
             _bundle, digest = await self._alerts.stored_bundle(one.project, one.job)
             row = Announcement(endpoint, place, one.project, one.namespace, one.job, digest, facts, kind, job, last_ms)
-            await self._propose(key, row, term)
+            await announce(self._context, key, row, term)
         except (Refusal, StoreError) as error:
             log.warning("the end of a schedule was not announced", extra={"job": job, "error": str(error)})
-
-    async def _subscribers(self, keys: Iterable[str]) -> dict[Place, Subscribers]:
-        """Return those of some jobs that want the event."""
-        applied = [(key, self._catalog.applied(*job_of(key))) async for key in in_slices(list(keys))]
-        jobs = {key: job for key, job in applied if job is not None}
-        targets = {job.spec: self._targets[job.spec] for job in jobs.values() if job.spec in self._targets}
-        unread = [job for job in jobs.values() if job.spec not in targets]
-        for at in range(0, len(unread), BATCH):
-            for spec, blob in (await self._catalog.job_blobs(unread[at : at + BATCH])).items():
-                targets[spec] = [target for target in targets_of(blob.job) if target.on == EventKind.PROBLEM]
-        self._targets = targets
-        found = dict[Place, Subscribers]()
-        for key, job in jobs.items():
-            if targets.get(job.spec):
-                found.setdefault((job_of(key)[0], job.namespace), {})[key] = targets[job.spec]
-        return found
 
     async def _reconcile(
         self, survey: Survey, subscribers: Subscribers, rows: dict[str, Announcement], seen: set[str], term: int
@@ -177,18 +165,18 @@ class ProblemAlerts:
             groups = index.groups_of(row)
             known |= {(row.endpoint, group.id) for group in groups}
             if groups and (moved := index.moved(row, groups)) != row:
-                await self._propose(key, moved, term)
+                await announce(self._context, key, moved, term)
             elif not (groups or survey.unread or index.is_open(row)):
                 seen.add(key)
                 if key in self._seen:
-                    await self._propose(key, None, term)
+                    await announce(self._context, key, None, term)
         for wanted in await paced(_wanted(survey, subscribers)):
             if (wanted.endpoint, wanted.group.id) not in known:
                 root = _anchor(survey, wanted.group)
-                key = _key(wanted.endpoint, wanted.group.id, root.key, root.first_ms)
+                key = announcement_key(wanted.endpoint, wanted.group.id, root.key, root.first_ms)
                 seen.add(key)
                 if key in self._seen:
-                    await self._propose(key, await self._announcement(survey, wanted, root, key), term)
+                    await announce(self._context, key, await self._announcement(survey, wanted, root, key), term)
 
     async def _announcement(self, survey: Survey, wanted: _Wanted, root: Ticks, key: str) -> Announcement:
         (view,) = (await self._problems.reports.of(survey, ALL_JOBS, wanted.group.id, 1)).problems
@@ -206,12 +194,6 @@ class ProblemAlerts:
             root=root.key,
             root_ms=root.first_ms,
         )
-
-    async def _propose(self, key: str, row: Announcement | None, term: int) -> None:
-        command = c.AnnounceProblem(self._context.now_ms(), key, row)
-        applied = await self._context.replica.propose_in_term(command, term)
-        if not applied.ok:
-            raise Refusal(applied.code, f"the run table has refused it ({applied.code})", 409)
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,27 +256,15 @@ def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:
                 continue
             nodes = (graph.nodes[number] for number in (*group.roots, *(yield from open_below(graph, group.roots))))
             for key in dict.fromkeys(node.ticks.key for node in nodes if node.kind is not None):
-                for endpoint, place in _endpoints(survey.census.finder.table, key, subscribers.get(key, ())):
+                for endpoint, place in endpoints_of(survey.census.finder.table, key, subscribers.get(key, ())):
                     found.setdefault((group.id, endpoint), _Wanted(group, endpoint, key, place))
                 yield
     return list(found.values())
 
 
-def _endpoints(table: Table, key: str, targets: Sequence[NotificationTarget]) -> Iterator[tuple[str, str]]:
-    project, name = job_of(key)
-    job = table.rows.jobs.get(project, {}).get(name)
-    if job is not None:
-        yield from ((endpoint_name(project, job.namespace, target), target.place) for target in targets)
-
-
 def _anchor(survey: Survey, group: Group) -> Ticks:
     """Return the oldest root of a group."""
     return min((survey.graph.nodes[number].ticks for number in group.roots), key=lambda one: (one.first_ms, one.key))
-
-
-def _key(endpoint: str, problem: str, job: str, tick_ms: int) -> str:
-    text = f"{endpoint}/{problem}/{job}/{tick_ms}"
-    return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()[:24]
 
 
 def _facts(view: ProblemGroupView, key: str) -> ProblemFacts:

@@ -58,6 +58,7 @@ class DayCell(msgspec.Struct, frozen=True):
       ticks from before the schedule began here.
     - `first`, `last`: the first and the last tick, null if there is none.
     - `asking`: how many are waiting for approval. They count as `running`, unless they are missing.
+    - `doubtful`: how many have far fewer rows than usual. They count as `complete`, unless they are stale.
     """
 
     state: str
@@ -68,6 +69,7 @@ class DayCell(msgspec.Struct, frozen=True):
     first: datetime | None
     last: datetime | None
     asking: int = 0
+    doubtful: int = 0
 
 
 class JobDays(msgspec.Struct, frozen=True):
@@ -82,7 +84,7 @@ class JobDays(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobFilter:
-    """Which jobs the grid has. search: words that are all in the name. only_problems: with an open or stale tick.
+    """Which jobs the grid has. search: words that are all in the name. only_problems: as `_has_problems` decides.
 
     by_data: a tick is on the days of its data, and else on that of its time. names: exact names.
     """
@@ -172,7 +174,7 @@ class DayGrids:
     ) -> JobDays | None:
         """Return a job's row with its cells, or None if it is not wanted."""
         key = row.project, row.job
-        if wanted.only_problems and not (finder.open_ticks(*key) or finder.stale_ticks(*key)):
+        if wanted.only_problems and not _has_problems(finder, *key):
             return None
         timeline = finder.timelines.of("/".join(key))
         spans = None
@@ -188,7 +190,7 @@ class DayGrids:
         earlier = wanted.by_data or timeline.next_ms(finder.now_ms) is not None
         spans = spans or _tick_spans(timeline, tuple(days), latest_ms)
         cells = _cells(finder, "/".join(key), spans, needs_all=needs_all, earlier=earlier)
-        if wanted.only_problems and not any(cell.open or cell.stale for cell in cells):
+        if wanted.only_problems and not any(cell.open or cell.stale or cell.doubtful for cell in cells):
             return None
         return msgspec.structs.replace(row, cells=cells, note=note)
 
@@ -227,9 +229,17 @@ def _cells(finder: OpenTickFinder, key: str, days: _Spans, *, needs_all: bool, e
         (each for each in ticks if each.state == TickState.SUCCESS),
         (each for each in ticks if each.state == EARLIER and needs_all),
         (one_tick(key, tick_ms, TickState.RUNNING) for tick_ms in asking_ticks(finder.table, project, job)),
+        (one_tick(key, doubt.tick_ms, TickState.SUCCESS) for doubt in finder.records.doubts(key)),
     )
     counts = zip(*(_by_day(timeline, spans, some) for some in kinds), strict=True)
     return [_cell(span, next(counts)) if span else DayCell("none", 0, 0, 0, 0, None, None) for span in days]
+
+
+def _has_problems(finder: OpenTickFinder, project: str, job: str) -> bool:
+    """Return whether a job has an open, a stale or a doubtful tick."""
+    if finder.open_ticks(project, job) or finder.stale_ticks(project, job):
+        return True
+    return bool(finder.records.doubts(f"{project}/{job}"))
 
 
 def _queued(finder: OpenTickFinder, key: str, ranges: list[TickRange]) -> Iterator[Ticks]:
@@ -244,10 +254,10 @@ def _queued(finder: OpenTickFinder, key: str, ranges: list[TickRange]) -> Iterat
 
 
 def _cell(span: Bounds, counts: tuple[int, ...]) -> DayCell:
-    ticks, open_ticks, stale, coming, done, unloaded, asking = counts
+    ticks, open_ticks, stale, coming, done, unloaded, asking, doubtful = counts
     states = {"missing": open_ticks, "stale": stale, "running": coming, "gap": ticks - done, "complete": done}
     state = next((state for state, count in states.items() if count), "none")
-    return DayCell(state, ticks, open_ticks, stale, unloaded, moment(span[0]), moment(span[1]), asking)
+    return DayCell(state, ticks, open_ticks, stale, unloaded, moment(span[0]), moment(span[1]), asking, doubtful)
 
 
 def _by_day(timeline: Timeline, spans: list[Bounds], ranges: Iterable[TickRange | Ticks]) -> list[int]:

@@ -193,7 +193,7 @@ class Overviews:
                     explained[row.key] = trouble
 
         others = [row for row in rows if row.key not in explained]
-        failed_runs = list(filter(None, map(troubles.last_failure, others)))
+        failed_runs = [run for row in others if (run := troubles.last_failure(row)) is not None]
         await endings.read(failed_runs, ATTENTION_MAX, PATIENCE_S)
         for row in others:
             explained[row.key] = await troubles.of_last_run(self._context.replica.table, row, endings, reach, days)

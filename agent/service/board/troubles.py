@@ -15,9 +15,10 @@ from agent.runtable.views.run_progress import Progress
 from agent.service.auth.reach import Reach
 from agent.service.board.job_board import STATES, JobRow, JobState
 from agent.service.data_days import DataDayFinder, JobWindows
+from agent.service.day_options import day_words
 from agent.service.problems.endings import EndedRun, Endings
 from agent.service.problems.open_kinds import OpenKind
-from agent.service.problems.root_causes import UNREAD, cause_of, jobs_in_cause
+from agent.service.problems.root_causes import UNREAD, cause_of, jobs_in_causes
 from agent.service.problems.survey import Survey
 from agent.service.problems.tick_ranges import UNFINISHED, job_of
 from agent.service.problems.wait_graph import WaitGraph
@@ -65,15 +66,16 @@ async def of_open_ticks(row: JobRow, survey: Survey, days: DataDayFinder) -> Tro
         if not graph.nodes[root].above:
             break
         root = graph.nodes[root].above[0]
-    windows = await days.of_jobs(jobs_in_cause(graph.nodes[root]))
+    windows = await days.of_jobs(jobs_in_causes(graph, [root]))
     node = graph.nodes[number]
-    cause = cause_of(graph, root, windows.day_and_tick)
+    cause = cause_of(graph, root, windows.day)
     tick = graph.finder.tick(node.ticks) if node.ticks.state in UNFINISHED else None
     why = cause.why
     if root != number:
         above = graph.nodes[root].ticks
         waits = "waits for" if tick is not None else "could not start because of"
-        why = f"{waits} {job_of(above.key)[1]} of {windows.words(above.key, above.last_ms)}: {why}"
+        day = day_words(windows.known.get(above.key), above.last_ms)
+        why = f"{waits} {job_of(above.key)[1]} of {day}: {why}"
     due_ms = tick.due_ms if tick is not None else None
     if due_ms is not None and due_ms <= graph.finder.now_ms:
         why = f"was due at {timestamp(due_ms)}; {why}"
@@ -134,7 +136,7 @@ async def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach,
         why = f"retention has deleted the record of run {last[0]}, or this agent does not have it yet"
         return Trouble(row, row.state, "", "", why, since_ms, None, blocks)
     windows = await days.of_jobs(ending.awaited_jobs)
-    why = ending.why_with(windows.day_and_tick)
+    why = ending.why_with(windows.day)
     return Trouble(row, row.state, last[0], ending.instance, why, since_ms, None, blocks, ending.output)
 
 
@@ -145,8 +147,8 @@ def _late(table: Table, row: JobRow, blocks: tuple[str, ...], windows: JobWindow
     if run is None:
         status = with_wait(table, row.schedule)
         due_ms, why = (status.due_ms, status.message) if status is not None else (None, "")
-        return Trouble(row, row.state, "", "", because("its tick has no run yet", why), due_ms, None, blocks)
-    explanations = explain(table, run, day_of=windows.day_and_tick)
+        return Trouble(row, row.state, "", "", because("it is due, but has no run yet", why), due_ms, None, blocks)
+    explanations = explain(table, run, day_of=windows.day)
     waits = next(each for each in explanations if each.state not in INSTANCE_FINAL)
     until_ms = waits.until_ms or run.start_due_ms
     return Trouble(row, row.state, run.id, waits.instance, waits.why, run.scheduled_at_ms, until_ms, blocks)
@@ -161,7 +163,7 @@ async def of_unrecorded_wait(table: Table, row: JobRow, days: DataDayFinder) -> 
         stuck = next(filter(is_stuck, holders_of(table, run)), None)
         if stuck is not None:
             windows = await days.of_jobs([stuck.key])
-            tick = windows.words(stuck.key, stuck.last_ms)
+            tick = day_words(windows.known.get(stuck.key), stuck.last_ms)
             why = f"waits for {job_of(stuck.key)[1]} of {tick}: {stuck.state.replace('_', ' ')}"
             return Trouble(row, row.state, run.id, "", why, run.scheduled_at_ms, _gives_up_ms(run))
     return None

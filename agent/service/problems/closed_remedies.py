@@ -11,11 +11,11 @@ from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_data import has_newer_data
-from agent.runtable.views.explain_gates import replay_command
 from agent.service.data_days import JobWindows
+from agent.service.day_options import tick_option
 from agent.service.problems.lost_inputs import lost_inputs
 from agent.service.problems.open_ticks import OpenTickFinder
-from agent.service.problems.repair_options import Remedy, import_command, needed_options, tick_option
+from agent.service.problems.repair_options import Remedy, backfill_command, import_command, needed_options
 from agent.service.problems.tick_ranges import Ticks, job_of, one_tick
 from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.wait_nodes import Node
@@ -41,13 +41,15 @@ def remedy_of_closed(
     old_runs = yield from _old_waiting_runs(graph, graph.ticks_of((*roots, *below)))
     if old_runs:
         jobs = listed(sorted(set(old_runs.values())))
-        risk = f"waiting runs of {jobs} would write after later ticks"
+        risk = f"waiting runs of {jobs} could overwrite newer data"
         advice = f"if each replaces all data, first cancel them ({listed(list(old_runs))}), and dismiss what is left"
         remedy.advice.insert(0, f"{risk}; {advice}")
     return remedy
 
 
-def add_lost_inputs(remedy: Remedy, graph: WaitGraph, roots: Sequence[int], repaired: Container[str]) -> Steps[None]:
+def add_lost_inputs(
+    remedy: Remedy, graph: WaitGraph, roots: Sequence[int], repaired: Container[str], windows: JobWindows
+) -> Steps[None]:
     """Add to a remedy the inputs of its roots that have failed since their runs.
 
     The command names those that were dismissed. The advice names the others, unless their job is among `repaired`.
@@ -66,11 +68,11 @@ def add_lost_inputs(remedy: Remedy, graph: WaitGraph, roots: Sequence[int], repa
 
     if dismissed:
         names = listed(sorted({job_of(ticks.key)[1] for ticks in dismissed}))
-        remedy.advice.append(f"it needs dismissed ticks of {names}; repair them with it, or mark their runs as success")
+        remedy.advice.append(f"it needs dismissed days of {names}. Repair them too, or mark their runs as a success")
         nodes = (Node(ticks, None) for ticks in dismissed)
         oldest = heapq.nsmallest(DISMISSED_MAX + 1, nodes, key=_oldest_first)  # one more shows that the list is cut
         remedy.inputs = [node.ticks for node in oldest[:DISMISSED_MAX]]
-        _name_dismissed(remedy, finder, oldest)
+        _name_dismissed(remedy, finder, oldest, windows)
     if failed_jobs:
         names = listed(sorted(job_of(key)[1] for key in failed_jobs))
         remedy.advice.append(f"its input from {names} has failed since; repair that first")
@@ -91,23 +93,24 @@ def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWi
     """Return a repair of dismissed ticks, with advice on how to go on without their data instead."""
     count = sum(node.ticks.count for node in nodes)
     if count > 1:
-        what = f"{count} ticks were dismissed; to go on without the data of the last"
+        what = f"{count} runs were dismissed, but others wait for them. To go on without the data of the last"
     else:
-        what = "the tick was dismissed; to go on without its data"
+        what = "it was dismissed, but other runs wait for it. To go on without its data"
     newest = max(nodes, key=_oldest_first)
     remedy = Remedy("prime repair", advice=[f"{what}: `{_give_up_command(newest, windows)}`"])
-    _name_dismissed(remedy, finder, nodes)
+    _name_dismissed(remedy, finder, nodes, windows)
     return remedy
 
 
-def _name_dismissed(remedy: Remedy, finder: OpenTickFinder, nodes: Sequence[Node]) -> None:
+def _name_dismissed(remedy: Remedy, finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> None:
     """Name the oldest of some dismissed ticks in the command, with the options that they need."""
     options = set[str]()
     arguments: list[str] = []
     for node in heapq.nsmallest(DISMISSED_MAX, nodes, key=_oldest_first):
         options.update(needed_options(finder, node))
         times = islice(finder.timelines.times(node.ticks), DISMISSED_MAX - len(arguments))
-        arguments += [tick_option(node.ticks.key, tick_ms) for tick_ms in times]
+        key = node.ticks.key
+        arguments += [tick_option(key, windows.known.get(key), tick_ms) for tick_ms in times]
     remedy.add_options(sorted(options.difference(remedy.options)))
     remedy.add_arguments(arguments)
     if sum(node.ticks.count for node in nodes) > DISMISSED_MAX:
@@ -122,10 +125,12 @@ def _for_other_closed(finder: OpenTickFinder, nodes: Sequence[Node], windows: Jo
         return Remedy(advice=[f"{job} is not applied: apply it again, or cancel the runs that wait for it"])
     give_up = _give_up_command(nodes[-1], windows)
     if finder.is_superseded(ticks.key, ticks.last_ms):
-        why = "a later tick has succeeded, so no repair runs this one; a mark ends only the waits for one tick"
+        why = "a later run has succeeded, so a repair skips this one. The command ends only the waits for this one"
         return Remedy(give_up, advice=[*_advice_on_needs(finder, nodes), why])
-    advice = f"no repair runs this tick; to go on without its data: `{give_up}`"
-    return Remedy(replay_command(ticks.key, ticks.first_ms, ticks.last_ms), advice=[advice])
+    advice = f"to go on without its data: `{give_up}`"
+    options = needed_options(finder, nodes[-1])
+    command = backfill_command(ticks.key, ticks.first_ms, ticks.last_ms, windows, options)
+    return Remedy(command, advice=[advice])
 
 
 def _advice_on_needs(finder: OpenTickFinder, nodes: Sequence[Node]) -> list[str]:
@@ -137,8 +142,8 @@ def _advice_on_needs(finder: OpenTickFinder, nodes: Sequence[Node]) -> list[str]
         return []
     names = listed(undeclared)
     return [
-        f"if each run of {names} replaces all data, applying `behavior.needs_ticks: latest` there ends all waits",
-        "if each loads its own part, `behavior.needs_ticks: all` lets a repair run these ticks",
+        f"if each run of {names} replaces all data, give it `behavior.needs_ticks: latest`, which ends all waits",
+        "if each run loads its own day, give it `behavior.needs_ticks: all`, and then repair",
     ]
 
 

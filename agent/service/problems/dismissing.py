@@ -26,7 +26,7 @@ from agent.service.problems.problem_views import JobTicksView, ticks_view
 from agent.service.problems.problems import Problems
 from agent.service.problems.scopes import Scope
 from agent.service.problems.survey import Census, Survey, stale_id, total
-from agent.service.problems.tick_ranges import LAST_MS, UNFINISHED, Ticks, job_of
+from agent.service.problems.tick_ranges import LAST_MS, UNFINISHED, Ticks, job_of, one_tick
 from agent.service.stale.stale_ticks import StaleTicks
 from agent.util.pacing import in_slices, paced
 
@@ -35,6 +35,7 @@ LISTED_MAX: Final = 100  # jobs (P12)
 ByRoot = dict[str, Chosen]
 """Stale ticks under the job that has outdated them, and open ticks under NO_ROOT. Each entry is one command."""
 NO_ROOT: Final = ""
+DOUBTFUL: Final = "doubtful"  # the kind of such ticks in a response
 _NOT_ENDED: Final = UNFINISHED | {TickState.NONE}  # a schedule that is behind has yet to come to them
 
 
@@ -47,6 +48,7 @@ class DismissRequest:
         since_ms, until_ms: the first and the last tick of the jobs.
         days: only their ticks with data of these days.
         stale: the jobs are roots, and the ticks that are stale because of them are meant.
+        doubtful: the doubtful ticks of the jobs are meant.
         seen: the log index of the list that the operator has seen.
         runs, events: in place of ticks, these failed runs of events, or all those of the jobs.
     """
@@ -59,6 +61,7 @@ class DismissRequest:
     until_ms: int | None = None
     days: DaySpan | None = None
     stale: bool = False
+    doubtful: bool = False
     seen: int | None = None
     dry_run: bool = False
     runs: Sequence[str] = ()
@@ -113,6 +116,8 @@ class Dismissing:
             self._problems.check(scope, readable)
         if request.runs or request.events:
             return await self._dismiss_events(request, scopes, caller)
+        if request.doubtful:
+            return await self._dismiss_doubts(request, caller)
 
         if request.problems:
             survey = await self._problems.complete(request.problems, readable)
@@ -225,6 +230,26 @@ class Dismissing:
             index=index,
         )
 
+    async def _dismiss_doubts(self, request: DismissRequest, caller: Caller) -> DismissalView:
+        """Accept the row counts of the doubtful ticks that the jobs of a request have in its period."""
+        survey = await self._problems.survey(await self._problems.newest_index(), reach=Reach.of(caller.rights))
+        census = survey.census
+        chosen = Chosen()
+        async for key in in_slices(_requested_jobs(census.finder.table, request, census.doubts)):
+            first_ms, last_ms = await self._period(key, request, census.finder.now_ms)
+            for doubt in census.doubts[key]:
+                if first_ms <= doubt.tick_ms <= last_ms:
+                    tick = one_tick(key, doubt.tick_ms, TickState.SUCCESS)
+                    chosen.setdefault(key, []).append((tick, DOUBTFUL))
+        by_root = _allowed(census.finder.table, {NO_ROOT: chosen}, caller)
+
+        index = census.index
+        ticks = [(tick.key, tick.last_ms) for tick, _kind in chain.from_iterable(by_root[NO_ROOT].values())]
+        if ticks and not request.dry_run:
+            seen_index = index if request.seen is None else min(index, request.seen)
+            index = await self._dismissals.dismiss_doubts(ticks, caller, seen_index)
+        return await self._view(survey, by_root, index)
+
     async def _dismiss_events(self, request: DismissRequest, scopes: Sequence[Scope], caller: Caller) -> DismissalView:
         """Dismiss the failed runs of events that a request names, or else all of those in some scopes."""
         if request.runs:
@@ -249,6 +274,8 @@ def _check(request: DismissRequest, caller: Caller) -> None:
         raise Refusal("invalid", "reason: expected a text that says why these ticks need no repair", 422)
     means_events = request.runs or request.events
     means_ticks = request.problems or request.has_period or request.stale
+    if request.doubtful and any((means_events, request.problems, request.stale)):
+        raise Refusal("invalid", "doubtful: expected only jobs, a namespace or a period beside it", 422)
     if means_events and means_ticks:
         raise Refusal("invalid", "expected either failed events or ticks, got keys of both", 422)
     if request.runs:

@@ -33,12 +33,14 @@ class Needs(NamedTuple):
         by_window: only the window implies `all`.
         incremental: no other run covers the time of a tick that is left out.
         dated: as in `NeededTicks`.
+        checks_rows: its doubtful ticks are shown.
     """
 
     all: bool = True
     by_window: bool = True
     incremental: bool = False
     dated: bool = False
+    checks_rows: bool = True
 
     @property
     def may_replace_all(self) -> bool:
@@ -113,10 +115,10 @@ class JobNeeds:
 def _depends_on_needs(record: TickRecord) -> bool:
     """Return whether the needs of a job can decide about one of its ticks.
 
-    They can if a tick is stale, was left out on purpose, or comes before one that has written data or is running.
+    They can if a tick is stale or doubtful, was left out on purpose, or comes before one that has data or is running.
     """
     states = record.states.states
-    if record.stale.ends or not ON_PURPOSE.isdisjoint(states):
+    if record.stale.ends or record.doubts or not ON_PURPOSE.isdisjoint(states):
         return True
     if not _OPEN_WITH_DATA.isdisjoint(states):  # one range can have several such ticks
         return True
@@ -130,4 +132,10 @@ def _needs(job: JobSpec, presets: Presets) -> Needs:
     window = job.task.window
     preset = None if window is None else find_preset(presets, window.preset)
     needed = needed_ticks(job, None if preset is None else WindowSpec(**preset))
-    return Needs(all=not needed.latest, by_window=needed.by_window, incremental=needed.incremental, dated=needed.dated)
+    return Needs(
+        all=not needed.latest,
+        by_window=needed.by_window,
+        incremental=needed.incremental,
+        dated=needed.dated,
+        checks_rows=job.behavior.check_rows is not False,
+    )

@@ -22,7 +22,7 @@ from agent.service.problems.problem_views import JobTicksView, OutlookView, Root
 from agent.service.problems.problems import PATIENCE_S, READS_MAX, Problems, most_urgent
 from agent.service.problems.remedies import remedy_of
 from agent.service.problems.repair_options import Remedy, stale_remedy
-from agent.service.problems.root_causes import cause_of
+from agent.service.problems.root_causes import cause_of, jobs_in_causes
 from agent.service.problems.scopes import Scope
 from agent.service.problems.survey import Census, Survey, stale_id
 from agent.service.problems.tick_ranges import job_of, one_tick
@@ -59,7 +59,7 @@ class Outlooks:
         if not run.final and not waits_in_pipeline:
             end = ends.of_run(run, [ends.of_node[number] for number in awaited])
 
-        windows = await self._problems.data_days.of_jobs(map(graph.key_of, shown))
+        windows = await self._problems.data_days.of_jobs(jobs_in_causes(graph, shown))
         return OutlookView(
             roots=[await self._root_view(graph, number, ends.of_node[number], windows) for number in shown],
             root_count=len(roots),
@@ -89,7 +89,7 @@ class Outlooks:
 
     async def _root_view(self, graph: WaitGraph, number: int, end: End | None, windows: JobWindows) -> RootCauseView:
         """Return a root with its cause, its expected end, and the remedy of its problem."""
-        cause = cause_of(graph, number)
+        cause = cause_of(graph, number, windows.day)
         problem, remedy = await self._problem_of(graph, number, windows)
         return RootCauseView(
             ticks=node_view(graph, [number], end, windows),
@@ -170,7 +170,9 @@ def _stale_cause(census: Census, root: str, tick: JobTicksView) -> Steps[RootCau
     """Return how the job `root` has made a tick stale, with the command that repairs all that it has outdated."""
     name = relative_name(tick.project, job_of(root))
     revision = census.revision(root)
-    if revision is None:
+    if census.is_lookback(root):
+        why = f"{name} loads this day again (lookback)"
+    elif revision is None:
         why = f"the data of {name} has changed since, or was marked as failed"
     else:
         why = f"its data is from before revision {revision} of {name}"

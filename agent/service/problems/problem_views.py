@@ -94,6 +94,8 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
       job's models only the affected ones count, and the failed ones come first. `models`: the first 20 of these.
       The tables that the caller's builds make from the missing data count too.
     - `ready_readers`: the blocked jobs (`project/job`) that read only complete tables of a failed dbt job.
+    - `counted_ticks`: its share of the report's `open_ticks`. A tick that several problems block counts for the first.
+    - `command_advice`: the part of `advice` that is only about typing `command`.
     """
 
     id: str
@@ -125,6 +127,8 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     table_count: int = 0
     models: list[ProblemModelView] = []
     ready_readers: list[str] = []
+    counted_ticks: int = 0
+    command_advice: list[str] = []
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -134,7 +138,11 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `narrowed`: the group has other jobs too, and `command` need not repair them.
     - `advice`: what to know before typing `command`.
     - `revision`: the job's revision, if an earlier revision has written some of its ticks. Otherwise null.
-    - `tables`: the first of the `table_count` tables that the stale jobs write.
+    - `tables`: the first of the `table_count` tables that the stale jobs write. Of a dbt job's models, only those below
+      a changed table count.
+    - `data`: the first and the last stale day. A job that rebuilds all its data counts only if no other is stale.
+    - `lookback`: the job's own ticks are stale because its `lookback` loads them again.
+    - `counted_ticks`: its share of the report's `stale_ticks`. A tick with several causes counts for the first.
     """
 
     id: str
@@ -148,6 +156,9 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     narrowed: bool = False
     advice: list[str] = []
     revision: int | None = None
+    data: DataDays | None = None
+    lookback: bool = False
+    counted_ticks: int = 0
     tables: list[str] = []
     table_count: int = 0
 
@@ -194,6 +205,31 @@ class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
     command: str
 
 
+class DoubtfulTickView(msgspec.Struct, frozen=True, kw_only=True):
+    """A successful tick that has written far fewer rows than usual. It blocks nothing.
+
+    - `table`, `rows`: the table that lacks the largest share of its rows, and how many it got.
+    - `usual`: its lowest count at the same time of the last four weeks. `why`: these facts in words.
+    - `command`: loads `day` again. They are "" and null for a job with state, which no backfill runs again.
+    - `advice`: what to know before typing `command`.
+    - `dismiss_command`: accepts the count.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    scheduled_at: datetime
+    data: DataDays | None
+    table: str
+    rows: int
+    usual: int
+    why: str
+    day: date | None
+    command: str
+    advice: list[str]
+    dismiss_command: str
+
+
 class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     """What is wrong.
 
@@ -207,6 +243,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
     - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
     - `asking_runs`: how many runs of the selected jobs are waiting for approval, on any day. That is no problem.
+    - `doubtful_ticks`: the newest of the `doubtful_tick_count` doubtful ticks of the selected jobs.
     - `outdated_models`: of the `outdated_model_count` that the selected jobs build or read, at most 50 for each job.
     """
 
@@ -225,6 +262,8 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     ending_schedules: list[EndingScheduleView] = []
     ending_schedule_count: int = 0
     asking_runs: int = 0
+    doubtful_ticks: list[DoubtfulTickView] = []
+    doubtful_tick_count: int = 0
     outdated_models: list[OutdatedModelView] = []
     outdated_model_count: int = 0
 

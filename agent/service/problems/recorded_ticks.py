@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from agent.runtable.rows.model import NEVER
-from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, Doubt, Ranges, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.problems.job_needs import ON_PURPOSE, Needs
@@ -182,6 +182,18 @@ class RecordedTicks:
                 if ticks is not None and not self.is_superseded(key, ticks.last_ms):
                     found.append(ticks)
         return found
+
+    def doubts(self, key: str) -> list[Doubt]:
+        """Return the doubts about a job, without those whose tick is dismissed, superseded or running again."""
+        record = self.of_applied_job(key)
+        if record is None or not self.needs(key).checks_rows:
+            return []
+        doubts = []
+        for doubt in record.doubts:
+            is_success = record.states.at(doubt.tick_ms) is TickState.SUCCESS
+            if is_success and not doubt.dismissed and not self.is_superseded(key, doubt.tick_ms):
+                doubts.append(doubt)
+        return doubts
 
     def _one_by_one(self, ticks: Ticks) -> list[Ticks]:
         """Return the newest ticks of a range as single ticks, the newest first."""

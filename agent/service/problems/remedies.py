@@ -15,12 +15,18 @@ from agent.runtable.table import Table
 from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.replay_ticks import key_of
 from agent.runtable.ticks.tick_data import last_run
-from agent.runtable.views.explain_gates import replay_command
 from agent.service.data_days import JobWindows
+from agent.service.day_options import tick_option
 from agent.service.problems.closed_remedies import add_lost_inputs, remedy_of_closed
 from agent.service.problems.groups import Group
 from agent.service.problems.open_ticks import OpenTickFinder
-from agent.service.problems.repair_options import Remedy, import_command, needed_options, stale_options, tick_option
+from agent.service.problems.repair_options import (
+    Remedy,
+    backfill_command,
+    import_command,
+    needed_options,
+    stale_options,
+)
 from agent.service.problems.scopes import ALL_JOBS, Scope, selection
 from agent.service.problems.survey import Survey, total
 from agent.service.problems.tick_ranges import Ticks, job_of
@@ -45,13 +51,13 @@ _NAMED: Final = frozenset(
 )
 """The states of the ticks that a repair runs only if `--tick` names them."""
 _NO_RUN: Final = WITHOUT_RUN | {TickState.FAILED_ELSEWHERE}
-CHANGED_TASK: Final = "only a hook has failed; if the task has changed too, the repair needs --stale and runs it again"
-_NO_FILES: Final = "the workspace of a successful task is gone, so the repair needs --stale and runs that task again"
+CHANGED_TASK: Final = "only a hook has failed. If you have changed the task too, add --stale to run it again"
+_NO_FILES: Final = "the files of its successful task are gone. Add --stale to run that task again"
 _PARTLY: Final = (
-    "first give its dependency `trigger_rule: none_failed_min_one_success` and apply the job, or it is skipped again; "
-    "if it needs all its input, dismiss the tick"
+    "a repair would skip it again. Dismiss it, or to run it with partial input, "
+    "first give its dependency `trigger_rule: none_failed_min_one_success`"
 )
-_MAY_RUN: Final = "lost work may still run on its agent; make sure that it has ended, because --tick confirms that"
+_MAY_RUN: Final = "its work may still run on a lost agent. Make sure that it has ended before you repair it"
 
 
 @dataclass(slots=True)
@@ -119,9 +125,9 @@ def remedy_of(
         _name_ticks(remedy, finder, to_name, windows)
         remedy.advice += _about_obstacles(work, starts)
         yield from _advise_resume(remedy, finder.table, to_name)
-        yield from add_lost_inputs(remedy, graph, roots, {ticks.key for ticks in starts})
+        yield from add_lost_inputs(remedy, graph, roots, {ticks.key for ticks in starts}, windows)
     elif work.replay is not None:
-        remedy.advice.append(_about_replay(finder.table, work.replay))
+        remedy.advise_on_command(_about_replay(finder.table, work.replay))
     remedy.advice += _about_approvals(graph, group, roots, repairable=remedy.repairable)
     return remedy
 
@@ -192,22 +198,23 @@ def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks]
     if any(ticks.state is TickState.LOST for ticks in to_name):
         remedy.advice.append(_MAY_RUN)
     if total(to_name) > NAMED_MAX:
-        remedy.advice.append("a repair runs these ticks only if you name them; its plan lists them")
+        remedy.advise_on_command("a repair runs these days only if you name them; its plan shows how")
         longest = max(to_name, key=lambda ticks: ticks.count)
         if longest.count > 1 and longest.state in WITHOUT_RUN:
-            command = replay_command(longest.key, longest.first_ms, longest.last_ms)
-            remedy.advice.append(f"a replay takes a range, and runs it even after later ticks: `{command}`")
+            options = ["again", *needed_options(finder, Node(longest, None))]
+            command = backfill_command(longest.key, longest.first_ms, longest.last_ms, windows, options)
+            remedy.advice.append(f"to run the whole period, even after newer days: `{command}`")
         return
 
     for ticks in to_name:
         times = reversed(finder.timelines.newest(ticks, NAMED_MAX))
-        remedy.add_arguments(tick_option(ticks.key, tick_ms) for tick_ms in times)
+        remedy.add_arguments(tick_option(ticks.key, windows.known.get(ticks.key), tick_ms) for tick_ms in times)
     first = to_name[0]
-    instead = "mark it"
+    instead = "mark its run as a success"
     if first.state in _NO_RUN:
         instead = f"use `{import_command(first.key, first.first_ms, windows)}`"
-    risk = "--tick runs work that may have been done or stopped on purpose"
-    remedy.advice.append(f"{risk}; if its data is there, {instead} instead")
+    risk = "it may have run already, or was stopped on purpose"
+    remedy.advise_on_command(f"{risk}. If its data is there, {instead} instead")
 
 
 def _about_obstacles(work: _Work, starts: Sequence[Ticks]) -> Iterator[str]:
@@ -253,7 +260,7 @@ def _advise_resume(remedy: Remedy, table: Table, to_name: Sequence[Ticks]) -> St
     for ticks, replay in product(to_name[:RESUMED_MAX], cancelled):
         if ticks.state is TickState.CANCELLED and _had_last_run(table, replay, ticks):
             command = f"{replay.command} resume {replay.parts[0]}"
-            remedy.advice.append(f"`{command}` runs the ticks that its cancel has ended")
+            remedy.advice.append(f"these runs were cancelled together. To continue them: `{command}`")
             return
         yield
 

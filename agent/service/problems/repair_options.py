@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks.tick_data import has_newer_data
+from agent.runtable.views.explain_gates import replay_command
 from agent.service.data_days import JobWindows
+from agent.service.day_options import days_option
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.problems.wait_nodes import Node
@@ -17,9 +18,8 @@ from agent.util.pacing import Steps
 from agent.util.timestamps import timestamp
 
 RISKS: Final = {
-    "older": "--older runs ticks after a later one; leave it out if each run replaces all data; "
-    "a job with `needs_ticks: all` does not need it",
-    "stale": "--stale runs tasks again that have succeeded; a load that appends doubles its rows",
+    "older": "--older runs old days after newer ones. Leave it out if each run replaces all data",
+    "stale": "--stale runs successful days again. A load that only appends would double its rows",
 }
 
 
@@ -33,6 +33,12 @@ class Remedy:
     advice: list[str] = field(default_factory=list)
     replay: str | None = None
     inputs: list[Ticks] = field(default_factory=list)
+    command_advice: list[str] = field(default_factory=list)
+
+    def advise_on_command(self, text: str) -> None:
+        """Add advice that only a user of the command line needs, because the console has a dialog for it."""
+        self.advice.append(text)
+        self.command_advice.append(text)
 
     def add_arguments(self, arguments: Iterable[str]) -> None:
         """Append arguments to the command."""
@@ -41,7 +47,8 @@ class Remedy:
     def add_options(self, options: Sequence[str]) -> None:
         """Append options such as `older` to the command, and their risks to the advice."""
         self.add_arguments(f"--{option}" for option in options)
-        self.advice += [RISKS[option] for option in options]
+        for option in options:
+            self.advise_on_command(RISKS[option])
 
 
 def needed_options(finder: OpenTickFinder, node: Node) -> Iterator[str]:
@@ -78,10 +85,17 @@ def stale_remedy(finder: OpenTickFinder, selection: str, ranges: Iterable[Ticks]
     return remedy
 
 
-def tick_option(key: str, tick_ms: int) -> str:
-    """Return the option that names one tick in a repair."""
-    tick = f"{key}@{timestamp(tick_ms)}"
-    return f"--tick {shlex.quote(tick)}"
+def backfill_command(key: str, first_ms: int, last_ms: int, windows: JobWindows, options: Iterable[str] = ()) -> str:
+    """Return the command that runs exactly the ticks of a job from one to another.
+
+    It is a backfill with `options` if days select these ticks. For single hours of an hourly job it is a replay.
+    """
+    of_job = windows.known.get(key)
+    days = days_option(of_job, first_ms, last_ms)
+    if of_job is None or of_job.latest or days is None:
+        return replay_command(key, first_ms, last_ms)
+    flags = [f"--{option}" for option in options]
+    return " ".join(("prime backfill", key, days, *flags))
 
 
 def import_command(key: str, tick_ms: int, windows: JobWindows) -> str:

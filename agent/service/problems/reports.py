@@ -15,6 +15,7 @@ from agent.service.data_days import DataDayFinder, JobWindows
 from agent.service.problems import problem_views as v
 from agent.service.problems.cause_patterns import differ_in_words
 from agent.service.problems.changed_jobs import ChangedJobs
+from agent.service.problems.doubt_entries import doubt_entry, doubts_in_scope
 from agent.service.problems.endings import Ending
 from agent.service.problems.expected_ends import ExpectedEnds, UsualDurations
 from agent.service.problems.group_outlines import Outline, deadline_view, job_views, outline_of
@@ -30,10 +31,11 @@ from agent.service.problems.report_selection import (
     relevant_nodes,
     ticks_in_scope,
 )
-from agent.service.problems.root_causes import RUNS_AGAIN, cause_of, general_cause
+from agent.service.problems.root_causes import RUNS_AGAIN, cause_of, general_cause, jobs_in_causes
 from agent.service.problems.scopes import Scope
-from agent.service.problems.stale_entries import stale_entry
+from agent.service.problems.stale_entries import StaleTables, stale_entry
 from agent.service.problems.survey import Survey, stale_id, total
+from agent.service.problems.tallies import Tally
 from agent.service.problems.tick_ranges import ByJob, Ticks, job_of
 from agent.service.problems.wait_graph import WaitGraph, reachable
 from agent.service.problems.wait_nodes import Node
@@ -64,12 +66,18 @@ class Reports:
     """The views of surveys."""
 
     def __init__(
-        self, durations: UsualDurations, changed: ChangedJobs, days: DataDayFinder, affected_by: AffectedBy
+        self,
+        durations: UsualDurations,
+        changed: ChangedJobs,
+        days: DataDayFinder,
+        affected_by: AffectedBy,
+        stale_tables: StaleTables,
     ) -> None:
         self._durations = durations
         self._changed = changed
         self._days = days
         self._affected_by = affected_by
+        self._stale_tables = stale_tables
 
     async def of(self, survey: Survey, scope: Scope, only: str | None, limit: int) -> v.ProblemReport:
         """Return what is wrong with the jobs of a scope.
@@ -91,17 +99,27 @@ class Reports:
             stale_roots = [root for root in stale_roots if stale_id(root) == only]
 
         shown_groups = await paced(first_groups(survey.graph, groups, limit))
-        problems = [await self._problem(survey, group, listed, scope, relevant) for group in shown_groups]
+        problems = await self._problems(survey, shown_groups, listed, scope, relevant, open_ticks)
         widest_roots = heapq.nsmallest(limit, stale_roots, key=lambda root: (-len(census.stale_by[root]), root))
-        stale = [await stale_entry(census, root, scope, listed, self._days) for root in widest_roots]
+        stale = []
+        tally = Tally(census.finder.timelines, stale_ticks)
+        for root in widest_roots:
+            entry = await stale_entry(census, root, scope, listed, self._days, self._stale_tables)
+            counted = await paced(tally.add_ranges(census.stale_by[root]))
+            stale.append(replace(entry, counted_ticks=counted))
+
+        doubts = await doubts_in_scope(census, scope, self._days) if only is None else []
+        doubtful = [await doubt_entry(census.finder, key, doubt, self._days) for key, doubt in doubts[:limit]]
         return v.ProblemReport(
             open_ticks=sum(map(total, open_ticks.values())),
             open_jobs=len(open_ticks),
             stale_ticks=sum(map(total, stale_ticks.values())),
-            problems=sorted(problems, key=by_next_deadline),
+            problems=problems,
             problem_count=len(groups),
             stale=stale,
             stale_count=len(stale_roots),
+            doubtful_ticks=doubtful,
+            doubtful_tick_count=len(doubts),
             unread=survey.unread,
             index=census.index,
         )
@@ -114,8 +132,32 @@ class Reports:
         await paced(ends.compute(numbers))
         return ends
 
+    async def _problems(
+        self,
+        survey: Survey,
+        groups: Sequence[Group],
+        listed: int,
+        scope: Scope,
+        relevant: Container[int] | None,
+        selected: ByJob,
+    ) -> list[v.ProblemGroupView]:
+        """Return the entries of some groups by their next deadline, each with its share of the `selected` ticks."""
+        entries = []
+        nodes_by_id = {}
+        for group in groups:
+            outline = await paced(outline_of(survey.graph, group, scope, relevant, listed))
+            entries.append(await self._problem(survey, group, outline, listed, scope, relevant))
+            nodes_by_id[group.id] = group.roots + outline.below
+        entries.sort(key=by_next_deadline)
+
+        tally = Tally(survey.census.finder.timelines, selected)
+        for index, entry in enumerate(entries):
+            counted = await paced(tally.add_nodes(survey.graph, nodes_by_id[entry.id]))
+            entries[index] = replace(entry, counted_ticks=counted)
+        return entries
+
     async def _problem(
-        self, survey: Survey, group: Group, listed: int, scope: Scope, relevant: Container[int] | None
+        self, survey: Survey, group: Group, outline: Outline, listed: int, scope: Scope, relevant: Container[int] | None
     ) -> v.ProblemGroupView:
         """Return the entry of one group, with its cause, its effects and its remedy.
 
@@ -125,8 +167,9 @@ class Reports:
             relevant: the nodes of these jobs and those above them. The command is for these. None = all.
         """
         graph = survey.graph
-        outline = await paced(outline_of(graph, group, scope, relevant, listed))
-        windows = await self._days.of_jobs(outline.listed_jobs())
+        newest_roots = [numbers[-1] for numbers in outline.listed_roots.values()]
+        named_jobs = jobs_in_causes(graph, newest_roots[:COMPARED_MAX])
+        windows = await self._days.of_jobs([*outline.listed_jobs(), *named_jobs])
         ends = await self.ends(graph, outline.listed_nodes(), outline.coming_jobs())
 
         whole_remedy = await paced(remedy_of(survey, group, outline.below, windows, scope))
@@ -135,12 +178,11 @@ class Reports:
             remedy = await paced(remedy_of(survey, group, outline.below, windows, scope, relevant))
 
         roots = await paced(job_views(graph, outline.listed_roots, ends, windows))
-        newest_roots = [numbers[-1] for numbers in outline.listed_roots.values()]
         await self._mark_changed_jobs(graph, newest_roots, roots)
         if any(root.changed and root.state is TickState.FAILED_AFTER_TASK for root in roots):
             remedy.advice.append(CHANGED_TASK)
 
-        cause = _shown_cause(graph, group, newest_roots[0])
+        cause = _shown_cause(graph, group, newest_roots[0], windows)
         affected = await self._affected(graph, outline)
         if group.kind != OpenKind.REPAIRING:
             remedy.advice += affected.advice
@@ -172,6 +214,7 @@ class Reports:
             command=remedy.command,
             narrowed=relevant is not None and not all(number in relevant for number in group.roots),
             advice=remedy.advice,
+            command_advice=remedy.command_advice,
             tables=affected.tables[:listed],
             table_count=len(affected.tables),
             models=affected.models,
@@ -211,11 +254,11 @@ class Reports:
         return views
 
 
-def _shown_cause(graph: WaitGraph, group: Group, first_root: int) -> Ending:
+def _shown_cause(graph: WaitGraph, group: Group, first_root: int, windows: JobWindows) -> Ending:
     """Return the cause that stands for a group: that of its first root, unless a repair is about to run that root."""
     if group.kind == OpenKind.REPAIRING and is_stuck(graph.nodes[first_root].ticks):
         return Ending(RUNS_AGAIN)
-    return cause_of(graph, first_root)
+    return cause_of(graph, first_root, windows.day)
 
 
 def _about_differing_errors(graph: WaitGraph, roots: Sequence[int]) -> Iterator[str]:
@@ -225,7 +268,7 @@ def _about_differing_errors(graph: WaitGraph, roots: Sequence[int]) -> Iterator[
         _project, job = job_of(graph.key_of(number))
         lines.append((job, general_cause(graph, number).output))
     if differ_in_words(lines):
-        yield "the errors of these jobs differ in a word; `prime run explain JOB` shows each"
+        yield "these jobs have similar errors, but not the same. To see each: `prime run explain JOB`"
 
 
 def _ready_advice(ticks: Ticks, windows: JobWindows) -> str:
@@ -236,4 +279,4 @@ def _ready_advice(ticks: Ticks, windows: JobWindows) -> str:
     if data and data.label == str(data.first):  # its data is one whole day
         when = f"--day {data.label}"
     command = f"prime job run {job} {when} -p {project}"
-    return f"{job} reads only complete tables: `{command}` runs it now, and the repair runs that day again"
+    return f"{job} does not read the failed models. To run it now, and again with the repair: `{command}`"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from msgspec.structs import replace
@@ -24,27 +25,27 @@ from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.wait_nodes import ENDED_BY_RUN, Node
 
 UNREAD: Final = "the cause is still being read"
-FREED: Final = "could not start, and nothing holds it up any more"
+FREED: Final = "its input was missing, but no longer blocks it"
 GAVE_UP: Final = "gave up waiting for an input that is still unfinished"
-NOT_FOLLOWED: Final = "no run, although a job that it runs after has succeeded"
+NOT_FOLLOWED: Final = "it was not started after the job before it succeeded"
 RUNS_AGAIN: Final = "runs again"
 _GONE: Final = "its run is no longer kept"
 _WITHOUT_RECORD: Final = {
-    TickState.EARLIER: "no run: the schedule began later in this cluster",
+    TickState.EARLIER: "never loaded, because its schedule began later",
     TickState.NONE: "no run yet",
-    TickState.FORGOTTEN: "the tick record has no result",
+    TickState.FORGOTTEN: "it is so old that its result is no longer known",
     TickState.FAILED_ELSEWHERE: "another scheduler has reported a failure",
     TickState.STARTED_LATE: "could not start within behavior.start_within",
     TickState.LATE: "could not start within behavior.start_within",
     TickState.OVERLAP_SKIPPED: "skipped by behavior.overlap",
     TickState.OVERLAP_CANCELLED: "cancelled by behavior.overlap",
     TickState.INPUT_SKIPPED: "skipped, because a part of its input was skipped",
-    TickState.BLOCKED: "no run: a backfill could not start it",
-    TickState.OUTAGE: "the cluster could not create the run in time",
-    TickState.DISABLED: "no run: the schedule was disabled at that time",
+    TickState.BLOCKED: "a backfill could not start it",
+    TickState.OUTAGE: "prime was not running then, or could not keep up",
+    TickState.DISABLED: "the schedule was disabled at that time",
     TickState.FAILURES: "the schedule had disabled itself after failures",
-    TickState.RESTORED: "the cluster was restored, and may have run it before",
-    TickState.INVALID: "no run can be made of the job",
+    TickState.RESTORED: "prime was restored from a backup, and does not know whether it ran",
+    TickState.INVALID: "the job was invalid, so it could not run",
 }
 
 
@@ -64,7 +65,7 @@ def general_cause(graph: WaitGraph, number: int, day_of: TickName = by_time) -> 
     elif state is TickState.OUTAGE and _follows_success(table, node.ticks):  # also if a repair has left it out
         why = NOT_FOLLOWED
     else:
-        why = _WITHOUT_RECORD.get(state, "the tick that it runs after had failed")
+        why = _WITHOUT_RECORD.get(state, "the job that it runs after had failed")
     return Ending(why, why)
 
 
@@ -83,10 +84,14 @@ def cause_of(graph: WaitGraph, number: int, day_of: TickName = by_time) -> Endin
     return _with_current_instance(table, run, general)
 
 
-def jobs_in_cause(node: Node) -> list[str]:
-    """Return the jobs whose ticks a sentence about a root can name: its own, and those that its run has ended for."""
-    awaited = [] if node.ending is None else node.ending.awaited_jobs
-    return [node.ticks.key, *awaited]
+def jobs_in_causes(graph: WaitGraph, roots: Iterable[int]) -> Iterator[str]:
+    """Yield the jobs whose days the causes and remedies of some roots can name: their own, and their runs' inputs."""
+    for number in roots:
+        node = graph.nodes[number]
+        yield node.ticks.key
+        if node.ending is not None:
+            for key, _first_ms, _last_ms in (*node.ending.awaited, *node.ending.inputs):
+                yield key
 
 
 def _with_current_instance(table: Table, run: Run, general: Ending) -> Ending:
@@ -134,7 +139,7 @@ def _why_unfinished(graph: WaitGraph, node: Node) -> str:
         return MOVED
     if tick.no_tick is not None:
         _project, upstream = job_of(tick.no_tick.key)
-        return f"waits for a time that is no tick of {upstream}"
+        return f"waits for a run that the schedule of {upstream} does not have"
     if node.kind is OpenKind.REPAIRING:
         return RUNS_AGAIN
     if node.kind is OpenKind.FAILED:

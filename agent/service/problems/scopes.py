@@ -96,7 +96,9 @@ def _period_options(starts: Sequence[Ticks], windows: JobWindows) -> list[str]:
 
 
 def _day_options(days: DaySpan) -> list[str]:
-    """Return `--from` and `--to` for some days. An open end needs no option."""
+    """Return `--day` for one day, else `--from` and `--to`. An open end needs no option."""
+    if days.first == days.last:
+        return ["--day", str(days.first)]
     options = []
     if days.first > FIRST_DAY:
         options += ["--from", str(days.first)]

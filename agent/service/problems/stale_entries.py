@@ -3,22 +3,29 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection
 
+from agent.jobspec.data_windows import DataDays
 from agent.lineage import job_links
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
 from agent.service.data_days import DataDayFinder
+from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problem_views import StaleGroupView, ticks_view
 from agent.service.problems.repair_options import stale_remedy
 from agent.service.problems.scopes import JOBS_MAX, Scope, selection
 from agent.service.problems.survey import Census, stale_id, total
-from agent.service.problems.tick_ranges import job_of
+from agent.service.problems.tick_ranges import FIRST_MS, LAST_MS, ByJob, job_of
 from agent.util.pacing import Steps, in_slices, paced
 
+StaleTables = Callable[[Table, str, Collection[str]], Awaitable[list[str]]]
+"""Takes a job and those that are stale because of it, and returns their stale tables (`tables/stale_tables.py`)."""
 
-async def stale_entry(census: Census, root: str, scope: Scope, listed: int, days: DataDayFinder) -> StaleGroupView:
+
+async def stale_entry(
+    census: Census, root: str, scope: Scope, listed: int, days: DataDayFinder, tables_of: StaleTables
+) -> StaleGroupView:
     """Return the ticks that are stale because of a job, with the command that repairs them.
 
     Args:
@@ -39,7 +46,7 @@ async def stale_entry(census: Census, root: str, scope: Scope, listed: int, days
     arguments = selection(table, stale_id(root), scope, starts, windows, whole=repairs_all)
     remedy = await paced(stale_remedy(census.finder, arguments, starts))
 
-    tables = await paced(_written_tables(table, sorted(by_job)))
+    tables = await tables_of(table, root, by_job)
     project, job = job_of(root)
     return StaleGroupView(
         id=stale_id(root),
@@ -55,6 +62,8 @@ async def stale_entry(census: Census, root: str, scope: Scope, listed: int, days
         table_count=len(tables),
         advice=remedy.advice,
         revision=census.revision(root),
+        lookback=census.is_lookback(root),
+        data=await _stale_days(census.finder, by_job, days),
     )
 
 
@@ -73,10 +82,21 @@ def _jobs_to_repair(table: Table, stale_jobs: Collection[str], scope: Scope) -> 
     return found
 
 
-def _written_tables(table: Table, keys: Iterable[str]) -> Steps[list[str]]:
-    """Return the tables that some jobs write, each once, in the order of the jobs."""
-    found: dict[str, None] = {}
-    for key in keys:
-        found |= dict.fromkeys(job_links.written_by(table, job_of(key)))
-        yield
-    return list(found)
+async def _stale_days(finder: OpenTickFinder, by_job: ByJob, days: DataDayFinder) -> DataDays | None:
+    """Return the days from the oldest to the newest of some stale ticks, or None if their jobs have no window.
+
+    Late rows of 20 December outdate that day's report, and also the latest full rebuild, of 3 January. Only the day of
+    the report says which data is wrong, so rebuilds count only if nothing else is stale.
+    """
+    jobs = [key for key in by_job if finder.records.needs(key).all] or list(by_job)
+    ranges = [ticks for key in jobs for ticks in by_job[key]]
+    outermost = heapq.nsmallest(JOBS_MAX, ranges, key=FIRST_MS) + heapq.nlargest(JOBS_MAX, ranges, key=LAST_MS)
+    windows = await days.of_jobs(ticks.key for ticks in outermost)
+    of_ranges = (windows.of(ticks.key, ticks.first_ms, ticks.last_ms) for ticks in outermost)
+    periods = {data for data in of_ranges if data is not None}
+    if len(periods) <= 1:
+        return next(iter(periods), None)
+    first = min(data.first for data in periods)
+    last = max(data.last for data in periods)
+    label = str(first) if first == last else f"{first}..{last}"
+    return DataDays(label, first, last)

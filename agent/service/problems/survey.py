@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Final
 
-from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.rows.tick_rows import Doubt, TickRecord, TickState
 from agent.runtable.runs import past
 from agent.runtable.ticks import job_names
 from agent.service.auth.reach import Reach
@@ -32,6 +32,7 @@ class Census:
         index: the log index that it includes.
         stale_by: the same stale ticks by their root, then by job.
         kinds: the number of open ticks.
+        doubts: the doubtful ticks.
     """
 
     finder: OpenTickFinder
@@ -40,11 +41,12 @@ class Census:
     stale: dict[str, list[Ticks]]
     stale_by: dict[str, dict[str, list[Ticks]]]
     kinds: Counter[OpenKind] = field(default_factory=Counter)
+    doubts: dict[str, list[Doubt]] = field(default_factory=dict)
 
     def revision(self, root: str) -> int | None:
         """Return the revision of a job if that is why its own ticks are stale, else None.
 
-        With `depends_on_past`, a job also outdates its own ticks when an earlier one runs again. If the revision is
+        With `depends_on_past` or `lookback`, a job also outdates its own ticks by running. If the revision is
         of 3 March and the first stale tick is of 6 March, the revision is not the reason.
         """
         table = self.finder.table
@@ -53,9 +55,18 @@ class Census:
         if not own_ticks or record is None or not record.revisions:
             return None
         revised_ms = record.revisions[-1].until_ms
-        if past.is_needed(table, root) and own_ticks[0].first_ms > revised_ms:
+        terms = table.rows.schedules[root].terms
+        outdates_itself = past.is_needed(table, root) or terms.lookback_ms
+        if outdates_itself and own_ticks[0].first_ms > revised_ms:
             return None
-        return table.rows.schedules[root].terms.revision
+        return terms.revision
+
+    def is_lookback(self, root: str) -> bool:
+        """Return whether the own ticks of a job are stale because its `lookback` loads them again."""
+        schedule = self.finder.table.rows.schedules.get(root)
+        if schedule is None or not schedule.terms.lookback_ms:
+            return False
+        return root in self.stale_by[root] and self.revision(root) is None
 
     def marked_and_stale(self, root: str) -> Iterator[Ticks]:
         """Yield the ticks of a job that were marked as failed, and all ticks that are stale because of the job."""
@@ -110,6 +121,8 @@ def take_census(finder: OpenTickFinder, index: int) -> Steps[Census]:
             census.kinds[ticks.kind] += ticks.count
         if record.stale.ends:
             _add_stale_ticks(census, key, record)
+        if record.doubts and (doubts := finder.records.doubts(key)):
+            census.doubts[key] = doubts
         yield
     return census
 
@@ -148,6 +161,10 @@ def part_of(census: Census, within: Reach) -> Steps[Census]:
         readable = {key: stale for key, stale in by_job.items() if key in part.stale}
         if readable:
             part.stale_by[root] = readable
+        yield
+    for key, doubts in census.doubts.items():
+        if within.has_job(table, key):
+            part.doubts[key] = doubts
         yield
     return part
 

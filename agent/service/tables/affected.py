@@ -60,9 +60,9 @@ def _about_refresh(key: str, model: Model, error: str) -> list[str]:
     """Return the whole error in which dbt advises a refresh of a model, and the command for that."""
     project, job = job_of(key)
     command = shlex.join(["prime", "job", "run", job, "-p", project, "--select", f"{model.name}+", "--full-refresh"])
-    cure = f"`{command} --wait` builds it from nothing; then repair the tick"
+    cure = f"`{command} --wait` builds it from nothing; then repair the day"
     if model.full_refresh is False or model.kind == SNAPSHOT:
-        cure = f"prime never refreshes {model.name}; change its table in the database, and then repair the tick"
+        cure = f"prime never refreshes {model.name}; change its table in the database, and then repair the day"
     return [f"dbt about {model.name}: {error}", cure]
 
 

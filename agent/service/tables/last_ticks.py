@@ -10,6 +10,7 @@ from agent.runtable.rows.model import NEVER, RUN_UNSUCCESSFUL, Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.views.run_progress import ASKING, asking_ticks
 from agent.service.auth.reach import Reach
+from agent.service.problems.doubt_entries import doubt_in_words
 from agent.service.problems.endings import Ending, Endings
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problems import PATIENCE_S
@@ -52,6 +53,8 @@ class LastTicks:
         windows = await look.shared.ends.windows(finder, key)
         found = []
         asking = asking_ticks(finder.table, *job_of(key))
+        project, _job = job_of(key)
+        doubts = {doubt.tick_ms: doubt_in_words(doubt, project) for doubt in finder.records.doubts(key)}
         for tick_ms, recorded in ticks:
             run = runs.get((key, tick_ms))
             end = windows and end_of(windows, tick_ms)
@@ -76,6 +79,7 @@ class LastTicks:
                 why=ending.why or (STALE if cell == "stale" else MEANING[recorded.state]),
                 output=ending.output,
                 asking=tick_ms in asking,
+                doubt=doubts.get(tick_ms, ""),
             )
             found.append(view)
         return found

@@ -58,6 +58,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     - `run`, `seconds`, `rows`: of the run that stands for it, null if there is none.
     - `why`: the cause if it has no success. `output`: the last line of its failed attempt.
     - `asking`: its run is waiting for approval.
+    - `doubt`: why the tick is doubtful, "" if it is not. It can name another table of the job.
     """
 
     job: str
@@ -73,6 +74,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     output: str
     data: DataDays | None = None
     asking: bool = False
+    doubt: str = ""
 
 
 class TableLinkView(msgspec.Struct, frozen=True, kw_only=True):

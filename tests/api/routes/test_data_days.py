@@ -44,9 +44,7 @@ async def test_a_failed_day_has_one_date_in_every_response_and_is_selected_by_it
         assert [*map(short, (await get("/api/v1/runs?job=load&to=2024-01-01&limit=1"))["runs"])] == ["load 1"]
         found = await problems(house.agent, one_day)
         assert found["open_ticks"] == 2
-        assert (
-            found["problems"][0]["command"] == f"prime repair --problem {group['id']} --from 2024-01-02 --to 2024-01-02"
-        )
+        assert found["problems"][0]["command"] == f"prime repair --problem {group['id']} --day 2024-01-02"
         assert (await problems(house.agent, "from=2024-01-03&to=2024-01-03"))["problems"] == []
         selected = {"from": "2024-01-02", "to": "2024-01-02"}
         assert await house.plan(**selected) == (["load 2", "sum 2"], {})

@@ -226,7 +226,7 @@ async def test_an_overdue_report_leads_to_the_run_that_takes_its_time_and_then_t
         await agent.ended(load["id"])
         (problem,) = (await problems(agent))["problems"]
         assert (problem["kind"], problem["why"].endswith("wrong input")) == ("cancelled", True)
-        assert problem["command"].endswith(f"--tick p/load@{TICKS[-1]}")
+        assert problem["command"].endswith("--include p/load@2024-01-04")
 
 
 @in_loop

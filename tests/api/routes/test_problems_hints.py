@@ -106,7 +106,9 @@ async def test_the_command_for_dismissed_roots_names_each_with_the_options_that_
         await dismiss(house, "load")
         (problem,) = (await problems(house.agent))["problems"]
         days = (1, 2)[:most]
-        assert problem["command"] == " ".join(("prime repair --older", *(f"--tick p/load@{day(n)}" for n in days)))
+        assert problem["command"] == " ".join(
+            ("prime repair --older", *(f"--include p/load@2024-01-{n:02}" for n in days))
+        )
         house.down.clear()
         await house.repair(ticks=[named("load", number) for number in days], older=True)
         assert await house.wrong() == (2 - len(days), 0)
@@ -125,7 +127,7 @@ async def test_the_command_for_dismissed_ticks_without_runs_names_them(tmp_path:
         await house.agent.ok("POST", "/api/v1/replays", sent | {"check_dependencies": True})
         await house.agent.until(lambda: len(house.agent.replica.table.rows.runs) == 2)
         (problem,) = (await problems(house.agent))["problems"]
-        assert problem["command"] == f"prime repair --tick p/copy@{day(1)} --tick p/copy@{day(2)}"
+        assert problem["command"] == "prime repair --include p/copy@2024-01-01 --include p/copy@2024-01-02"
 
 
 @in_loop
@@ -181,12 +183,12 @@ async def test_a_problem_names_the_input_that_has_failed_after_its_run(tmp_path:
 
         await dismiss(house, "load")
         (core,) = (await problems(house.agent))["problems"]
-        assert core["command"] == f"prime repair --problem {core['id']} --stale --tick p/load@{day(1)}"
+        assert core["command"] == f"prime repair --problem {core['id']} --stale --include p/load@2024-01-01"
         assert [(one["job"], one["first"], one["closed"]) for one in core["dismissed_inputs"]] == [
             ("load", day(1), True)
         ]
         (left,) = (await house.agent.ok("POST", PLANS, {}))["plan"]["left_out"]
-        assert f"load 2024-01-01 (tick {day(1)}) was dismissed; add --tick" in left["why"]
+        assert "was dismissed; add --include p/load@2024-01-01" in left["why"]
         house.down.clear()
         await house.repair(problems=[core["id"]], stale=True, ticks=[named("load", 1)])
         assert (house.written, await house.wrong()) == (["load 1 v1", "core 1 v1"], (0, 0))
@@ -200,7 +202,7 @@ async def test_the_command_of_a_problem_includes_its_dismissed_past(tmp_path: Pa
         await house.act("sums", "mark", **BAD)
         await dismiss(house, "sums", until=day(1))
         (problem,) = (await problems(house.agent))["problems"]
-        assert problem["command"].endswith(f" --stale --tick p/sums@{day(1)}")
+        assert problem["command"].endswith(" --stale --include p/sums@2024-01-01")
 
 
 @in_loop
@@ -238,7 +240,7 @@ async def test_a_problem_says_that_its_command_names_only_some_dismissed_inputs(
             await house.act("load", "mark", number, **BAD)
         await dismiss(house, "load")
         (found,) = (await problems(house.agent))["problems"]
-        assert found["command"].endswith(" ".join(f"--tick p/load@{day(number)}" for number in range(1, 11)))
+        assert found["command"].endswith(" ".join(f"--include p/load@2024-01-{number:02}" for number in range(1, 11)))
         assert found["advice"][-1] == "the command names the oldest 10; `prime problems` then names the next"
 
 
@@ -430,11 +432,11 @@ async def advice_for(house: Warehouse, state: TickState, days: int) -> str:
     ("state", "days", "said", "unsaid"),
     [
         (TickState.LOST, 1, "may still run", "run import"),
-        (TickState.LOST, 5, "may still run", "replay create"),
+        (TickState.LOST, 5, "may still run", "prime backfill"),
         (TickState.CANCELLED, 1, "mark it", "may still run"),
-        (TickState.CANCELLED_AFTER_TASK, 5, "only if you name them", "replay create"),
+        (TickState.CANCELLED_AFTER_TASK, 5, "only if you name them", "prime backfill"),
         (TickState.RESTORED, 1, "prime run import load --project p --day 2024-01-01 --state success", "mark it"),
-        (TickState.RESTORED, 5, f"prime replay create --project p load {day(1)} {day(5)}", "may still run"),
+        (TickState.RESTORED, 5, "prime backfill p/load --from 2024-01-01 --to 2024-01-05 --again", "may still run"),
     ],
 )
 @in_loop
@@ -444,3 +446,18 @@ async def test_ticks_that_must_be_named_get_the_advice_for_their_state(
     async with warehouse(tmp_path) as house:
         advice = await advice_for(house, state, days)
         assert (said in advice, unsaid in advice) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("state", "again"),
+    [(TickState.RESTORED, True), (TickState.LATE, True), (TickState.OUTAGE, False), (TickState.DISABLED, False)],
+)
+@in_loop
+async def test_the_backfill_of_a_hint_runs_days_that_got_no_run(tmp_path: Path, state: TickState, again: bool) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.apply(job("load", days=3, behavior={}))
+        await house.repair(project="p", jobs=["load"], backfill={"from": "2024-01-03", "to": "2024-01-03"})
+        through_ms = milliseconds(datetime.fromisoformat(day(2)))
+        tick_record.put(house.agent.replica.table, "p/load", Span(0, through_ms, state))
+        days = {"from": "2024-01-01", "to": "2024-01-02", "again": again}
+        assert await house.plan(project="p", jobs=["load"], backfill=days, older=True) == (["load 1", "load 2"], {})

@@ -133,7 +133,7 @@ async def test_a_plan_does_not_suggest_a_tick_that_only_waits_itself(tmp_path: P
     async with outage(tmp_path, *ROOTS) as house:
         await house.begin(job("report", "facts"), ticks=7)
         plans = [(await house.agent.ok("POST", PLANS, {"jobs": [f"p/{name}"]}))["plan"] for name in ("facts", "report")]
-        assert "--tick p/orders@" in plans[0]["left_out"][0]["why"]
+        assert "--include p/orders@" in plans[0]["left_out"][0]["why"]
         assert "`prime problems --job p/facts`" in plans[1]["left_out"][0]["why"]
 
 
@@ -198,5 +198,5 @@ async def test_the_command_for_stale_ticks_has_those_of_the_filter_and_those_abo
         ]
         assert (root["command"], root["narrowed"]) == (f"prime repair --problem {root['id']} --stale", False)
         assert chart["command"] == f"prime repair --problem {root['id']} --project q --stale"
-        assert "--from 2024-01-01 --to 2024-01-01" in report["command"]
+        assert "--day 2024-01-01" in report["command"]
         assert await typed(house, report["command"]) == {"facts", "report"}

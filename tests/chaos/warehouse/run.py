@@ -20,6 +20,7 @@ from agent.leader.repairs import reconciler as repair_reconciler
 from agent.leader.schedules import tick_deadlines
 from agent.service import context
 from agent.service.alerts import problem_alerts
+from agent.service.problems import doubts
 from agent.worker import orphans
 from tests.chaos.agent import simulated_random
 from tests.chaos.mutants import Patch, patched
@@ -224,6 +225,7 @@ def simulated(cluster: Cluster, seed: int) -> Iterator[None]:
         (orphans, "CHECK_S", DAY / 1000),
         (tick_deadlines, "FOLLOWER_MS", 6 * HOUR),
         (problem_alerts, "LOOK_S", 6 * HOUR / 1000),
+        (doubts, "LOOK_S", 6 * HOUR / 1000),
         (time, "thread_time", lambda: 0.0),  # costly results are kept for longer
         (logger, "handlers", [_Errors(cluster)]),
         (logger, "propagate", False),

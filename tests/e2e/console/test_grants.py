@@ -91,7 +91,7 @@ def test_a_viewer_of_one_namespace_has_every_screen_and_learns_which_grant_an_ac
 ) -> None:
     failed, waiting = (last_run(teams, job)["id"] for job in ("pay.import", "pay.report"))
     actions = {
-        "": ["Repair pay.import", "Dismiss pay.import", "Dismiss the ticks downstream of ads.clicks"],
+        "": ["Repair pay.import", "Dismiss pay.import", "Dismiss the days downstream of ads.clicks"],
         "jobs/shop/pay.report": ["Run now", "Backfill", "Disable"],
         f"runs/{failed}": ["Retry", "Repair"],
         **{path: [] for path in (f"runs/{waiting}", "days", "jobs", "runs", "graph", "replays", "cluster")},

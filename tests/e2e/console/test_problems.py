@@ -75,7 +75,7 @@ def test_an_outage_of_30_jobs_is_one_problem_with_one_repair(agent: AgentProcess
     until(lambda: agent.client().get("/api/v1/runs", state="running")["runs"], "the repair is at work")
     page.goto(f"{agent.url}/ui/")
     expect(problem).to_have_count(1)
-    expect(problem).to_contain_text("Repair under way: 0 of 30 ticks")
+    expect(problem).to_contain_text("Repair under way: 0 of 30 runs")
     (tmp_path / "go").touch()
     wait_for(agent)
     assert sorted((tmp_path / "loaded").read_text().split()) == names
@@ -101,7 +101,7 @@ def test_bad_data_of_tuesday_is_marked_and_repaired_with_what_has_read_it(
     page.goto(f"{agent.url}/ui/jobs/p/margin")
     expect(page.locator(".record .state")).to_have_text(["Succeeded", "Stale", "Succeeded"])
     page.goto(f"{agent.url}/ui/")
-    expect(page.get_by_role("region", name="1 stale tick")).to_contain_text("margin")
+    expect(page.get_by_role("region", name="1 stale day")).to_contain_text("margin")
     page.get_by_role("button", name=re.compile(r"Repair (p.)?sales")).click()
     expect(dialog.get_by_role("button", name="Repair")).to_be_disabled()
     dialog.get_by_label("whose task has succeeded").check()

@@ -12,6 +12,7 @@ from agent.runtable.rows.tick_rows import (
     DISMISSED_MAX,
     RANGES_MAX,
     ROOTS_MAX,
+    Doubt,
     Ranges,
     Span,
     StaleBy,
@@ -130,3 +131,50 @@ def test_beyond_the_limit_of_ranges_the_oldest_ticks_are_no_longer_stale_p12() -
     record = edited(TickRecord(stale=full, stale_by=(StaleBy("p/up", full),)), stale(1, 1, "p/other"))
     assert (len(record.stale.ends), hours(record.stale)) == (RANGES_MAX, [1])
     assert [ranges.at(2) for ranges in (record.stale, record.stale_by[0].ticks)] == [TickState.NONE] * 2
+
+
+def doubt(driver: Hourly, *ticks: int, **fields: object) -> str:
+    doubts = tuple(Doubt(at(hour), "orders", 0, 100) for hour in ticks)
+    return driver.say(replace(c.PutDoubts(driver.now_ms, "p/up", doubts, driver.index), **fields)).code
+
+
+def accept_counts(driver: Hourly, *ticks: int, why: str = "a holiday") -> str:
+    named = tuple(("p/up", at(hour)) for hour in ticks)
+    return driver.say(c.DismissDoubts(driver.now_ms, named, driver.index, why, By("ana", "a1"))).code
+
+
+def doubted(driver: Hourly) -> dict[int, bool]:
+    return {one.tick_ms: one.dismissed for one in driver.record("up").doubts}
+
+
+def test_a_doubt_is_about_one_success_and_ends_with_the_next_result(driver: Hourly) -> None:
+    first = driver.ran("up", 1)
+    driver.ran("up", 2)
+    driver.failed("up", 3)
+    judged = driver.index
+    driver.ran("up", 4)
+    assert doubt(driver, 1, key="p/unknown") == "unknown_job"
+    assert doubt(driver, 1, 2, 3, 4, seen_index=judged) == "ok"
+    assert doubted(driver) == {at(1): False, at(2): False}
+    assert driver.mark_run(first).ok
+    assert doubted(driver) == {at(2): False}
+
+
+def test_a_dismissed_doubt_is_audited_and_is_not_raised_again(driver: Hourly) -> None:
+    driver.ran("up", 1)
+    driver.ran("up", 2)
+    doubt(driver, 1, 2)
+    assert accept_counts(driver, 1, why="") == "invalid"
+    assert accept_counts(driver, 2, 3) == "new_result"
+    assert accept_counts(driver, 1) == "ok"
+    assert mentions(driver.table.rows.changes[-1].what, "p/up", "a holiday")
+    doubt(driver, 1, 2)
+    assert doubted(driver) == {at(1): True, at(2): False}
+
+
+def test_a_record_keeps_the_newest_doubts_p12(driver: Hourly, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agent.runtable.handlers.tick_commands.DOUBTS_MAX", 2)
+    for hour in (3, 2, 1):
+        driver.ran("up", hour)
+        doubt(driver, hour)
+    assert list(doubted(driver)) == [at(2), at(3)]

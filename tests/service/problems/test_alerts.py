@@ -15,7 +15,7 @@ import pytest
 from agent.service.alerts.alert_causes import reach_of_alerts
 from tests.api.dbt_jobs import Dbt
 from tests.api.harness import in_loop
-from tests.api.repairing import Warehouse, day, dismiss, job, settle, warehouse
+from tests.api.repairing import Warehouse, dismiss, job, settle, warehouse
 from tests.leader.receivers import Receiver, delivering, receiver, secret, waiting
 
 DOWN = "the warehouse is down"
@@ -75,7 +75,7 @@ async def test_alerts_have_the_error_line_and_a_blocked_job_names_the_root(tmp_p
         retry, blocked = await told.news()
         assert (retry["job"], retry["error"], retry["upstream"]) == ("load", DOWN, None)
         assert (blocked["job"], blocked["error"]) == ("report", DOWN)
-        assert blocked["upstream"].startswith(f"p/load 2024-01-01 (tick {day(1)})")
+        assert blocked["upstream"].startswith("p/load 2024-01-01:")
         assert [DOWN in one["text"] for one in await told.news("/slack")] == [True, True]
         assert [DOWN in one["payload"]["summary"] for one in await told.news("/pager")] == [True, True]
 

@@ -1,0 +1,205 @@
+"""The leader's loop that judges the row counts of each new success once, and stores the doubtful ticks.
+
+Lists of problems therefore read no history. A new leader judges the successes of the last day again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable, Sequence
+from itertools import chain
+from typing import Final
+
+from agent.errors import Refusal
+from agent.jobspec.python_calls import is_dag
+from agent.lineage.job_links import written_by
+from agent.lineage.listing import identity
+from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.indexes.change_list import Follower
+from agent.runtable.rows.model import FinishedRow, InstanceKind, Origin, Reason, Run, RunState
+from agent.runtable.rows.tick_rows import Doubt, TickState
+from agent.runtable.ticks.tick_runs import tick_run
+from agent.service.auth.reach import Reach
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.problems.doubt_rule import Counts, comparable_ticks, doubt_about
+from agent.service.problems.tick_ranges import Timelines, job_of
+from agent.service.tables.index import Entry
+from agent.service.tables.row_counts import TickRuns
+from agent.store.errors import StoreError
+from agent.util.clock import loop_time
+from agent.util.pacing import in_slices
+
+log: Final = logging.getLogger(__name__)
+
+LOOK_S: Final = 2.0  # between two looks
+AGAIN_S: Final = 60.0  # until a job is tried again whose runs or outputs could not be read
+RECENT_MS: Final = 24 * 3_600_000  # older successes are not judged
+BATCH: Final = 100  # ticks of a job that are read together (P12)
+_OWN_WORK: Final = frozenset({Origin.SCHEDULE, Origin.REPLAY})  # an imported run has no counts
+
+
+class Doubts:
+    """The loop. What it remembers may be lost without harm."""
+
+    def __init__(self, context: Context, catalog: Catalog, runs: TickRuns) -> None:
+        self._context = context
+        self._catalog = catalog
+        self._runs = runs
+        self._changes = Follower()
+        self._noted_index = 0  # successes up to this log index are judged, or in `_unjudged`
+        self._unjudged: dict[str, float] = {}  # by the id of a run: the loop's time of its next try
+
+    async def run_forever(self) -> None:
+        """Judge successes while this agent leads. Ends when cancelled."""
+        replica = self._context.replica
+        while True:
+            await asyncio.sleep(LOOK_S)
+            if not replica.leads_in_time or replica.table.rows.level < levels.DOUBTS:
+                continue
+            try:
+                await self.look()
+            except Exception:  # a job must not be able to stop the leader
+                log.exception("row counts cannot be judged")
+
+    def is_undecided(self, key: str, tick_ms: int) -> bool:
+        """Return whether a tick runs again, or has a new result that this loop has yet to judge."""
+        table = self._context.replica.table
+        run_id, _state = tick_run(table, *job_of(key), tick_ms) or ("", None)
+        if run_id in table.rows.runs or run_id in self._unjudged:
+            return True
+        finished = table.rows.finished.get(run_id)
+        return finished is not None and self._is_new(finished)
+
+    async def look(self) -> None:
+        """Judge the successes since the last look. A job that cannot be read now is tried again later."""
+        await self._note_successes()
+        due = await self._due_runs()
+        async for key, tick_of_run in in_slices(due.items()):
+            self._unjudged |= dict.fromkeys(tick_of_run, loop_time() + AGAIN_S)
+            try:
+                await self._judge_job(key, sorted(set(tick_of_run.values())))
+            except (Refusal, StoreError, OSError, ValueError) as error:
+                log.warning("the row counts of a job were not judged", extra={"job": key, "error": str(error)})
+                continue
+            for run_id in tick_of_run:
+                self._unjudged.pop(run_id, None)
+
+    async def _note_successes(self) -> None:
+        """Add the runs that have succeeded since the last look to those to judge."""
+        table = self._context.replica.table
+        index = table.rows.index
+        changed = self._changes.take(table.run_changes)
+        run_ids = list(table.rows.finished if changed is None else changed)
+        async for run_id in in_slices(run_ids):
+            finished = table.rows.finished.get(run_id)
+            if finished is not None and self._is_new(finished) and self._needs_judging(finished):
+                self._unjudged[run_id] = 0.0
+        self._noted_index = index
+
+    def _is_new(self, run: FinishedRow) -> bool:
+        """Return whether a run has ended after the last look. A later note on it does not count."""
+        return (run.ended_index or run.index) > self._noted_index
+
+    def _needs_judging(self, run: FinishedRow) -> bool:
+        """Return whether a run is a tick's success of the last day, from after the upgrade, by a job with tables."""
+        if run.state is not RunState.SUCCESS or run.origin not in _OWN_WORK:
+            return False
+        table = self._context.replica.table
+        since_ms = max(table.rows.doubts_since_ms, table.rows.time_ms - RECENT_MS)
+        return run.finished_at_ms > since_ms and bool(written_by(table, (run.project, run.job)))
+
+    async def _due_runs(self) -> dict[str, dict[str, int]]:
+        """Return the runs to judge now by their job, each with its tick. Forget those that no longer need it."""
+        by_job: dict[str, dict[str, int]] = {}
+        async for run_id, due_s in in_slices(list(self._unjudged.items())):
+            run = self._context.replica.table.rows.finished.get(run_id)
+            if run is None or not self._needs_judging(run):
+                self._unjudged.pop(run_id, None)
+            elif due_s <= loop_time():
+                by_job.setdefault(f"{run.project}/{run.job}", {})[run_id] = run.scheduled_at_ms
+        return by_job
+
+    async def _judge_job(self, key: str, times: Sequence[int]) -> None:
+        """Judge some ticks of a job, oldest first, and store the doubts. Raises Refusal, StoreError, ValueError."""
+        if not await self._is_checked(key):
+            return
+        for start in range(0, len(times), BATCH):
+            seen_index = self._context.replica.applied_index
+            doubts = await self._find_doubts(key, times[start : start + BATCH])
+            if doubts:
+                await self._context.propose(c.PutDoubts(self._context.now_ms(), key, tuple(doubts), seen_index))
+
+    async def _is_checked(self, key: str) -> bool:
+        """Return whether the counts of a job are judged. Those of dbt can mean new rows or all rows, and are not."""
+        project, name = job_of(key)
+        blob = await self._catalog.job_blob(self._catalog.job(project, name))
+        if blob.job.behavior.check_rows is False or is_dag(blob.job):
+            return False
+        plugins = self._catalog.plugins(project)
+        dbt_tasks = {"dbt", *(task for task, plugin in plugins.items() if plugin.origin == "dbt")}
+        return not all(task.name in dbt_tasks for task in blob.job.steps or (blob.job.task,))
+
+    async def _find_doubts(self, key: str, times: Sequence[int]) -> list[Doubt]:
+        """Return the doubts about some ticks of a job, oldest first.
+
+        A doubtful tick is no measure for later ones, so the second empty Monday is noticed too. A dismissed one is.
+        """
+        table = self._context.replica.table
+        record = table.rows.records.get(key)
+        if record is None:
+            return []
+        timeline = Timelines(table).of(key)
+        compared_with = {}
+        async for tick_ms in in_slices(times):
+            comparable = comparable_ticks(timeline, tick_ms)
+            earlier = [at_ms for at_ms in comparable if record.states.at(at_ms) is TickState.SUCCESS]
+            if earlier:
+                compared_with[tick_ms] = earlier
+        if not compared_with:
+            return []
+        counts = await self._counts(key, {*compared_with, *chain.from_iterable(compared_with.values())})
+
+        judged = {doubt.tick_ms for doubt in record.doubts}
+        doubtful = {doubt.tick_ms for doubt in record.doubts if not doubt.dismissed}
+        doubts = []
+        for tick_ms, earlier in compared_with.items():
+            if tick_ms in judged or tick_ms not in counts:
+                continue
+            measures = [counts[at_ms] for at_ms in earlier if at_ms in counts and at_ms not in doubtful]
+            doubt = doubt_about(tick_ms, counts[tick_ms], measures)
+            if doubt is not None:
+                doubts.append(doubt)
+                doubtful.add(tick_ms)
+        return doubts
+
+    async def _counts(self, key: str, times: Iterable[int]) -> dict[int, Counts]:
+        """Return the counts of those of some ticks whose own work has succeeded. An unreported count is 0.
+
+        Raises BlobError if outputs are out of reach, because they must not pass for an empty day.
+        """
+        project, name = job_of(key)
+        own_namespace = Reach(namespaces=frozenset({(project, self._catalog.job(project, name).namespace)}))
+        runs = await self._runs.runs([(key, tick_ms) for tick_ms in times], own_namespace)
+        runs = {tick: run for tick, run in runs.items() if _has_done_its_work(run)}
+        for run in runs.values():
+            await self._context.fetch_missing({instance.outputs for instance in run.instances if instance.outputs})
+
+        names = written_by(self._context.replica.table, (project, name))
+        tables = [Entry(table, identity(table)) for table in names]
+        is_only = len({table.identity for table in tables}) == 1
+        reports = await self._runs.written(runs)
+        counts: dict[int, Counts] = {}
+        async for (_key, tick_ms), written in in_slices(reports.items()):
+            counts[tick_ms] = {table.name: written.rows(table, is_only=is_only) or 0 for table in tables}
+        return counts
+
+
+def _has_done_its_work(run: Run) -> bool:
+    """Return whether a run has succeeded here, and no operator has marked one of its tasks."""
+    if run.state is not RunState.SUCCESS or run.origin not in _OWN_WORK:
+        return False
+    tasks = (instance for instance in run.instances if instance.plan.kind is InstanceKind.TASK)
+    return not any(task.reason is Reason.MARKED for task in tasks)
