@@ -28,7 +28,10 @@ DISMISSED_MAX: Final = 10  # dismissed ticks in a command
 def remedy_of_closed(
     graph: WaitGraph, roots: Sequence[int], below: Sequence[int], windows: JobWindows
 ) -> Steps[Remedy]:
-    """Return what lets the runs `below` go on, which wait for the closed ticks `roots`."""
+    """Return what lets the runs `below` go on, which wait for the closed ticks `roots`.
+
+    A closed tick has no success and is not open, as after a dismissal or a later success.
+    """
     finder = graph.finder
     nodes = [graph.nodes[number] for number in roots]
     if graph.is_foreign(nodes[0].ticks.key):  # the owner sees no problem, so the caller must pass the advice on
@@ -36,8 +39,10 @@ def remedy_of_closed(
     elif dismissed := (yield from _dismissed_roots(finder, nodes)):
         remedy = _for_dismissed(finder, dismissed, windows)
     else:
+        # Their job is deleted, or they are superseded or were never due.
         remedy = _for_other_closed(finder, nodes, windows)
 
+    # Waiting runs that could overwrite newer data.
     old_runs = yield from _old_waiting_runs(graph, graph.ticks_of((*roots, *below)))
     if old_runs:
         jobs = listed(sorted(set(old_runs.values())))
@@ -137,6 +142,7 @@ def _advice_on_needs(finder: OpenTickFinder, nodes: Sequence[Node]) -> list[str]
     """Return the advice to set `needs_ticks`, for jobs whose superseded ticks still keep other runs waiting."""
     superseded = {node.ticks.key for node in nodes if finder.is_superseded(node.ticks.key, node.ticks.last_ms)}
     schedules = finder.table.rows.schedules
+    # These jobs lack a written `needs_ticks: latest`, so their later success opens no gate.
     undeclared = sorted(key for key in superseded if not schedules[key].terms.supersedes)
     if not undeclared:
         return []
@@ -161,7 +167,7 @@ def _old_waiting_runs(graph: WaitGraph, awaited: Iterable[Ticks]) -> Steps[dict[
         for run_id in table.awaiting.waiters_within(job_of(ticks.key), ticks.first_ms - 1, ticks.last_ms):
             run = table.rows.runs[run_id]
             key = f"{run.project}/{run.job}"
-            if run_id in seen or run.origin not in TICK_ORIGINS or graph.is_foreign(key):
+            if run_id in seen or run.origin not in TICK_ORIGINS or graph.is_foreign(key):  # a manual run is of no tick
                 continue
             seen.add(run_id)
             queue.append(one_tick(key, run.scheduled_at_ms, TickState.RUNNING))
@@ -176,7 +182,7 @@ def _give_up_command(node: Node, windows: JobWindows) -> str:
     """Return the command that lets runs go on without the data of a node's last tick."""
     if node.run_id:
         return f"prime run mark {node.run_id} success --reason 'its data is not needed'"
-    return import_command(node.ticks.key, node.ticks.last_ms, windows)
+    return import_command(node.ticks.key, node.ticks.last_ms, windows)  # it has no run to mark, so import a success
 
 
 def _is_applied(table: Table, key: str) -> bool:

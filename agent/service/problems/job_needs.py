@@ -18,8 +18,8 @@ from agent.service.problems.tick_ranges import job_of
 from agent.util.pacing import Steps, paced
 
 ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open only with an incremental window
-_WITH_DATA: Final = WROTE | {TickState.RUNNING}
-_OPEN_WITH_DATA: Final = WROTE - {TickState.SUCCESS}
+_WROTE_OR_RUNNING: Final = WROTE | {TickState.RUNNING}
+_UNSUCCESSFUL_AFTER_TASK: Final = WROTE - {TickState.SUCCESS}
 BATCH: Final = 100  # specs before other requests get their turn
 
 Presets = Mapping[str, Mapping[str, str]]
@@ -60,7 +60,11 @@ class JobNeeds:
         self._reading = asyncio.Lock()
 
     async def read(self, *, every: bool) -> Mapping[str, Needs]:
-        """Return the needs by `project/job`. Without `every`, skip jobs whose open ticks do not depend on them."""
+        """Return by `project/job` whether each job needs a success of all its ticks, or only of its latest.
+
+        That is read from the job's spec, and cached. Without `every`, a spec is read only if the answer can change
+        which of the job's ticks are a problem.
+        """
         async with self._reading:
             changed_projects = self._update_presets()
             unread = await paced(self._jobs_to_read(changed_projects, every=every))
@@ -70,7 +74,8 @@ class JobNeeds:
             by_job = dict(self._known)
             if not job_links.knows_builds(self._context.replica.table):
                 for key, needs in self._known.items():
-                    if needs.dated:  # before feature level 20, a DAG needs only its latest tick
+                    # A DAG whose logical dates count like windows. Earlier releases need only its latest tick.
+                    if needs.dated:
                         by_job[key] = needs._replace(all=False)
             return by_job
 
@@ -82,7 +87,11 @@ class JobNeeds:
         return {name for name, presets in before.items() if self._presets.get(name) != presets}
 
     def _jobs_to_read(self, changed_projects: Container[str], *, every: bool) -> Steps[list[tuple[str, Job]]]:
-        """Forget the needs of jobs whose spec or presets have changed, and return the jobs whose needs are lacking."""
+        """Return the scheduled jobs whose specs must be read to know which of their ticks must succeed.
+
+        First drop the cached answer for each job whose spec or window presets have changed. Without `every`, skip a job
+        if the answer cannot change which of its ticks are a problem.
+        """
         rows = self._context.replica.table.rows
         unread = []
         for key in list(rows.records.keys() | self._specs.keys()):
@@ -96,14 +105,14 @@ class JobNeeds:
                 del self._specs[key]
                 del self._known[key]
             record = rows.records.get(key)
-            if job is None or record is None:
+            if job is None or record is None:  # it is deleted, or has no ticks
                 continue
             if every or _depends_on_needs(record):
                 unread.append((key, job))
         return unread
 
     async def _read(self, jobs: list[tuple[str, Job]]) -> None:
-        """Read the specs of some jobs, and keep their needs. A spec that is unavailable now is tried next time."""
+        """Read from the specs of some jobs which ticks must succeed, and cache that. Unavailable specs are skipped."""
         blobs = await self._catalog.job_blobs([job for _key, job in jobs])
         for key, job in jobs:
             if job.spec in blobs:
@@ -113,18 +122,21 @@ class JobNeeds:
 
 
 def _depends_on_needs(record: TickRecord) -> bool:
-    """Return whether the needs of a job can decide about one of its ticks.
+    """Return whether a job's spec must be read to know which ticks of its record are a problem.
 
-    They can if a tick is stale or doubtful, was left out on purpose, or comes before one that has data or is running.
+    The spec says whether the job needs all ticks or only the latest. That matters if a tick comes before one that has
+    data or is running: a failure of 4 March may be closed by 5 March. The spec also matters if a tick is stale, has a
+    doubtful row count, or was left out on purpose, as by a disabled schedule.
     """
-    states = record.states.states
+    states = record.states.states  # one for each range of ticks, oldest first
     if record.stale.ends or record.doubts or not ON_PURPOSE.isdisjoint(states):
         return True
-    if not _OPEN_WITH_DATA.isdisjoint(states):  # one range can have several such ticks
+    # Such ticks have data but no success, and one can follow another within a single range.
+    if not _UNSUCCESSFUL_AFTER_TASK.isdisjoint(states):
         return True
     if states and states[0] is TickState.NONE:  # the time before the first tick
         states = states[1:]
-    return not _WITH_DATA.isdisjoint(states[1:])
+    return not _WROTE_OR_RUNNING.isdisjoint(states[1:])
 
 
 def _needs(job: JobSpec, presets: Presets) -> Needs:

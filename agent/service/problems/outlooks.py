@@ -54,6 +54,7 @@ class Outlooks:
         graph, awaited, roots = await self._follow_waits(run, within)
         shown = roots[:ROOTS_MAX]
         ends = await self._problems.reports.ends(graph, [*awaited, *shown], [f"{run.project}/{run.job}"])
+        # The graph has only ticks, so the end of a run that awaits another run of its pipeline is unknown.
         waits_in_pipeline = any(gate.waits and gate.plan.kind is GateKind.RUN for gate in run.gates)
         end = None
         if not run.final and not waits_in_pipeline:
@@ -113,11 +114,12 @@ class Outlooks:
             return None, Remedy()
         survey = await self._problems.survey(reach=graph.reach)
         in_survey = await paced(_root_with(survey, ticks.key, ticks.last_ms))
-        if in_survey is None:
+        if in_survey is None:  # the survey is of another moment, and lacks this root
             return None, Remedy()
 
         group = survey.group_of[in_survey]
         project, _job = job_of(ticks.key)
+        # The tick is not open, as after a later success, but others wait for it.
         if group.closed and not graph.finder.is_dismissed(ticks.key, ticks.last_ms):
             own_roots = [in_survey]  # the command is for one root
         else:  # other projects share only the cause
@@ -135,9 +137,9 @@ class Outlooks:
         census = await self._problems.census()
         table = census.finder.table
         key = job_names.known_as(table, f"{run.project}/{run.job}", run.created_at_ms)
-        if not within.has_job(table, key):
+        if not within.has_job(table, key):  # the caller may not read the job
             return None
-        roots = _outdated_by(census, key, run)
+        roots = _outdated_by(census, key, run)  # the jobs whose changes have made its tick stale
         open_ticks = census.open.get(key)
         if not roots and not open_ticks:
             return None
@@ -183,9 +185,9 @@ def _stale_cause(census: Census, root: str, tick: JobTicksView) -> Steps[RootCau
 
 def _first_nodes(graph: WaitGraph, run: Run) -> Steps[tuple[Sequence[int], Sequence[int]]]:
     """Return the nodes that a run waits for, and those at which the search for its roots begins."""
-    if run.final:
+    if run.final:  # it waits for nothing, and the search begins at its own tick
         return (), _own_node(graph, run)
-    holders = holders_of(graph.finder.table, run)
+    holders = holders_of(graph.finder.table, run)  # the ticks that it waits for
     for ticks in holders:
         yield from graph.prepare(ticks)
     return graph.of_waits(holders, run)
@@ -193,7 +195,7 @@ def _first_nodes(graph: WaitGraph, run: Run) -> Steps[tuple[Sequence[int], Seque
 
 def _own_node(graph: WaitGraph, run: Run) -> Sequence[int]:
     """Return the node of an ended run, if it is the newest run of its tick and that tick is open."""
-    if run.origin not in TICK_ORIGINS:
+    if run.origin not in TICK_ORIGINS:  # such as a manual run
         return ()
     table = graph.finder.table
     tick_ms = run.scheduled_at_ms
@@ -202,7 +204,7 @@ def _own_node(graph: WaitGraph, run: Run) -> Sequence[int]:
     if newest_id != run.id:
         return ()
     for ticks in graph.finder.ended(key):
-        if ticks.has(tick_ms) and ticks.state in KINDS:
+        if ticks.has(tick_ms) and ticks.state in KINDS:  # it has ended without its data
             return graph.of_ticks(one_tick(key, tick_ms, ticks.state))
     return ()
 

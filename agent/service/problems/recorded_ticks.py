@@ -34,7 +34,7 @@ class RecordedTicks:
         self._last_success_ms: dict[str, int] = {}
 
     def needs(self, key: str) -> Needs:
-        """Return which ticks a job needs. If its spec was not read, it needs all."""
+        """Return whether a job needs a success of each tick or only of its latest. With an unread spec, of each."""
         return self._needs.get(key, _DEFAULT_NEEDS)
 
     def of_applied_job(self, key: str) -> TickRecord | None:
@@ -67,7 +67,7 @@ class RecordedTicks:
     def is_dismissed(self, key: str, tick_ms: int) -> bool:
         """Return whether an operator has dismissed a tick."""
         dismissed = self._table.rows.records.get(key, _EMPTY_RECORD).dismissed
-        if not dismissed.ends:
+        if not dismissed.ends:  # the job has no dismissed tick
             return False
         return dismissed.at(tick_ms) is not TickState.NONE
 
@@ -99,10 +99,10 @@ class RecordedTicks:
 
         A due tick gets no run while its schedule has stopped itself. Its state is then the reason for that stop.
         """
-        if recorded is not TickState.DUE:
+        if recorded is not TickState.DUE:  # DUE: the tick that it runs after has succeeded
             return recorded
         reason = stopped(self._table.rows.schedules[key])
-        if reason is not None and reason in UNINTENDED:
+        if reason is not None and reason in UNINTENDED:  # too many failures, or an invalid job
             return reason
         return recorded
 
@@ -123,18 +123,20 @@ class RecordedTicks:
         for index, recorded in enumerate(states):
             if recorded not in _WITHOUT_SUCCESS:
                 continue
+            # A disabled schedule or `overlap: skip` has left it out. That is a gap only if no other run covers its
+            # time.
             if recorded in ON_PURPOSE and not needs.incremental:
                 continue
             after_ms = ends[index - 1] if index else NEVER
             through_ms = ends[index]
             has_later_success = index < last_success and through_ms < self.succeeded_ms(key)
-            if has_later_success and not needs.all:
+            if has_later_success and not needs.all:  # the job needs only its latest tick
                 continue
 
             state = self.effective_state(key, recorded)
             for part in _unclosed_parts(record, needs, after_ms, through_ms):
                 ticks = self._timelines.within(key, *part, state)
-                if ticks is None:
+                if ticks is None:  # no tick falls into this time
                     continue
                 if state in UNFINISHED:
                     unfinished += reversed(self._one_by_one(ticks))
@@ -210,7 +212,11 @@ def unmarked_parts(marks: Ranges, after_ms: int, through_ms: int) -> list[tuple[
 
 
 def _unclosed_parts(record: TickRecord, needs: Needs, after_ms: int, through_ms: int) -> list[tuple[int, int]]:
-    """Return the parts of a period that are not dismissed, and for a DAG were not closed at the upgrade to level 20."""
+    """Return the parts of a period whose ticks are not dismissed, each as a pair (after, through).
+
+    A DAG whose logical dates count like windows (`dated`) needed only its latest tick before feature level 20. Its
+    ticks that a later success had closed by that upgrade are left out too.
+    """
     undismissed = unmarked_parts(record.dismissed, after_ms, through_ms)
     if not needs.dated:
         return undismissed

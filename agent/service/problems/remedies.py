@@ -37,7 +37,7 @@ from agent.util.pacing import Steps
 
 NAMED_MAX: Final = 3  # ticks in a command
 RESUMED_MAX: Final = 10  # cancelled ticks whose replay is looked for
-_NAMED: Final = frozenset(
+_RUN_ONLY_IF_NAMED: Final = frozenset(
     {
         TickState.CANCELLED,
         TickState.CANCELLED_AFTER_TASK,
@@ -53,7 +53,7 @@ _NAMED: Final = frozenset(
 _NO_RUN: Final = WITHOUT_RUN | {TickState.FAILED_ELSEWHERE}
 CHANGED_TASK: Final = "only a hook has failed. If you have changed the task too, add --stale to run it again"
 _NO_FILES: Final = "the files of its successful task are gone. Add --stale to run that task again"
-_PARTLY: Final = (
+_SKIPPED_INPUT_ADVICE: Final = (
     "a repair would skip it again. Dismiss it, or to run it with partial input, "
     "first give its dependency `trigger_rule: none_failed_min_one_success`"
 )
@@ -107,7 +107,7 @@ def remedy_of(
     if only is not None:
         roots = [number for number in roots if number in only]
         below = [number for number in below if number in only]
-    if group.closed:
+    if group.closed:  # its roots are not open, as after a dismissal, but other ticks wait for them
         return (yield from remedy_of_closed(graph, roots, below, windows))
     if graph.is_foreign(graph.key_of(roots[0])):
         return Remedy()
@@ -121,10 +121,11 @@ def remedy_of(
         remedy.command = f"prime repair {arguments}"
         remedy.add_options(remedy.options)
 
-        to_name = [ticks for ticks in work.to_run.values() if ticks.state in _NAMED]
+        to_name = [ticks for ticks in work.to_run.values() if ticks.state in _RUN_ONLY_IF_NAMED]
         _name_ticks(remedy, finder, to_name, windows)
         remedy.advice += _about_obstacles(work, starts)
         yield from _advise_resume(remedy, finder.table, to_name)
+        # Inputs that have failed since the roots ran would hold up the repair.
         yield from add_lost_inputs(remedy, graph, roots, {ticks.key for ticks in starts}, windows)
     elif work.replay is not None:
         remedy.advise_on_command(_about_replay(finder.table, work.replay))
@@ -146,7 +147,7 @@ def _find_work(survey: Survey, roots: Sequence[int], below: Sequence[int]) -> St
             work.disabled_jobs |= dict.fromkeys(_self_disabled_jobs(finder.table, node.ticks))
         yield
 
-    for number in below:
+    for number in below:  # once a repair is found to be under way, the ticks below are left to it
         node = nodes[number]
         if work.replay is None and is_stuck(node.ticks):
             work.replay = finder.replay_of(node.ticks)
@@ -175,14 +176,14 @@ def _add_work(work: _Work, finder: OpenTickFinder, number: int, node: Node) -> N
     work.to_run[number] = node.ticks
     work.options.update(needed_options(finder, node))
     ending = node.ending
-    if ending is not None and node.ticks.state in WROTE:
+    if ending is not None and node.ticks.state in WROTE:  # its task has succeeded, but not its run
         work.lacks_files |= is_unusable(finder.table, ending.workspace, ending.ended_ms, finder.now_ms)
 
 
 def _self_disabled_jobs(table: Table, ticks: Ticks) -> Iterator[str]:
     """Yield the job of some ticks, and the jobs that they run after, if these have disabled themselves."""
     keys = [ticks.key]
-    if ticks.state is TickState.FAILURES:
+    if ticks.state is TickState.FAILURES:  # they got no run, as a schedule had stopped after failures
         keys += followed_jobs(table, ticks.key)
     for key in keys:
         schedule = table.rows.schedules.get(key)
@@ -227,7 +228,7 @@ def _about_obstacles(work: _Work, starts: Sequence[Ticks]) -> Iterator[str]:
     if work.lacks_files and "stale" not in work.options:
         yield _NO_FILES
     if any(ticks.state is TickState.INPUT_SKIPPED for ticks in starts):
-        yield _PARTLY
+        yield _SKIPPED_INPUT_ADVICE
 
 
 def _about_replay(table: Table, replay_id: str) -> str:
