@@ -35,13 +35,17 @@ async def doubts_in_scope(census: Census, scope: Scope, days: DataDayFinder) -> 
 
 
 async def doubt_entry(finder: OpenTickFinder, key: str, doubt: Doubt, days: DataDayFinder) -> DoubtfulTickView:
-    """Return a doubtful tick of a job as clients see it."""
+    """Return a doubtful tick of a job as clients see it.
+
+    A tick is doubtful if it has written far fewer rows than usual. The entry has the commands that load it again, and
+    that accept the count.
+    """
     project, job = job_of(key)
     job_windows = await days.of_jobs([key])
     windows = job_windows.known.get(key)
     data = job_windows.of(key, doubt.tick_ms)
     day = _day_to_load(windows, data, doubt.tick_ms)
-    exact_days = job_windows.span([key], doubt.tick_ms, doubt.tick_ms)
+    exact_days = job_windows.span([key], doubt.tick_ms, doubt.tick_ms)  # None unless days select just this tick
     tick = period_option(*exact_days) if exact_days else f"--at {timestamp(doubt.tick_ms)}"
     reload = _reload(finder, key, doubt.tick_ms, day)
     return DoubtfulTickView(
@@ -67,7 +71,7 @@ def _reload(finder: OpenTickFinder, key: str, tick_ms: int, day: date | None) ->
         return Remedy(advice=["check its source; no backfill can load this run again"])
     remedy = Remedy(f"prime backfill {key} --day {day} --again --downstream")
     success = Node(one_tick(key, tick_ms, TickState.SUCCESS), None)
-    remedy.add_options(list(needed_options(finder, success)))
+    remedy.add_options(list(needed_options(finder, success)))  # `--older`, if a later day could be overwritten
     return remedy
 
 
@@ -81,6 +85,6 @@ def _day_to_load(windows: DataWindows | None, data: DataDays | None, tick_ms: in
     """Return the day by which a backfill selects a tick. None for a job with state, which no backfill runs again."""
     if windows is None or windows.bundle.job.state:
         return None
-    if data is None:
+    if data is None:  # without a window, the day on which the tick was due
         return moment(tick_ms).astimezone(windows.zone).date()
     return data.last

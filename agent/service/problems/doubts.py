@@ -53,10 +53,11 @@ class Doubts:
         self._unjudged: dict[str, float] = {}  # by the id of a run: the loop's time of its next try
 
     async def run_forever(self) -> None:
-        """Judge successes while this agent leads. Ends when cancelled."""
+        """Check the row counts of new successes while this agent leads. Ends when cancelled."""
         replica = self._context.replica
         while True:
             await asyncio.sleep(LOOK_S)
+            # It must lead with a checked clock, and all agents must have a release that stores doubts.
             if not replica.leads_in_time or replica.table.rows.level < levels.DOUBTS:
                 continue
             try:
@@ -74,10 +75,11 @@ class Doubts:
         return finished is not None and self._is_new(finished)
 
     async def look(self) -> None:
-        """Judge the successes since the last look. A job that cannot be read now is tried again later."""
+        """Check the row counts of the successes since the last look. A job that cannot be read is tried later."""
         await self._note_successes()
         due = await self._due_runs()
         async for key, tick_of_run in in_slices(due.items()):
+            # The time of the next try, in case this one fails.
             self._unjudged |= dict.fromkeys(tick_of_run, loop_time() + AGAIN_S)
             try:
                 await self._judge_job(key, sorted(set(tick_of_run.values())))
@@ -91,20 +93,23 @@ class Doubts:
         """Add the runs that have succeeded since the last look to those to judge."""
         table = self._context.replica.table
         index = table.rows.index
-        changed = self._changes.take(table.run_changes)
+        changed = self._changes.take(table.run_changes)  # None if the changes since the last look are unknown
         run_ids = list(table.rows.finished if changed is None else changed)
         async for run_id in in_slices(run_ids):
             finished = table.rows.finished.get(run_id)
             if finished is not None and self._is_new(finished) and self._needs_judging(finished):
-                self._unjudged[run_id] = 0.0
+                self._unjudged[run_id] = 0.0  # due at once
         self._noted_index = index
 
     def _is_new(self, run: FinishedRow) -> bool:
         """Return whether a run has ended after the last look. A later note on it does not count."""
-        return (run.ended_index or run.index) > self._noted_index
+        return (run.ended_index or run.index) > self._noted_index  # `ended_index` is set only after such a note
 
     def _needs_judging(self, run: FinishedRow) -> bool:
-        """Return whether a run is a tick's success of the last day, from after the upgrade, by a job with tables."""
+        """Return whether a run is a tick's success of the last day, from after the upgrade, by a job with tables.
+
+        The upgrade is the one that brought the check of row counts. Manual and imported runs do not count.
+        """
         if run.state is not RunState.SUCCESS or run.origin not in _OWN_WORK:
             return False
         table = self._context.replica.table
@@ -123,8 +128,11 @@ class Doubts:
         return by_job
 
     async def _judge_job(self, key: str, times: Sequence[int]) -> None:
-        """Judge some ticks of a job, oldest first, and store the doubts. Raises Refusal, StoreError, ValueError."""
-        if not await self._is_checked(key):
+        """Store a doubt for each of some ticks of a job that has written far fewer rows than usual.
+
+        `times` are the ticks, oldest first. Raises Refusal, StoreError, ValueError.
+        """
+        if not await self._is_checked(key):  # a DAG, a dbt job, or one with `check_rows: false`
             return
         for start in range(0, len(times), BATCH):
             seen_index = self._context.replica.applied_index
@@ -143,7 +151,7 @@ class Doubts:
         return not all(task.name in dbt_tasks for task in blob.job.steps or (blob.job.task,))
 
     async def _find_doubts(self, key: str, times: Sequence[int]) -> list[Doubt]:
-        """Return the doubts about some ticks of a job, oldest first.
+        """Return a doubt for each of some ticks of a job that has written far fewer rows than usual, oldest first.
 
         A doubtful tick is no measure for later ones, so the second empty Monday is noticed too. A dismissed one is.
         """
@@ -154,7 +162,7 @@ class Doubts:
         timeline = Timelines(table).of(key)
         compared_with = {}
         async for tick_ms in in_slices(times):
-            comparable = comparable_ticks(timeline, tick_ms)
+            comparable = comparable_ticks(timeline, tick_ms)  # at the same time of earlier weeks
             earlier = [at_ms for at_ms in comparable if record.states.at(at_ms) is TickState.SUCCESS]
             if earlier:
                 compared_with[tick_ms] = earlier
@@ -166,7 +174,7 @@ class Doubts:
         doubtful = {doubt.tick_ms for doubt in record.doubts if not doubt.dismissed}
         doubts = []
         for tick_ms, earlier in compared_with.items():
-            if tick_ms in judged or tick_ms not in counts:
+            if tick_ms in judged or tick_ms not in counts:  # it has a doubt already, or no counts of its own
                 continue
             measures = [counts[at_ms] for at_ms in earlier if at_ms in counts and at_ms not in doubtful]
             doubt = doubt_about(tick_ms, counts[tick_ms], measures)
@@ -176,7 +184,7 @@ class Doubts:
         return doubts
 
     async def _counts(self, key: str, times: Iterable[int]) -> dict[int, Counts]:
-        """Return the counts of those of some ticks whose own work has succeeded. An unreported count is 0.
+        """Return by tick the rows that its successful run has written to each table. An unreported count is 0.
 
         Raises BlobError if outputs are out of reach, because they must not pass for an empty day.
         """

@@ -173,18 +173,19 @@ class Reports:
         ends = await self.ends(graph, outline.listed_nodes(), outline.coming_jobs())
 
         whole_remedy = await paced(remedy_of(survey, group, outline.below, windows, scope))
-        remedy = whole_remedy
+        remedy = whole_remedy  # the command is narrowed to the requested jobs, if there are any
         if relevant is not None:
             remedy = await paced(remedy_of(survey, group, outline.below, windows, scope, relevant))
 
         roots = await paced(job_views(graph, outline.listed_roots, ends, windows))
         await self._mark_changed_jobs(graph, newest_roots, roots)
+        # Only a hook has failed, but the job was edited since, so its task may run again.
         if any(root.changed and root.state is TickState.FAILED_AFTER_TASK for root in roots):
             remedy.advice.append(CHANGED_TASK)
 
         cause = _shown_cause(graph, group, newest_roots[0], windows)
         affected = await self._affected(graph, outline)
-        if group.kind != OpenKind.REPAIRING:
+        if group.kind != OpenKind.REPAIRING:  # a problem that is being repaired needs no such advice
             remedy.advice += affected.advice
             remedy.advice += _about_differing_errors(graph, newest_roots)
             remedy.advice += await self._about_ready_readers(graph, outline, affected.ready_readers)

@@ -30,7 +30,7 @@ GAVE_UP: Final = "gave up waiting for an input that is still unfinished"
 NOT_FOLLOWED: Final = "it was not started after the job before it succeeded"
 RUNS_AGAIN: Final = "runs again"
 _GONE: Final = "its run is no longer kept"
-_WITHOUT_RECORD: Final = {
+_WHY_BY_STATE: Final = {
     TickState.EARLIER: "never loaded, because its schedule began later",
     TickState.NONE: "no run yet",
     TickState.FORGOTTEN: "it is so old that its result is no longer known",
@@ -65,7 +65,7 @@ def general_cause(graph: WaitGraph, number: int, day_of: TickName = by_time) -> 
     elif state is TickState.OUTAGE and _follows_success(table, node.ticks):  # also if a repair has left it out
         why = NOT_FOLLOWED
     else:
-        why = _WITHOUT_RECORD.get(state, "the job that it runs after had failed")
+        why = _WHY_BY_STATE.get(state, "the job that it runs after had failed")
     return Ending(why, why)
 
 
@@ -79,7 +79,7 @@ def cause_of(graph: WaitGraph, number: int, day_of: TickName = by_time) -> Endin
         return general
     if node.kind is OpenKind.FAILED:
         return replace(general, why=f"{general.why} (the rest of its run goes on)")
-    if any(gate.waits for gate in run.gates):
+    if any(gate.waits for gate in run.gates):  # no instance has begun, so there is nothing to add
         return general
     return _with_current_instance(table, run, general)
 
@@ -98,7 +98,7 @@ def _with_current_instance(table: Table, run: Run, general: Ending) -> Ending:
     """Add to a cause the instance that waits for approval, or else the first unfinished one with its explanation."""
     asking = table.asking.get(run.id)
     if asking:
-        why = ASKING if general.why == ASKING else f"{general.why} ({ASKING})"
+        why = ASKING if general.why == ASKING else f"{general.why} ({ASKING})"  # say it only once
         return replace(general, instance=min(asking), why=why)
     unfinished = {instance.plan.name for instance in run.instances if not instance.final}
     for explanation in explain(table, run):
@@ -110,11 +110,11 @@ def _with_current_instance(table: Table, run: Run, general: Ending) -> Ending:
 def _cause_of_ended_run(graph: WaitGraph, number: int, day_of: TickName) -> Ending:
     """Return how the run of a root has ended. If it ended for its inputs, say that these are no longer at fault."""
     ending = graph.nodes[number].ending
-    if ending is None:
+    if ending is None:  # the record of the run has not been read yet
         return Ending(UNREAD, UNREAD)
-    if not ending.how:
+    if not ending.how:  # the record is not available
         return Ending(_GONE, _GONE)
-    ended_for_inputs = ending.awaited or ending.previous_ms is not None
+    ended_for_inputs = ending.awaited or ending.previous_ms is not None  # for an upstream tick, or its own previous one
     if not ended_for_inputs:
         return ending
     inputs = graph.ticks_of(graph.awaited(number))
@@ -133,8 +133,9 @@ def _why_unfinished(graph: WaitGraph, node: Node) -> str:
     """Return what an unfinished tick is doing, or what it waits for."""
     tick = graph.finder.tick(node.ticks)
     run = tick.run
-    if run is None:
-        return _WITHOUT_RECORD[TickState.NONE]
+    if run is None:  # a tick of a job with `schedule.after`, before it gets its run
+        return _WHY_BY_STATE[TickState.NONE]
+    # Its run is in a former namespace, which the caller may not read.
     if not graph.reach.has(run.project, run.namespace):
         return MOVED
     if tick.no_tick is not None:
@@ -142,7 +143,7 @@ def _why_unfinished(graph: WaitGraph, node: Node) -> str:
         return f"waits for a run that the schedule of {upstream} does not have"
     if node.kind is OpenKind.REPAIRING:
         return RUNS_AGAIN
-    if node.kind is OpenKind.FAILED:
+    if node.kind is OpenKind.FAILED:  # a part has failed, and the rest goes on
         _instance, why = cause(run)
         return why
     if run.claimed:

@@ -64,7 +64,7 @@ def selection(
     asked_days = _asked_days(scope, starts, windows)
     names_jobs = scope.job is not None or scope.keys is not None
     if not names_jobs and all(scope.has(table, key) for key in keys):
-        place = scope
+        place = scope  # the request's project and namespace have all these ticks
     elif whole:
         place = ALL_JOBS
     elif len(keys) > JOBS_MAX:
@@ -77,7 +77,7 @@ def selection(
 
 def _asked_days(scope: Scope, starts: Sequence[Ticks], windows: JobWindows) -> list[str]:
     """Return the options for the days of a scope, unless they would leave out a range that the repair needs."""
-    if not scope.days:
+    if not scope.days:  # the request is about all days
         return []
     for ticks in starts:
         if not windows.has(ticks.key, ticks.first_ms, ticks.last_ms, scope.days):

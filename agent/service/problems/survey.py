@@ -112,7 +112,7 @@ def take_census(finder: OpenTickFinder, index: int) -> Steps[Census]:
     census = Census(finder, index, {}, {}, {})
     for key, record in list(finder.table.rows.records.items()):
         for tick in map(finder.tick, finder.going(key)):
-            if not tick.decided:
+            if not tick.decided:  # it is not known yet whether this unfinished tick is blocked
                 yield from finder.decide(tick)  # `open_ticks` would do this without a pause
         open_ticks = finder.open_ticks(*job_of(key))
         if open_ticks:
@@ -172,6 +172,7 @@ def part_of(census: Census, within: Reach) -> Steps[Census]:
 def take_survey(census: Census, endings: Endings, within: Reach) -> Steps[Survey]:
     """Follow the open ticks of a census up to their roots, and group these by the causes that have been read."""
     range_count = sum(map(len, census.open.values()))
+    # The newest ticks of each range get a cause of their own. With many ranges, fewer do.
     nodes_per_range = min(APART_MAX, APART_TOTAL // max(1, range_count))
     graph = WaitGraph(census.finder, endings, within, nodes_per_range)
     nodes = {}
@@ -179,6 +180,6 @@ def take_survey(census: Census, endings: Endings, within: Reach) -> Steps[Survey
         nodes[key] = graph.of_job(key, open_ticks)
         yield
     reached = yield from reachable(chain.from_iterable(nodes.values()), graph.above)
-    roots = [number for number in reached if not graph.nodes[number].above]
+    roots = [number for number in reached if not graph.nodes[number].above]  # no other tick is at fault for these
     groups, group_of = yield from group_roots(graph, roots)
     return Survey(census, graph, nodes, groups, group_of, len(graph.unread))
