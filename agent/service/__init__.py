@@ -111,7 +111,7 @@ class Service:
         self.scheduled_runs = ScheduledRuns(context, self.catalog, self.runs)
         self.tick_alerts = TickAlerts(context, self.catalog, self.runs)
         self.schedules = Schedules(context, self.catalog, self.queries)
-        self.day_grids = DayGrids(context, self.catalog, self.graph, self.problems)
+        self.day_grids = DayGrids(context, self.catalog, self.graph, self.problems, of_tables.ledgers)
         self.tables = Tables(context, self.catalog, self.problems, of_tables)
         self.outdated_models = OutdatedModels(context, self.catalog, self.problems, of_tables.ledgers)
         self.outlooks = Outlooks(self.problems)

@@ -32,9 +32,10 @@ const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowD
 
 const WEEKDAY = new Intl.DateTimeFormat("en-GB", { weekday: "narrow", timeZone: "UTC" });
 /** @param {Cell} cell */
-export function stateOf({ state, unloaded, doubtful, asking }) {
+export function stateOf({ state, unloaded, doubtful, asking, data }) {
   if (state === "running" && asking) return "approval";
   if (doubtful && state !== "missing" && state !== "stale") return "doubtful";
+  if (data) return data;
   return state === "gap" && unloaded ? "unloaded" : state;
 }
 /** The ticks of some successive cells of a job, as a range for a repair. @param {Row} row @param {Cell[]} cells */
@@ -42,9 +43,13 @@ function rangeOf({ project, job }, cells) {
   const some = cells.filter((cell) => cell.first);
   return some.length ? [{ project, job, first: some[0].first, last: some[some.length - 1].last }] : [];
 }
-/** The ranges of all jobs that have open or stale ticks on some days. @param {string[]} days */
-async function troubledRanges(days) {
-  const place = { project: session.project, namespace: parameters().get("namespace") };
+/** @param {Cell} cell */
+const lacksData = ({ data }) => data === "missing" || data === "stale";
+/**
+ * The ranges of all jobs that have open or stale ticks on some days.
+ * @param {string[]} days @param {import("./rights.js").Place} place
+ */
+async function troubledRanges(days, place) {
   const wanted = { ...place, by: "data", until: days.at(-1), days: days.length, only_problems: "true", limit: 500 };
   const ranges = [];
   /** @type {string | null} */
@@ -57,7 +62,7 @@ async function troubledRanges(days) {
   } while (cursor);
   return ranges;
 }
-/** @param {Row} row */
+/** @param {{project: string, job: string}} row */
 const keyOf = (row) => `${row.project}/${row.job}`;
 /** @template T @param {T[]} all @param {number} one @param {number} other */
 const between = (all, one, other) => all.slice(Math.max(0, Math.min(one, other)), Math.max(one, other) + 1);
@@ -180,7 +185,7 @@ export default function days() {
     const within = (/** @type {Row} */ row) => row.cells.filter((_, place) => chosen.includes(days[place]));
     const cells = rows.flatMap(within);
     const [open, stale, unloaded] = /** @type {const} */ (["open", "stale", "unloaded"]).map(
-      (key) => cells.filter((cell) => cell[key]).length,
+      (key) => cells.filter((cell) => (cell.data ? cell.data === key.replace("open", "missing") : cell[key])).length,
     );
     const paged = next_cursor !== null || parameters().has("cursor");
     const all = !selected.jobs.length && paged && !parameters().has("search");
@@ -190,8 +195,13 @@ export default function days() {
     const whose = all ? "all jobs" : rows.length > 1 ? count(rows.length, "job") : fullName(rows[0]);
     const name = `${whose}, ${during(dates)}`;
     const mend = async () => {
-      const ranges = all ? await troubledRanges(dates) : rows.flatMap((row) => rangeOf(row, within(row)));
-      if (ranges.length) repair(`Repair ${name}`, { ranges });
+      const ranges = all ? await troubledRanges(dates, place) : rows.flatMap((row) => rangeOf(row, within(row)));
+      // A job that rebuilds all its data is repaired by its newest tick, after these days of its sources.
+      const builds = own.filter((row) => within(row).some(lacksData));
+      const sources = new Set(builds.flatMap((row) => row.sources));
+      if (sources.size && !all)
+        ranges.push(...(await troubledRanges(dates, {})).filter((one) => sources.has(keyOf(one))));
+      if (ranges.length || builds.length) repair(`Repair ${name}`, { ranges, jobs: builds.map(keyOf) });
       else say("No data of your jobs is missing or stale on these days.");
     };
     const load = () => backfill(`Backfill ${name}`, all ? place : { jobs: own.map(keyOf) }, dates);
@@ -231,7 +241,8 @@ export default function days() {
         one.asking && `${one.asking} waiting for approval`,
         unloaded && `${unloaded} never loaded`,
       ];
-      const told = [`${names[place]}: ${CELLS[state][1]}`, ...(ticks > 1 ? counts : [])].filter(Boolean).join(", ");
+      const details = one.data ? [one.outdated && "a model is out of date"] : ticks > 1 ? counts : [];
+      const told = [`${names[place]}: ${CELLS[state][1]}`, ...details].filter(Boolean).join(", ");
       return el(
         "td",
         { key: days[place].day, class: `cell ${state}`, "data-cell": true, "aria-label": told, "data-hint": told },

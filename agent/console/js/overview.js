@@ -29,6 +29,7 @@ import {
   staleLines,
   withOutput,
 } from "./problems.js";
+import { outdatedModels } from "./outdated.js";
 import { repair } from "./repair.js";
 import { guarded, lacks } from "./rights.js";
 import { done, kindOf, splitBar } from "./replay-grid.js";
@@ -102,6 +103,7 @@ export default function overview() {
         verdict(data, problems, all, more, Boolean(cluster.paused_since)),
         approvals.view(),
         problems && failedEvents(problems, more),
+        problems && outdatedModels(problems),
         problems && stale(problems, more),
         problems && doubtful(problems, more),
         activity(data, ruler),
@@ -182,7 +184,7 @@ function verdict(data, problems, all, more, paused) {
             ? "No job runs while the cluster is paused"
             : problems?.failed_event_count
               ? "Some events have failed"
-              : problems?.stale_ticks
+              : problems?.stale_ticks || problems?.outdated_model_count
                 ? "Nothing has failed, but some data is stale"
                 : problems?.doubtful_tick_count
                   ? "Nothing has failed, but some days have few rows"

@@ -7,7 +7,7 @@ from bisect import bisect_left
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import chain
 from operator import itemgetter
 from typing import Final
@@ -18,9 +18,12 @@ from agent.errors import Refusal
 from agent.jobspec.data_windows import Bounds, DataWindows
 from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing.cron import load_location
+from agent.lineage import job_links
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.views.run_progress import asking_ticks
 from agent.service.auth.reach import UNLIMITED, Reach
+from agent.service.board.build_days import BuildDays, DayData, TickDay
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.graph import Graphs
@@ -31,9 +34,11 @@ from agent.service.problems.queued_ticks import Backfills
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of, one_tick
 from agent.service.schedules.recorded_ticks import TickRange, ranges_within
 from agent.service.schedules.undecided_ticks import EARLIER
+from agent.service.tables.ledgers import Ledgers
 from agent.store.errors import BlobError
 from agent.util.timestamps import milliseconds, moment
 
+SOURCES_MAX: Final = 500  # P12: that a row names
 _COMING: Final = UNFINISHED | {TickState.NONE}
 
 _Spans = tuple[Bounds | None, ...]  # the first and the last tick of each day; None = it has none
@@ -58,6 +63,9 @@ class DayCell(msgspec.Struct, frozen=True):
       ticks from before the schedule began here.
     - `first`, `last`: the first and the last tick, null if there is none.
     - `asking`: how many are waiting for approval. They count as `running`, unless they are missing.
+    - `data`: for a job with `needs_ticks: latest` and `by=data`, the state of this day's data, whichever tick has built
+      it. It is `complete` if the day is so in the job's sources, and a successful run began after that. Else null.
+    - `outdated`: `data` is `stale` because an out-of-date dbt model covers this day.
     - `doubtful`: how many have far fewer rows than usual. They count as `complete`, unless they are stale.
     """
 
@@ -70,16 +78,22 @@ class DayCell(msgspec.Struct, frozen=True):
     last: datetime | None
     asking: int = 0
     doubtful: int = 0
+    data: DayData | None = None
+    outdated: bool = False
 
 
 class JobDays(msgspec.Struct, frozen=True):
-    """A row of the grid, with a cell for each day. `note`: why its window is unknown, so that it is by ticks."""
+    """A row of the grid, with a cell for each day. `note`: why its window is unknown, so that it is by ticks.
+
+    `sources`: the caller's jobs (`project/job`) from which the `data` of its cells is built, at most 500.
+    """
 
     project: str
     namespace: str
     job: str
     cells: list[DayCell]
     note: str = ""
+    sources: list[str] = []
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,7 +115,10 @@ class JobFilter:
 class DayGrids:
     """The use case."""
 
-    def __init__(self, context: Context, catalog: Catalog, graphs: Graphs, problems: Problems) -> None:
+    def __init__(
+        self, context: Context, catalog: Catalog, graphs: Graphs, problems: Problems, ledgers: Ledgers
+    ) -> None:
+        self._ledgers = ledgers
         self._context = context
         self._catalog = catalog
         self._graphs = graphs
@@ -132,6 +149,8 @@ class DayGrids:
         """
         wanted.reach.require_project(self._context.replica.table, wanted.project)
         finder = await self._problems.finder()
+        dates = tuple(day.day for day in days)
+        builds = BuildDays(finder, self._ledgers, dates, partial(self._tick_days, finder, dates))
         words = wanted.search.lower().split()
         found = list[JobDays]()
         number = 0
@@ -145,7 +164,7 @@ class DayGrids:
                 job is not None and wanted.namespace in {None, job.namespace} and cursor in finder.table.rows.records
             )
             if job is not None and chosen and all(word in name.lower() for word in words):
-                row = await self._row(finder, JobDays(project, job.namespace, name, []), days, wanted)
+                row = await self._row(finder, builds, JobDays(project, job.namespace, name, []), days, wanted)
                 found += [row] if row else []
                 if row or number % SLICE == 0:
                     await asyncio.sleep(0)
@@ -170,11 +189,12 @@ class DayGrids:
                     yield project, name
 
     async def _row(
-        self, finder: OpenTickFinder, row: JobDays, days: Sequence[Day], wanted: JobFilter
+        self, finder: OpenTickFinder, builds: BuildDays, row: JobDays, days: Sequence[Day], wanted: JobFilter
     ) -> JobDays | None:
         """Return a job's row with its cells, or None if it is not wanted."""
         key = row.project, row.job
-        if wanted.only_problems and not _has_problems(finder, *key):
+        shows_data = wanted.by_data and job_links.is_written_build(finder.table, key)
+        if wanted.only_problems and not shows_data and not _has_problems(finder, *key):
             return None
         timeline = finder.timelines.of("/".join(key))
         spans = None
@@ -190,9 +210,49 @@ class DayGrids:
         earlier = wanted.by_data or timeline.next_ms(finder.now_ms) is not None
         spans = spans or _tick_spans(timeline, tuple(days), latest_ms)
         cells = _cells(finder, "/".join(key), spans, needs_all=needs_all, earlier=earlier)
-        if wanted.only_problems and not any(cell.open or cell.stale or cell.doubtful for cell in cells):
+        row = msgspec.structs.replace(row, cells=cells, note=note)
+        if shows_data and not note:
+            row = await self._with_data(builds, row, wanted.reach)
+        if wanted.only_problems and not any(map(_is_troubled, row.cells)):
             return None
-        return msgspec.structs.replace(row, cells=cells, note=note)
+        return row
+
+    async def _with_data(self, builds: BuildDays, row: JobDays, reach: Reach) -> JobDays:
+        """Return the row of a build with the state of each day's data."""
+        key = row.project, row.job
+        try:
+            held = await builds.of(key)
+        except (ValueError, BlobError, Refusal):  # the cause can be a text of another team's job (P8)
+            return msgspec.structs.replace(row, note="the days of its sources or models cannot be read")
+        if not held:  # it has just been changed or deleted
+            return row
+        cells = [
+            msgspec.structs.replace(cell, data=day.state, outdated=day.is_outdated)
+            for cell, day in zip(row.cells, held, strict=True)
+        ]
+        table = self._catalog.table
+        above = map("/".join, job_links.across_builds(table, key, job_links.upstreams))
+        sources = [source for source in above if reach.has_job(table, source)]
+        return msgspec.structs.replace(row, cells=cells, sources=sources[:SOURCES_MAX])
+
+    async def _tick_days(
+        self, finder: OpenTickFinder, dates: tuple[date, ...], job: JobKey
+    ) -> tuple[DataWindows, list[TickDay]]:
+        """Return the windows of a job, and its days by its own ticks."""
+        key = "/".join(job)
+        timeline = finder.timelines.of(key)
+        windows = DataWindows.of(await self._catalog.timing(*job), timeline)
+        spans = _data_spans(windows, dates, timeline.latest_ms(finder.now_ms) or 0)
+        cells = _cells(finder, key, spans, needs_all=not windows.latest, earlier=True)
+        return windows, [TickDay(_data_of(cell), span) for cell, span in zip(cells, spans, strict=True)]
+
+
+def _data_of(cell: DayCell) -> DayData:
+    return DayData.UNLOADED if cell.state == "gap" and cell.unloaded else DayData(cell.state)
+
+
+def _is_troubled(cell: DayCell) -> bool:
+    return bool(cell.open or cell.stale or cell.doubtful) or cell.data in (DayData.MISSING, DayData.STALE)
 
 
 @lru_cache(maxsize=1000)

@@ -19,6 +19,8 @@ from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import Cluster
 from tests.e2e.console import past
 from tests.e2e.console.browser import chromium, clean_page
+from tests.e2e.console.pictured_models import pictured_models
+from tests.e2e.console.threaded import in_thread
 from tests.project.trees import write
 from tests.waiting import until
 
@@ -28,8 +30,15 @@ EXAMPLE: Final = ROOT / "examples" / "warehouse"
 HOSTS: Final = ("berlin", "potsdam", "dresden")
 MARKED: Final = "ingestion.payments"
 JOBS: Final = "/api/v1/projects/warehouse/jobs"
-HEIGHTS: Final = {"overview": 800, "days": 688, "job": 960, "code": 1120, "steps": 1120}  # in pixels, if not 900
+HEIGHTS: Final = {"overview": 800, "days": 688, "job": 960, "code": 1120, "steps": 1120, "graph": 600}  # else 900
+WIDTHS: Final = {"graph": 1440}  # else 1280
 PARTS: Final = {"code": ".tabbed"}  # of pages that are not taken whole
+# A traceback names the agent's temporary data directory, where a reader has that of an installation.
+USUAL_PATHS: Final = r"""() => {
+  const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+  while (texts.nextNode())
+    texts.currentNode.data = texts.currentNode.data.replace(/"[^"]*(?=\/attempts\/)/, '"/var/lib/prime');
+}"""
 RETURNS: Final = """\
 import logging
 
@@ -91,13 +100,14 @@ task: {name: shell, window: {size: 1d}, config: {SCRIPT: "true"}}
 
 def take(page: Page, address: str, name: str, *clicked: str) -> None:
     """Write a picture of a screen. clicked: selectors of what is clicked first, with Shift."""
-    page.set_viewport_size({"width": 1280, "height": HEIGHTS.get(name, 900)})
+    page.set_viewport_size({"width": WIDTHS.get(name, 1280), "height": HEIGHTS.get(name, 900)})
     page.goto(address)
     expect(page.locator("main h1")).to_be_visible()
     for selector in clicked:
         page.locator(selector).click(modifiers=["Shift"])
         page.mouse.move(0, 0)
     page.wait_for_timeout(1500)  # the first lines of a log
+    page.evaluate(USUAL_PATHS)
     shown = page.locator(PARTS[name]) if name in PARTS else page
     shown.screenshot(path=PICTURES / f"console-{name}.png")
     print(f"docs/pictures/console-{name}.png")
@@ -115,6 +125,7 @@ def main() -> None:
             take_all(agents)
         finally:
             agents.stop()
+        take_models(Path(folder, "dbt"))
 
 
 def apply(agent: AgentProcess, *kinds: str, project: Path = EXAMPLE) -> None:
@@ -178,6 +189,14 @@ def take_all(agents: Cluster) -> None:
         take(page, f"{first.url}/ui/jobs/warehouse/core.returns", "job")
         take(page, f"{first.url}/ui/runs/{run}", "steps")
         take(page, f"{first.url}/ui/runs/{run}", "code", ".why .place")
+
+
+def take_models(folder: Path) -> None:
+    """Take the pictures of a dbt job."""
+    folder.mkdir()
+    with in_thread(pictured_models(folder)) as url, chromium() as browser, clean_page(browser) as page:
+        take(page, f"{url}/ui/table?name=m.orders", "model")
+        take(page, f"{url}/ui/graph", "graph")
 
 
 if __name__ == "__main__":

@@ -59,5 +59,5 @@ def test_a_table_shows_its_lineage_and_odd_days_and_is_repaired(
     assert cramped(page) == []
     page.get_by_role("searchbox", name="Table").fill("raw")
     expect(page.locator(".tables tbody td")).to_have_text(
-        ["Complete", "raw.orders", "Sat 6 Jan 2024", "1,200", "load", "sum"]
+        ["Complete", "raw.orders", "Sat 6 Jan 2024", "", "1,200", "load", "sum"]
     )
