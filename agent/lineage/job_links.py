@@ -55,7 +55,7 @@ def downstreams(table: Table, key: JobKey) -> list[JobKey]:
     return list(dict.fromkeys(found))
 
 
-def knows_builds(table: Table) -> bool:
+def all_agents_track_builds(table: Table) -> bool:
     """Return whether all agents run a release that tracks what jobs read through builds."""
     return table.rows.level >= levels.BUILDS
 
@@ -69,7 +69,7 @@ def may_be_build(table: Table, key: JobKey) -> bool:
     if schedule is None or not schedule.terms.scheduled:
         return False
     # A job with state is no build, and no job is one until all agents have a release that tracks builds.
-    return schedule.terms.can_build and knows_builds(table)
+    return schedule.terms.can_build and all_agents_track_builds(table)
 
 
 def is_written_build(table: Table, key: JobKey) -> bool:

@@ -79,7 +79,7 @@ class Readers:
             windows = await self._cached_windows(key)
             timeline = Timeline() if windows is None else windows.timeline  # no ticks if it is not applied
             links[key] = Link(timeline, windows, strict=dependency.trigger_rule in STRICT)
-        return Reader(own, links, all_rules=job_links.knows_builds(self._table))
+        return Reader(own, links, all_rules=job_links.all_agents_track_builds(self._table))
 
     async def _with_builds(self, reader: Reader) -> Reader:
         """Return a reader with its `builds`: those among its dependencies, those among theirs, and so on."""

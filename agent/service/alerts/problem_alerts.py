@@ -255,7 +255,7 @@ def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:
             if group.kind == OpenKind.REPAIRING or general_cause(graph, group.roots[0]).why == UNREAD:
                 continue
             nodes = (graph.nodes[number] for number in (*group.roots, *(yield from open_below(graph, group.roots))))
-            for key in dict.fromkeys(node.ticks.key for node in nodes if node.kind is not None):
+            for key in dict.fromkeys(node.ticks.key for node in nodes if node.why_open is not None):
                 for endpoint, place in endpoints_of(survey.census.finder.table, key, subscribers.get(key, ())):
                     found.setdefault((group.id, endpoint), _Wanted(group, endpoint, key, place))
                 yield

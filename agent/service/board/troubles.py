@@ -22,7 +22,7 @@ from agent.service.problems.root_causes import UNREAD, cause_of, jobs_in_causes
 from agent.service.problems.survey import Survey
 from agent.service.problems.tick_ranges import UNFINISHED, job_of
 from agent.service.problems.wait_graph import WaitGraph
-from agent.service.problems.waits import holders_of, is_stuck
+from agent.service.problems.waits import ended_without_success, holders_of
 from agent.service.schedules.status import with_wait
 from agent.util.timestamps import timestamp
 
@@ -61,7 +61,7 @@ async def of_open_ticks(row: JobRow, survey: Survey, days: DataDayFinder) -> Tro
     numbers = survey.nodes.get(f"{row.project}/{row.name}")
     if not numbers:
         return None
-    number = root = min(reversed(numbers), key=lambda each: _URGENCY[graph.nodes[each].kind])
+    number = root = min(reversed(numbers), key=lambda each: _URGENCY[graph.nodes[each].why_open])
     for _ in range(STEPS_MAX):
         if not graph.nodes[root].above:
             break
@@ -79,10 +79,10 @@ async def of_open_ticks(row: JobRow, survey: Survey, days: DataDayFinder) -> Tro
     due_ms = tick.due_ms if tick is not None else None
     if due_ms is not None and due_ms <= graph.finder.now_ms:
         why = f"was due at {timestamp(due_ms)}; {why}"
-    assert node.kind is not None
+    assert node.why_open is not None
     return Trouble(
         row,
-        STATES[node.kind],
+        STATES[node.why_open],
         node.run_id,
         cause.instance if root == number else "",
         why,
@@ -160,7 +160,7 @@ async def of_unrecorded_wait(table: Table, row: JobRow, days: DataDayFinder) -> 
     for run in (table.rows.runs.get(recent.id) for recent in row.runs if recent.state == Progress.WAITING):
         if run is None or (recorded and run.origin in TICK_ORIGINS):
             continue
-        stuck = next(filter(is_stuck, holders_of(table, run)), None)
+        stuck = next(filter(ended_without_success, holders_of(table, run)), None)
         if stuck is not None:
             windows = await days.of_jobs([stuck.key])
             tick = day_words(windows.known.get(stuck.key), stuck.last_ms)

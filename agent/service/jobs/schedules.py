@@ -204,7 +204,7 @@ class Schedules:
         resources = table.rows.resources.get(project, {}).get(name, JobResources())
         if self._catalog.applied(project, name) is not row:
             raise Refusal("stale", f"the job {name} was changed meanwhile; try again", 409)
-        terms = terms_of(project, blob.job, builds=job_links.knows_builds(table))
+        terms = terms_of(project, blob.job, builds=job_links.all_agents_track_builds(table))
         holders = caller.rights.namespaces(Role.USER, project)
         command = c.RenameJob(
             now_ms, project, name, new_name, new_row, resources, terms, caller.by(context.agent), holders

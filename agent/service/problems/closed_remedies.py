@@ -34,7 +34,8 @@ def remedy_of_closed(
     """
     finder = graph.finder
     nodes = [graph.nodes[number] for number in roots]
-    if graph.is_foreign(nodes[0].ticks.key):  # the owner sees no problem, so the caller must pass the advice on
+    # The owner sees no problem, so the caller must pass the advice on.
+    if graph.is_hidden_from_caller(nodes[0].ticks.key):
         remedy = Remedy(advice=_advice_on_needs(finder, nodes))
     elif dismissed := (yield from _dismissed_roots(finder, nodes)):
         remedy = _for_dismissed(finder, dismissed, windows)
@@ -74,7 +75,7 @@ def add_lost_inputs(
     if dismissed:
         names = listed(sorted({job_of(ticks.key)[1] for ticks in dismissed}))
         remedy.advice.append(f"it needs dismissed days of {names}. Repair them too, or mark their runs as a success")
-        nodes = (Node(ticks, None) for ticks in dismissed)
+        nodes = (Node(ticks, why_open=None) for ticks in dismissed)
         oldest = heapq.nsmallest(DISMISSED_MAX + 1, nodes, key=_oldest_first)  # one more shows that the list is cut
         remedy.inputs = [node.ticks for node in oldest[:DISMISSED_MAX]]
         _name_dismissed(remedy, finder, oldest, windows)
@@ -167,7 +168,8 @@ def _old_waiting_runs(graph: WaitGraph, awaited: Iterable[Ticks]) -> Steps[dict[
         for run_id in table.awaiting.waiters_within(job_of(ticks.key), ticks.first_ms - 1, ticks.last_ms):
             run = table.rows.runs[run_id]
             key = f"{run.project}/{run.job}"
-            if run_id in seen or run.origin not in TICK_ORIGINS or graph.is_foreign(key):  # a manual run is of no tick
+            # A manual run is of no tick.
+            if run_id in seen or run.origin not in TICK_ORIGINS or graph.is_hidden_from_caller(key):
                 continue
             seen.add(run_id)
             queue.append(one_tick(key, run.scheduled_at_ms, TickState.RUNNING))

@@ -46,7 +46,7 @@ def deadlines_of(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list[Dead
         # An unfinished run can have an earlier deadline of its own.
         of_run_ms = finder.tick(ticks).due_ms if ticks.state in UNFINISHED else None
         due_ms = of_run_ms or finder.timelines.deadline_ms(key, ticks.last_ms)
-        if due_ms is not None and not graph.is_foreign(key):
+        if due_ms is not None and not graph.is_hidden_from_caller(key):
             deadlines.append(Deadline(key, ticks.last_ms, due_ms, number))
         yield
     # A job outside the problem has a deadline, and its next tick may be in danger.
@@ -76,7 +76,7 @@ def _coming_deadlines(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list
             break
         for key in _jobs_below(finder.table, above.key):
             yield
-            if key in seen or graph.is_foreign(key):
+            if key in seen or graph.is_hidden_from_caller(key):
                 continue
             tick_ms = _coming_tick_ms(finder, key, above.tick_ms)
             if tick_ms is None:  # its tick is due already, far ahead, or gets no run

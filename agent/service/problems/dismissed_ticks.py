@@ -36,8 +36,8 @@ def ticks_of_groups(survey: Survey, ids: Sequence[str]) -> Steps[Chosen]:
     chosen = Chosen()
     for number in (*roots, *below):
         node = graph.nodes[number]
-        if node.kind is not None and number not in held_by_others:
-            chosen.setdefault(node.ticks.key, []).append((node.ticks, node.kind))
+        if node.why_open is not None and number not in held_by_others:
+            chosen.setdefault(node.ticks.key, []).append((node.ticks, node.why_open))
         yield
     return chosen
 

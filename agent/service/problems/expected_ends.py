@@ -14,7 +14,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.service.context import Context
 from agent.service.problems.tick_ranges import job_of
 from agent.service.problems.wait_graph import WaitGraph
-from agent.service.problems.waits import is_stuck
+from agent.service.problems.waits import ended_without_success
 from agent.util.clock import loop_time
 from agent.util.pacing import Steps
 
@@ -144,7 +144,7 @@ class ExpectedEnds:
             return None
         if ticks.state is TickState.NONE and not schedule.runs:  # this cluster does not start it
             return None
-        needs_repair = is_stuck(ticks)
+        needs_repair = ended_without_success(ticks)
         if needs_repair and finder.is_superseded(ticks.key, ticks.last_ms):  # no repair starts it
             return None
 

@@ -23,7 +23,7 @@ from agent.service.auth.caller import Caller
 from agent.service.context import Context
 from agent.service.problems.endings import Ending, Endings
 from agent.service.problems.problem_views import FailedEventView
-from agent.service.problems.problems import PATIENCE_S, SHARE, Kept
+from agent.service.problems.problems import PATIENCE_S, REUSE_TIME_FACTOR, Kept
 from agent.service.problems.scopes import Scope
 from agent.service.queries import Queries
 from agent.store.history.history import RunFilter
@@ -96,7 +96,7 @@ class FailedEvents:
         async with self._reading:
             causes_read = 0  # this list does not depend on the causes of failures
             seen = (self._context.replica.applied_index, causes_read)
-            if self._kept is None or not self._kept.serves(seen, min_index, SHARE):
+            if self._kept is None or not self._kept.serves(seen, min_index, REUSE_TIME_FACTOR):
                 began_s = loop_time()
                 events = await self._read()
                 self._kept = Kept(events, seen, loop_time(), loop_time() - began_s)

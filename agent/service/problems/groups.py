@@ -14,7 +14,7 @@ from agent.service.problems.root_causes import general_cause
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.wait_nodes import Node
-from agent.service.problems.waits import is_stuck
+from agent.service.problems.waits import ended_without_success
 from agent.util.pacing import Steps
 
 ID_CHARACTERS: Final = 8
@@ -67,9 +67,9 @@ def id_of(*cause: str) -> str:
 
 def kind_of(node: Node) -> str:
     """Return why some ticks are open, or would be if they were not closed."""
-    if node.kind is not None:
-        return node.kind
-    if is_stuck(node.ticks):  # closed: they have ended without a success, but need no repair
+    if node.why_open is not None:
+        return node.why_open
+    if ended_without_success(node.ticks):  # they are closed, as by a dismissal
         return KINDS.get(node.ticks.state, OpenKind.MISSED)
     return UNFINISHED_KIND  # they only take their time
 
@@ -121,7 +121,7 @@ def _cause_ids(graph: WaitGraph, roots: list[int]) -> Steps[list[str]]:
         else:
             lines.append((job, cause.how))
             detail = ""
-        if graph.is_foreign(node.ticks.key):
+        if graph.is_hidden_from_caller(node.ticks.key):
             detail = node.ticks.key
         exact_parts.append((kind_of(node), str(node.is_closed), detail))
         yield
@@ -138,10 +138,10 @@ def _cause_ids(graph: WaitGraph, roots: list[int]) -> Steps[list[str]]:
 def _repair_of(graph: WaitGraph, node: Node) -> str | None:
     """Return the repair or replay that runs an open root again or has yet to, from its first tick to its last."""
     ticks = node.ticks
-    if node.kind is None or graph.is_foreign(ticks.key):
+    if node.why_open is None or graph.is_hidden_from_caller(ticks.key):
         return None
     # It has not ended yet, and is no new try after a failure.
-    if node.kind is not OpenKind.REPAIRING and not is_stuck(ticks):
+    if node.why_open is not OpenKind.REPAIRING and not ended_without_success(ticks):
         return None
     of_last_tick = graph.finder.replay_of(ticks)
     if not of_last_tick:

@@ -72,7 +72,7 @@ class JobNeeds:
                 await self._read(unread[start : start + BATCH])
 
             by_job = dict(self._known)
-            if not job_links.knows_builds(self._context.replica.table):
+            if not job_links.all_agents_track_builds(self._context.replica.table):
                 for key, needs in self._known.items():
                     # A DAG whose logical dates count like windows. Earlier releases need only its latest tick.
                     if needs.dated:

@@ -29,7 +29,7 @@ def _of_upstreams(graph: WaitGraph, key: str, ending: Ending) -> Iterator[Ticks]
     finder = graph.finder
     for name, first_ms, last_ms in ending.inputs:
         upstream = job_names.meant(finder.table, name)
-        if graph.is_foreign(upstream):
+        if graph.is_hidden_from_caller(upstream):
             continue
         if job_of(upstream) not in job_links.upstreams(finder.table, job_of(key)):
             continue

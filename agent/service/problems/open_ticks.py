@@ -34,7 +34,7 @@ from agent.service.problems.open_kinds import OpenKind, OpenTicks, as_open
 from agent.service.problems.recorded_ticks import RecordedTicks
 from agent.service.problems.tick_ranges import FIRST_MS, UNFINISHED, Ticks, Timelines, job_of, one_tick
 from agent.service.problems.unrecorded_ticks import UnrecordedTicks
-from agent.service.problems.waits import holders_of, is_stuck
+from agent.service.problems.waits import ended_without_success, holders_of
 
 _WORKED: Final = frozenset({AttemptState.SUCCESS, AttemptState.SKIPPED})
 _NOT_OWED: Final = frozenset({*SETTLED_ELSEWHERE, MissedReason.DISABLED})  # such a missed tick was no problem
@@ -47,9 +47,9 @@ class Unfinished(msgspec.Struct, gc=False):
         run: None for a job with `after`, before the tick gets its run.
         holders: the ticks that it waits for.
         due_ms: its earliest deadline.
-        kind: None = it is not open.
-        decided: whether `kind` and `held` include what it waits for.
-        held: it is blocked, or would be if it were not closed.
+        why_open: None = it is not open.
+        decided: whether `why_open` and `is_blocked` include what it waits for.
+        is_blocked: it is blocked, or would be if it were not closed.
         no_tick: a time that it waits for, which is no tick of that job. A repair gives it a run without that wait.
     """
 
@@ -57,9 +57,9 @@ class Unfinished(msgspec.Struct, gc=False):
     run: Run | None
     holders: tuple[Ticks, ...]
     due_ms: int | None
-    kind: OpenKind | None
+    why_open: OpenKind | None
     decided: bool = False
-    held: bool = False
+    is_blocked: bool = False
     no_tick: Ticks | None = None
 
 
@@ -94,11 +94,11 @@ class OpenTickFinder:
 
         found += self._backlog(key)  # due ticks behind a blocked catch-up
         for tick in map(self.unfinished, gaps.unfinished):
-            if tick.kind is None:
+            if tick.why_open is None:
                 continue
             run_id = tick.run.id if tick.run is not None else ""
             has_later_success = tick.ticks.last_ms < self.records.succeeded_ms(key)
-            found.append(as_open(tick.ticks, tick.kind, older=has_later_success, run_id=run_id))
+            found.append(as_open(tick.ticks, tick.why_open, older=has_later_success, run_id=run_id))
         return sorted(found, key=FIRST_MS)
 
     def queued_ticks(self, project: str, job: str) -> Sequence[Ticks]:
@@ -211,7 +211,7 @@ class OpenTickFinder:
             if schedule is None or not schedule.runs:
                 return None
             reached = self.catches_up_with(job)
-            if reached is not None and self.unfinished(reached).held:
+            if reached is not None and self.unfinished(reached).is_blocked:
                 return reached
         return None
 
@@ -241,20 +241,20 @@ class OpenTickFinder:
                 entered.add(id(tick))
             else:
                 stack.pop()
-                if not tick.decided and self._is_held(tick, awaited):
+                if not tick.decided and self._is_blocked(tick, awaited):
                     # A dismissed or superseded tick is not open, but still blocks those below it.
                     is_closed = self.records.is_closed(tick.ticks.key, tick.ticks.last_ms)
-                    tick.kind = None if is_closed else OpenKind.BLOCKED
-                    tick.held = True
+                    tick.why_open = None if is_closed else OpenKind.BLOCKED
+                    tick.is_blocked = True
                 tick.decided = True
             yield
 
-    def _is_held(self, tick: Unfinished, awaited: list[Unfinished]) -> bool:
+    def _is_blocked(self, tick: Unfinished, awaited: list[Unfinished]) -> bool:
         """Return whether a tick is blocked by what it waits for. `awaited` has the unfinished ticks among that."""
         if tick.no_tick is not None:  # it waits for a time that is no tick of the upstream job
             return True
         for other in awaited:
-            if other.kind is not None or other.held:  # that tick is open, or is blocked itself
+            if other.why_open is not None or other.is_blocked:
                 return True
         # The awaited ticks that have ended or have no run.
         return any(self.holds(tick.run, ticks) for ticks in tick.holders if ticks.state not in UNFINISHED)
@@ -264,14 +264,14 @@ class OpenTickFinder:
 
         They do if they need an operator, if they are behind a blocked catch-up, or if they are open.
         """
-        # They have ended without a success, and no backfill is about to run all of them.
-        if is_stuck(ticks) and self.gaps.without_queued(ticks):
+        # Ticks that a backfill is about to run do not count.
+        if ended_without_success(ticks) and self.gaps.without_queued(ticks):
             waits_in_replay = run is not None and run.replay
             # The run of a replay is not blocked by a tick that a replay is about to run.
             if not (waits_in_replay and self.replay_of(ticks)):
                 return True
         earlier = self.stopped_before(ticks)
-        if earlier is not None and self.unfinished(earlier).held:
+        if earlier is not None and self.unfinished(earlier).is_blocked:
             return True
         return any(ticks.overlaps(open_ticks) for open_ticks in self.ended(ticks.key))
 

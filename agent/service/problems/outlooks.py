@@ -27,7 +27,7 @@ from agent.service.problems.scopes import Scope
 from agent.service.problems.survey import Census, Survey, stale_id
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.problems.wait_graph import WaitGraph, open_below, reachable
-from agent.service.problems.waits import holders_of, is_stuck
+from agent.service.problems.waits import ended_without_success, holders_of
 from agent.util.clock import loop_time
 from agent.util.pacing import Steps, paced
 from agent.util.timestamps import moment
@@ -110,7 +110,7 @@ class Outlooks:
         """
         root = graph.nodes[number]
         ticks = root.ticks
-        if root.kind is None and not is_stuck(ticks):
+        if root.why_open is None and not ended_without_success(ticks):
             return None, Remedy()
         survey = await self._problems.survey(reach=graph.reach)
         in_survey = await paced(_root_with(survey, ticks.key, ticks.last_ms))
@@ -211,7 +211,7 @@ def _own_node(graph: WaitGraph, run: Run) -> Sequence[int]:
 
 def _one_for_each_job(graph: WaitGraph, roots: list[int]) -> list[int]:
     """Return the newest root of each job. Roots that need an operator are preferred, and come first."""
-    stuck = {number for number in roots if is_stuck(graph.nodes[number].ticks)}
+    stuck = {number for number in roots if ended_without_success(graph.nodes[number].ticks)}
     preferred_last = sorted(roots, key=lambda number: (number in stuck, graph.last_ms(number)))
     by_job = {graph.key_of(number): number for number in preferred_last}
     return sorted(by_job.values(), key=lambda number: (number not in stuck, graph.key_of(number)))

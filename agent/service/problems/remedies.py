@@ -32,7 +32,7 @@ from agent.service.problems.survey import Survey, total
 from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.wait_nodes import Node
-from agent.service.problems.waits import is_stuck
+from agent.service.problems.waits import ended_without_success
 from agent.util.pacing import Steps
 
 NAMED_MAX: Final = 3  # ticks in a command
@@ -109,7 +109,7 @@ def remedy_of(
         below = [number for number in below if number in only]
     if group.closed:  # its roots are not open, as after a dismissal, but other ticks wait for them
         return (yield from remedy_of_closed(graph, roots, below, windows))
-    if graph.is_foreign(graph.key_of(roots[0])):
+    if graph.is_hidden_from_caller(graph.key_of(roots[0])):
         return Remedy()
 
     work = yield from _find_work(survey, roots, below)
@@ -149,7 +149,7 @@ def _find_work(survey: Survey, roots: Sequence[int], below: Sequence[int]) -> St
 
     for number in below:  # once a repair is found to be under way, the ticks below are left to it
         node = nodes[number]
-        if work.replay is None and is_stuck(node.ticks):
+        if work.replay is None and ended_without_success(node.ticks):
             work.replay = finder.replay_of(node.ticks)
         if work.replay is None and _needs_new_run(finder, node):
             _add_work(work, finder, number, node)
@@ -164,11 +164,11 @@ def _find_work(survey: Survey, roots: Sequence[int], below: Sequence[int]) -> St
 
 def _needs_new_run(finder: OpenTickFinder, node: Node) -> bool:
     """Return whether open ticks have ended, or have a run that waits for a time which never gets a result."""
-    if node.kind is None:
+    if node.why_open is None:
         return False
     if node.ticks.state is TickState.RUNNING:
         return finder.tick(node.ticks).no_tick is not None
-    return is_stuck(node.ticks)
+    return ended_without_success(node.ticks)
 
 
 def _add_work(work: _Work, finder: OpenTickFinder, number: int, node: Node) -> None:
@@ -202,7 +202,7 @@ def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks]
         remedy.advise_on_command("a repair runs these days only if you name them; its plan shows how")
         longest = max(to_name, key=lambda ticks: ticks.count)
         if longest.count > 1 and longest.state in WITHOUT_RUN:
-            options = ["again", *needed_options(finder, Node(longest, None))]
+            options = ["again", *needed_options(finder, Node(longest, why_open=None))]
             command = backfill_command(longest.key, longest.first_ms, longest.last_ms, windows, options)
             remedy.advice.append(f"to run the whole period, even after newer days: `{command}`")
         return

@@ -69,7 +69,7 @@ def needed_options(finder: OpenTickFinder, node: Node) -> Iterator[str]:
 def stale_options(finder: OpenTickFinder, ranges: Iterable[Ticks]) -> Steps[list[str]]:
     """Return the options without which a repair leaves out some stale or marked ticks."""
     for ticks in ranges:
-        if "older" in needed_options(finder, Node(ticks, None)):
+        if "older" in needed_options(finder, Node(ticks, why_open=None)):
             return ["older", "stale"]
         yield
     return ["stale"]

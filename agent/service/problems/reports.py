@@ -39,7 +39,7 @@ from agent.service.problems.tallies import Tally
 from agent.service.problems.tick_ranges import ByJob, Ticks, job_of
 from agent.service.problems.wait_graph import WaitGraph, reachable
 from agent.service.problems.wait_nodes import Node
-from agent.service.problems.waits import is_stuck
+from agent.service.problems.waits import ended_without_success
 from agent.util.pacing import paced
 from agent.util.timestamps import moment, timestamp
 
@@ -232,8 +232,12 @@ class Reports:
 
     async def _affected(self, graph: WaitGraph, outline: Outline) -> Affected:
         """Return the tables and models that a problem affects, from the jobs that the caller may read."""
-        roots = {key: graph.ticks_of(numbers) for key, numbers in outline.roots.items() if not graph.is_foreign(key)}
-        blocked_jobs = [key for key in outline.blocks if not graph.is_foreign(key)]
+        roots = {
+            key: graph.ticks_of(numbers)
+            for key, numbers in outline.roots.items()
+            if not graph.is_hidden_from_caller(key)
+        }
+        blocked_jobs = [key for key in outline.blocks if not graph.is_hidden_from_caller(key)]
         return await self._affected_by(graph.finder, graph.reach, roots, blocked_jobs)
 
     async def _about_ready_readers(self, graph: WaitGraph, outline: Outline, readers: Sequence[str]) -> list[str]:
@@ -250,14 +254,14 @@ class Reports:
         windows = await self._days.of_jobs(ticks.key for ticks in dismissed)
         views = []
         for ticks in dismissed:
-            view = v.ticks_view(table, [ticks], kind_of(Node(ticks, None)), windows)
+            view = v.ticks_view(table, [ticks], kind_of(Node(ticks, why_open=None)), windows)
             views.append(replace(view, closed=True))
         return views
 
 
 def _shown_cause(graph: WaitGraph, group: Group, first_root: int, windows: JobWindows) -> Ending:
     """Return the cause that stands for a group: that of its first root, unless a repair is about to run that root."""
-    if group.kind == OpenKind.REPAIRING and is_stuck(graph.nodes[first_root].ticks):
+    if group.kind == OpenKind.REPAIRING and ended_without_success(graph.nodes[first_root].ticks):
         return Ending(RUNS_AGAIN)
     return cause_of(graph, first_root, windows.day)
 

@@ -54,7 +54,7 @@ def general_cause(graph: WaitGraph, number: int, day_of: TickName = by_time) -> 
     node = graph.nodes[number]
     table = graph.finder.table
     state = node.ticks.state
-    if graph.is_foreign(node.ticks.key):
+    if graph.is_hidden_from_caller(node.ticks.key):
         why = ask_owner(table, job_of(node.ticks.key))
     elif state in ENDED_BY_RUN:
         return _cause_of_ended_run(graph, number, day_of)
@@ -77,7 +77,7 @@ def cause_of(graph: WaitGraph, number: int, day_of: TickName = by_time) -> Endin
     run = table.rows.runs.get(node.run_id)
     if run is None or node.ticks.state not in UNFINISHED:
         return general
-    if node.kind is OpenKind.FAILED:
+    if node.why_open is OpenKind.FAILED:
         return replace(general, why=f"{general.why} (the rest of its run goes on)")
     if any(gate.waits for gate in run.gates):  # no instance has begun, so there is nothing to add
         return general
@@ -141,9 +141,9 @@ def _why_unfinished(graph: WaitGraph, node: Node) -> str:
     if tick.no_tick is not None:
         _project, upstream = job_of(tick.no_tick.key)
         return f"waits for a run that the schedule of {upstream} does not have"
-    if node.kind is OpenKind.REPAIRING:
+    if node.why_open is OpenKind.REPAIRING:
         return RUNS_AGAIN
-    if node.kind is OpenKind.FAILED:  # a part has failed, and the rest goes on
+    if node.why_open is OpenKind.FAILED:  # a part has failed, and the rest goes on
         _instance, why = cause(run)
         return why
     if run.claimed:

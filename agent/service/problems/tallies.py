@@ -29,7 +29,7 @@ class Tally:
         count = 0
         for number in new_nodes:
             node = graph.nodes[number]
-            if node.kind is not None:
+            if node.why_open is not None:
                 count += self._count_selected(node.ticks)
             yield
         return count

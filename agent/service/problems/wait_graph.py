@@ -18,7 +18,7 @@ from agent.service.problems.job_needs import ON_PURPOSE
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of, one_tick
 from agent.service.problems.wait_nodes import APART_MAX, Node, WaitNodes
-from agent.service.problems.waits import is_stuck, strict_gates
+from agent.service.problems.waits import ended_without_success, strict_gates
 from agent.util.pacing import Steps
 
 AHEAD_MAX: Final = 10  # nodes of an upstream, the newest, that ticks without a run can wait for (P12)
@@ -28,7 +28,7 @@ Edges = tuple[tuple[int, ...], tuple[int, ...]]
 
 
 class WaitGraph(WaitNodes):
-    """Nodes with the edges between them. The graph grows upwards on demand. Foreign ticks are always roots."""
+    """Nodes with the edges between them. The graph grows upwards on demand. Hidden ticks are always roots."""
 
     def __init__(
         self, finder: OpenTickFinder, endings: Endings, reach: Reach = UNLIMITED, apart: int = APART_MAX
@@ -45,7 +45,7 @@ class WaitGraph(WaitNodes):
         node = self.nodes[number]
         if node.awaited is None:
             node.awaited, faulty = self._edges_of(node)
-            if not self.is_foreign(node.ticks.key):
+            if not self.is_hidden_from_caller(node.ticks.key):
                 node.above = faulty
             for above in node.above:
                 self.below.setdefault(above, []).append(number)
@@ -69,12 +69,12 @@ class WaitGraph(WaitNodes):
         faulty: dict[int, None] = {}
         for ticks in holders:
             if ticks.state in UNFINISHED:
-                blocks = self.finder.unfinished(ticks).held  # the awaited tick is blocked itself
+                blocks = self.finder.unfinished(ticks).is_blocked
             else:
-                blocks = is_stuck(ticks) and self.finder.holds(run, ticks)  # it has ended, and needs an operator
+                blocks = ended_without_success(ticks) and self.finder.holds(run, ticks)
             for number in self.of_ticks(ticks):
                 awaited[number] = None
-                if blocks or self.nodes[number].kind is not None:
+                if blocks or self.nodes[number].why_open is not None:
                     faulty[number] = None
         return tuple(awaited), tuple(faulty or awaited)
 
@@ -133,7 +133,7 @@ class WaitGraph(WaitNodes):
 
         If the window reaches back two days, the tick of 5 March will await the load of 3 March, but not of 2 March.
         """
-        if self.is_foreign(upstream):
+        if self.is_hidden_from_caller(upstream):
             return
         timelines = self.finder.timelines
         for number in self._newest_open(upstream, ticks.last_ms):
@@ -188,9 +188,9 @@ class WaitGraph(WaitNodes):
 
 def _still_blocks(node: Node) -> bool:
     """Return whether awaited ticks are open, or have ended without a success and were not left out on purpose."""
-    if node.kind is not None:
+    if node.why_open is not None:
         return True
-    return is_stuck(node.ticks) and node.ticks.state not in ON_PURPOSE
+    return ended_without_success(node.ticks) and node.ticks.state not in ON_PURPOSE
 
 
 def _unique(numbers: Iterable[int]) -> tuple[int, ...]:
@@ -215,4 +215,4 @@ def open_below(graph: WaitGraph, roots: Sequence[int]) -> Steps[list[int]]:
     """Return the open nodes that some roots hold up, the nearest first."""
     with_roots = yield from reachable(roots, graph.under)
     below = with_roots[len(roots) :]
-    return [number for number in below if graph.nodes[number].kind is not None]
+    return [number for number in below if graph.nodes[number].why_open is not None]

@@ -16,7 +16,7 @@ from agent.service.problems.open_kinds import OpenKind, OpenTicks
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.run_causes import first_failed
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of, one_tick
-from agent.service.problems.waits import is_stuck
+from agent.service.problems.waits import ended_without_success
 from agent.util.pacing import Steps
 
 APART_MAX: Final = 100  # the newest ticks of a range have their own cause; older ones share the last of these (P12)
@@ -39,7 +39,7 @@ class Node(msgspec.Struct, gc=False):
     """Ticks in the graph. Nodes refer to each other by their numbers.
 
     Attributes:
-        kind: None = they are not open.
+        why_open: None = they are not open.
         run_id: of the last tick; "" = none is known.
         ending: how that run ended. If it is unknown, that of the next known run.
         awaited: what they wait for, or have ended for. None = not looked at yet.
@@ -47,7 +47,7 @@ class Node(msgspec.Struct, gc=False):
     """
 
     ticks: Ticks
-    kind: OpenKind | None
+    why_open: OpenKind | None
     run_id: str = ""
     ending: Ending | None = None
     older: bool = False
@@ -58,13 +58,13 @@ class Node(msgspec.Struct, gc=False):
     @property
     def is_closed(self) -> bool:
         """Whether the ticks have ended without a success, and yet are not open."""
-        return self.kind is None and is_stuck(self.ticks)
+        return self.why_open is None and ended_without_success(self.ticks)
 
 
 class WaitNodes:
     """The nodes of one graph. They are created on demand, and a node's number is its index in `nodes`.
 
-    The ticks of a job that the caller may not read are *foreign*. Their nodes have neither a run nor its cause.
+    The ticks of a job that the caller may not read are *hidden*. Their nodes have neither a run nor its cause.
 
     Attributes:
         unread: the runs whose endings are lacking, each with the number of newer ticks in its range.
@@ -84,7 +84,7 @@ class WaitNodes:
         self._open_by_job: dict[str, tuple[int, ...]] = {}
         self._by_ticks: dict[Ticks, tuple[int, ...]] = {}
 
-    def is_foreign(self, key: str) -> bool:
+    def is_hidden_from_caller(self, key: str) -> bool:
         """Return whether the caller may not read a job."""
         return not self.reach.has_job(self.finder.table, key)
 
@@ -146,9 +146,9 @@ class WaitNodes:
         tick = self.finder.unfinished(ticks)
         run = tick.run
         if run is None or not self.reach.has(run.project, run.namespace):  # it has no run that the caller may read
-            return self._add(Node(ticks, tick.kind))
-        node = Node(ticks, tick.kind, run.id)
-        failed = first_failed(run) if tick.kind is OpenKind.FAILED else None
+            return self._add(Node(ticks, tick.why_open))
+        node = Node(ticks, tick.why_open, run.id)
+        failed = first_failed(run) if tick.why_open is OpenKind.FAILED else None
         if failed is not None:
             node.ended_run = (run.id, failed.since_ms)
             node.ending = self._known_ending(node.ended_run, newer_count=0)
@@ -202,7 +202,7 @@ class WaitNodes:
         key = ticks.key
         state = ticks.state
         # The state itself is the cause, as for missed ticks, or the caller may not see it.
-        if state not in _WITH_OWN_CAUSE or self.is_foreign(key):
+        if state not in _WITH_OWN_CAUSE or self.is_hidden_from_caller(key):
             return [self._add(Node(ticks, kind, older=older))]
 
         newest_first = self.finder.timelines.newest(ticks, self._apart + 1) or (ticks.last_ms,)

@@ -42,7 +42,7 @@ _UNRECORDED: Final[dict[str, TickState]] = {
 """The state of an awaited tick that the record does not have, by what counts for the gate. Others are running."""
 
 
-def is_stuck(ticks: Ticks) -> bool:
+def ended_without_success(ticks: Ticks) -> bool:
     """Return whether awaited ticks get no success without an operator.
 
     That holds for ticks without a success that neither run nor wait, and that their schedule has come to (not NONE).

@@ -108,8 +108,8 @@ async def test_days_has_each_job_after_its_upstream_jobs_on_all_pages(tmp_path: 
 
 @in_loop
 async def test_a_report_that_is_used_again_says_so_in_meta(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (overview, problems):
-        monkeypatch.setattr(module, "SHARE", float("inf"))
+    monkeypatch.setattr(overview, "SHARE", float("inf"))
+    monkeypatch.setattr(problems, "REUSE_TIME_FACTOR", float("inf"))
     monkeypatch.setattr(problems, "CHEAP_S", -1)
     async with prime(tmp_path) as agent:
         for number, path in enumerate(("/api/v1/overview", "/api/v1/problems")):

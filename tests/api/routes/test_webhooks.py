@@ -122,7 +122,7 @@ async def test_a_failed_event_is_a_problem_until_it_is_retried_or_dismissed(tmp_
 @in_loop
 async def test_a_report_with_an_older_list_of_events_has_its_index(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.setattr(problems, "CHEAP_S", 0)
-    monkeypatch.setattr(failed_events, "SHARE", 1e9)
+    monkeypatch.setattr(failed_events, "REUSE_TIME_FACTOR", 1e9)
     async with prime(tmp_path) as agent:
         await apply(agent, MOCK_EXIT_CODE="1")
         before = await agent.ok("GET", "/api/v1/problems")
