@@ -133,7 +133,10 @@ class Dismissing:
         return await self._view(survey, by_root, index)
 
     async def _of_problems(self, survey: Survey, request: DismissRequest) -> ByRoot:
-        """Return the ticks of the groups that a request names, within its project and namespace."""
+        """Return the ticks of the groups that a request names, within its project and namespace.
+
+        Open ticks are under the key NO_ROOT, and stale ones under the job that has outdated them.
+        """
         census = survey.census
         stale_roots = [root for root in census.stale_by if stale_id(root) in request.problems]
         names_open_ticks = any(group_id in survey.groups for group_id in request.problems)
@@ -165,13 +168,13 @@ class Dismissing:
 
     async def _stale_from(self, census: Census, root: str, request: DismissRequest) -> Chosen:
         """Return the ticks that are stale because of the ticks that the job `root` has in the period of a request."""
-        if not request.has_period:
+        if not request.has_period:  # all that the job has outdated
             chosen = Chosen()
             for key, ranges in census.stale_by[root].items():
                 chosen[key] = [(ticks, TickState.STALE) for ticks in ranges]
             return chosen
         first_ms, last_ms = await self._period(root, request, census.finder.now_ms)
-        if first_ms > last_ms:
+        if first_ms > last_ms:  # the period is empty
             return {}
         readers = await self._stale.below(root, first_ms - 1, last_ms)
         return await paced(stale_within(census, root, readers))

@@ -35,14 +35,14 @@ def comparable_ticks(timeline: Timeline, tick_ms: int) -> list[int]:
     gaps_ms = [later - earlier for later, earlier in pairwise((tick_ms, *previous))]
     if not gaps_ms or min(gaps_ms) < _HOUR_MS:
         return []
-    if statistics.fmean(gaps_ms) > _LONGEST_WEEK_MS:
+    if statistics.fmean(gaps_ms) > _LONGEST_WEEK_MS:  # it is due less often than weekly
         return previous
 
     local_time = moment(tick_ms).astimezone(load_location(timeline.location))
     ticks = []
     for weeks in range(1, COMPARED + 1):
         earlier_ms = milliseconds(local_time - timedelta(weeks=weeks))
-        if timeline.latest_ms(earlier_ms) == earlier_ms:
+        if timeline.latest_ms(earlier_ms) == earlier_ms:  # the job had a tick at that time
             ticks.append(earlier_ms)
     return ticks
 
@@ -57,6 +57,6 @@ def doubt_about(tick_ms: int, counts: Counts, earlier: Sequence[Counts]) -> Doub
     doubts = []
     for table, rows in counts.items():
         usual = min(of_tick[table] for of_tick in earlier)
-        if usual >= USUAL_MIN and rows * FACTOR < usual:
+        if usual >= USUAL_MIN and rows * FACTOR < usual:  # small counts vary too much to be judged
             doubts.append(Doubt(tick_ms, table, rows, usual))
     return min(doubts, key=lambda doubt: doubt.rows / doubt.usual, default=None)

@@ -186,7 +186,11 @@ class RecordedTicks:
         return found
 
     def doubts(self, key: str) -> list[Doubt]:
-        """Return the doubts about a job, without those whose tick is dismissed, superseded or running again."""
+        """Return the doubts about a job, without those whose tick is dismissed, superseded or running again.
+
+        A doubt says that a successful tick has written far fewer rows than usual. A deleted job has none, and neither
+        has one with `check_rows: false`.
+        """
         record = self.of_applied_job(key)
         if record is None or not self.needs(key).checks_rows:
             return []

@@ -67,7 +67,10 @@ def needed_options(finder: OpenTickFinder, node: Node) -> Iterator[str]:
 
 
 def stale_options(finder: OpenTickFinder, ranges: Iterable[Ticks]) -> Steps[list[str]]:
-    """Return the options without which a repair leaves out some stale or marked ticks."""
+    """Return the options without which a repair leaves out some stale or marked ticks.
+
+    That is always `stale`. `older` is added if one of the ticks could overwrite the data of a later one.
+    """
     for ticks in ranges:
         if "older" in needed_options(finder, Node(ticks, why_open=None)):
             return ["older", "stale"]
@@ -92,6 +95,7 @@ def backfill_command(key: str, first_ms: int, last_ms: int, windows: JobWindows,
     """
     of_job = windows.known.get(key)
     days = days_option(of_job, first_ms, last_ms)
+    # A backfill would run only the newest tick of a job that needs only its latest.
     if of_job is None or of_job.latest or days is None:
         return replay_command(key, first_ms, last_ms)
     flags = [f"--{option}" for option in options]
@@ -101,6 +105,6 @@ def backfill_command(key: str, first_ms: int, last_ms: int, windows: JobWindows,
 def import_command(key: str, tick_ms: int, windows: JobWindows) -> str:
     """Return the command that gives a success to a tick without a run."""
     project, job = job_of(key)
-    days = windows.span([key], tick_ms, tick_ms)
+    days = windows.span([key], tick_ms, tick_ms)  # None unless a day selects just this tick
     when = f"--day {days.first}" if days else f"--at {timestamp(tick_ms)}"
     return f"prime run import {job} --project {project} {when} --state success"

@@ -52,6 +52,7 @@ class Census:
         table = self.finder.table
         own_ticks = self.stale_by[root].get(root)
         record = table.rows.records.get(root)
+        # It has outdated none of its own ticks, or has never had a new revision.
         if not own_ticks or record is None or not record.revisions:
             return None
         revised_ms = record.revisions[-1].until_ms

@@ -43,9 +43,9 @@ _UNRECORDED: Final[dict[str, TickState]] = {
 
 
 def ended_without_success(ticks: Ticks) -> bool:
-    """Return whether awaited ticks get no success without an operator.
+    """Return whether ticks that lack a success will get none without an operator, as after a failure or a miss.
 
-    That holds for ticks without a success that neither run nor wait, and that their schedule has come to (not NONE).
+    The others still run or wait, or have the state NONE because their schedule has yet to come to them.
     """
     return ticks.state not in UNFINISHED and ticks.state is not TickState.NONE
 
