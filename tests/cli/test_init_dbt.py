@@ -78,6 +78,7 @@ def lock(**versions: str) -> str:
         ({"requirements.txt": "dbt-postgres==1.5.0\nagate==1.6"}, ">=1.8,<1.12 dbt-postgres agate", "before 1.8"),
         ({"requirements.txt": "dbt-core>=2.0.0rc1"}, ">=1.12,<1.13 dbt-postgres", "dbt 2"),
         ({"requirements.txt": "dbt-oss"}, ">=1.12,<1.13 dbt-postgres", "dbt 2"),
+        ({"requirements.txt": "dbt-core>=1.0,<2"}, ">=1.8,<1.12 dbt-postgres", "1.11"),
         ({"vars.yml": ""}, ">=1.12,<1.13 dbt-postgres", "1.12"),
         ({"vars.yml": "", "requirements.txt": "dbt-core==1.9.4"}, "==1.9.4 dbt-postgres", "vars.yml"),
         ({"dbt_project.yml": PROJECT + "require-dbt-version: '>=1.12.0'"}, ">=1.12.0,<1.13 dbt-postgres", "1.12"),

@@ -182,7 +182,7 @@ class DbtPackages:
         elif min(_allowed(bounds)) < _OLDEST:
             bounds &= f">={_OLDEST}"
         bounds &= f"<1.{newest.minor + 1}"
-        return CORE + ",".join(sorted(map(str, bounds), reverse=True))
+        return CORE + _shortest(bounds)
 
     def _note_on_version(self, version: Version) -> None:
         if pin := self._pin(CORE):
@@ -237,6 +237,15 @@ def _allowed(bounds: SpecifierSet) -> list[Version]:
     samples = [f"{major}.{minor}.{patch}" for major in (0, 1, 2) for minor in range(22) for patch in (0, 99)]
     samples += (bound.version.removesuffix(".*") for bound in bounds if bound.operator != "===")
     return list(bounds.filter(map(Version, samples), prereleases=True))
+
+
+def _shortest(bounds: SpecifierSet) -> str:
+    """Return bounds with only the highest `>=` and the lowest `<`."""
+    by_version = sorted(bounds, key=lambda bound: Version(bound.version.removesuffix(".*")))
+    lower = [bound for bound in by_version if bound.operator == ">="]
+    upper = [bound for bound in by_version if bound.operator == "<"]
+    others = [bound for bound in by_version if bound.operator not in (">=", "<")]
+    return ",".join(map(str, (*lower[-1:], *others, *upper[:1])))
 
 
 def _supported(bounds: SpecifierSet) -> list[Version]:
