@@ -41,6 +41,7 @@ from agent.service.pipelines import Pipelines
 from agent.service.pools import Pools
 from agent.service.problems.dismissing import Dismissing
 from agent.service.problems.doubts import Doubts
+from agent.service.problems.failed_callbacks import FailedCallbacks
 from agent.service.problems.failed_events import FailedEvents
 from agent.service.problems.outlooks import Outlooks
 from agent.service.problems.problems import Problems
@@ -97,6 +98,7 @@ class Service:
         self.run_actions = RunActions(context, self.queries)
         self.approvals = Approvals(context, self.queries, self.data_days)
         self.webhooks = Webhooks(context, self.catalog, self.runs)
+        self.failed_callbacks = FailedCallbacks(context, self.queries, self.run_actions, self.problems.endings)
         self.failed_events = FailedEvents(context, self.queries, self.run_actions, self.problems.endings)
         self.repairs = Repairs(context, self.catalog, self.queries, self.runs, self.problems, self.stale)
         self.automatic_repairs = AutomaticRepairs(context, self.repairs, self.stale)
@@ -121,7 +123,9 @@ class Service:
         self.doubts = Doubts(context, self.catalog, of_tables.runs)
         self.problem_alerts = ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts, self.doubts)
         self.rerun_notes = RerunNotes(context, self.run_specs, self.outlooks, self.problems)
-        self.dismissing = Dismissing(self.problems, self.dismissals, self.stale, self.failed_events)
+        self.dismissing = Dismissing(
+            self.problems, self.dismissals, self.stale, self.failed_events, self.failed_callbacks
+        )
         self.board = JobBoard(context, self.problems)
         self.replay_grids = ReplayGrids(context, self.replays)
         self.job_grids = JobGrids(context, self.catalog, self.queries)

@@ -17,6 +17,7 @@ from agent.api.routes.logs import last_lines
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
+from agent.errors import Refusal
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.data_days import DaySpan
 from agent.service.problems.absent_agents import absence_notes, needs_agents
@@ -66,6 +67,7 @@ class DismissBody(s.Request, frozen=True):
     - `doubtful`: their doubtful ticks, instead of missing ones. The accepted counts then count as usual.
     - `seen`: the `index` of the list that the user has seen. A newer result of one of the ticks refuses the request.
     - `runs`: in place of ticks, these failed runs of events. `events`: all those of `namespace` or `jobs`.
+    - `callbacks`: in place of ticks, the failed callbacks of the DAGs in `namespace` or `jobs`.
     - `models`: in place of ticks, these out-of-date dbt models of one job, each as `[+]NAME[+]`.
     """
 
@@ -81,6 +83,7 @@ class DismissBody(s.Request, frozen=True):
     dry_run: bool = False
     runs: Names = ()
     events: bool = False
+    callbacks: bool = False
     doubtful: bool = False
     models: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=500)], ...], msgspec.Meta(max_length=100)] = ()
     first: date | None = msgspec.field(default=None, name="from")
@@ -122,6 +125,12 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
         shown = await context.service.failed_events.views(events[: sent.limit])
         index = min(index, report.index)
         report = msgspec.structs.replace(report, index=index, failed_events=shown, failed_event_count=len(events))
+        callbacks = await context.service.failed_callbacks.of([scope], caller(request))
+        report = msgspec.structs.replace(
+            report,
+            failed_callbacks=await context.service.failed_callbacks.views(callbacks[: sent.limit]),
+            failed_callback_count=len(callbacks),
+        )
         lists = await paced(ending_lists(table, context.service.context.now_ms()))
         readable = reach(request)
         ending = [one for key, one in lists.items() if scope.has(table, key) and readable.has_job(table, key)]
@@ -157,7 +166,10 @@ async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
         dry_run=sent.dry_run,
         runs=sent.runs,
         events=sent.events,
+        callbacks=sent.callbacks,
     )
+    if sent.models and sent.callbacks:
+        raise Refusal("invalid", "expected either models or callbacks, got both", 422)
     if sent.models:
         return await service.outdated_models.dismiss(wanted, sent.models, caller(request).stating(sent.reason))
     return await service.dismissing.dismiss(wanted, caller(request).stating(sent.reason))

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     OfJob = (
         api.JobTicksView
         | api.DeadlineView
+        | api.FailedCallbackView
         | api.StaleGroupView
         | api.FailedEventView
         | api.EndingScheduleView
@@ -128,10 +129,14 @@ def _show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     lines += outdated_models.lines_of(response)
     doubts = response.get("doubtful_ticks", [])
     projects |= {doubt["project"] for doubt in doubts}
+    callbacks = response.get("failed_callbacks", [])
+    projects |= {callback["project"] for callback in callbacks}
     for doubt in doubts:
         lines += ["", *_doubt(doubt, _Names(with_project=len(projects) > 1))]
     for event in events:
         lines += ["", *_event(event, _Names(with_project=len(projects) > 1))]
+    for callback in callbacks:
+        lines += ["", *_callback(callback, _Names(with_project=len(projects) > 1))]
     for one in ending:
         lines += ["", f"{_Names(with_project=len(projects) > 1).one(one)}: {one['why']}", _line("note", one["advice"])]
     click.echo("\n".join(lines).strip("\n"))
@@ -145,6 +150,7 @@ def _show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     left_out += response.get("failed_event_count", 0) - len(events)
     left_out += response.get("ending_schedule_count", 0) - len(ending)
     left_out += response.get("doubtful_tick_count", 0) - len(doubts)
+    left_out += response.get("failed_callback_count", 0) - len(callbacks)
     if left_out:
         formatting.note(f"\n{count(left_out, 'more problem')} not shown; use --limit, --project, --namespace or --job")
     if response["unread"]:
@@ -209,6 +215,8 @@ def _summary(response: api.ProblemsAnswer) -> str:
         events += f"; {count(outdated, 'model')} out of date"
     if doubtful := response.get("doubtful_tick_count"):
         events += f"; {doubtful} doubtful"
+    if callbacks := response.get("failed_callback_count"):
+        events += f"; {count(callbacks, 'failed callback')}"
     if asking := response.get("asking_runs"):
         events += f"; {count(asking, 'run')} {formatting.ASKING}, see `prime approval list`"
     if not response["open_ticks"]:
@@ -290,6 +298,15 @@ def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
     yield _line("look", f"prime run {'logs' if event['output'] else 'explain'} {event['run']}")
     yield _line("retry", event["command"])
     yield _line("dismiss", f"prime problems dismiss --run {event['run']} --reason TEXT")
+
+
+def _callback(callback: api.FailedCallbackView, names: _Names) -> Iterator[str]:
+    subject = f"{callback['callback']} of {names.one(callback)} ({when(callback['failed_at'])})"
+    yield headline(subject, "failed", callback["why"])
+    if callback["output"]:
+        yield f"  {formatting.cell(callback['output'])}"
+    yield _line("look", callback["command"])
+    yield _line("dismiss", f"prime problems dismiss {callback['project']}/{callback['job']} --callbacks --reason TEXT")
 
 
 def _first_day(view: api.ProblemGroupView | api.JobTicksView) -> str:
@@ -407,6 +424,7 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
 @click.option(
     "--model", "models", multiple=True, help="An out-of-date dbt model of JOB. Repeatable.", metavar="[+]MODEL[+]"
 )
+@click.option("--callbacks", is_flag=True, help="Dismiss the failed callbacks of these DAGs, in place of ticks.")
 @click.option("--reason", default="", help="Why they need no repair. It is kept in the audit log.", metavar="TEXT")
 @click.option("--dry-run", is_flag=True, help="Only show the ticks.")
 @click.option("-p", "--project", help="Only jobs of this project. Default: from optimus.yaml; with --problem, all.")
@@ -430,10 +448,14 @@ def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project
         fail("expected --problem ID, --run RUN, jobs, --namespace or a period", USAGE)
     if not options["models"]:
         del options["models"]  # older agents refuse the key
+    if not options["callbacks"]:
+        del options["callbacks"]  # older agents refuse the key
     by_id = ids or ("runs" in events and not jobs)
     selection = {**({"problems": ids, "project": project} if by_id else _jobs(jobs, project)), **period, **events}
     response = client.post(("problems", "dismiss"), cast("api.DismissBody", options | selection), read_s=READ_S)
     show = _show_dismissed_events if events else _show_dismissed
+    if "callbacks" in options:
+        show = _show_dismissed_callbacks
     if "models" in options:
         show = outdated_models.show_dismissed
     formatting.output(response, lambda _: show(response, dry_run=options["dry_run"]))
@@ -449,6 +471,10 @@ def _jobs(jobs: Sequence[str], project: str | None) -> dict[str, object]:
 
 def _show_dismissed_events(response: api.DismissalView, *, dry_run: bool) -> None:
     click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {count(len(response['runs']), 'failed event')}")
+
+
+def _show_dismissed_callbacks(response: api.DismissalView, *, dry_run: bool) -> None:
+    click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {count(len(response['runs']), 'failed callback')}")
 
 
 def _show_dismissed(response: api.DismissalView, *, dry_run: bool) -> None:

@@ -1,6 +1,7 @@
 // A job: whether it fails and since when, its runs by instance, its next ticks, what it depends on, and its code.
 import { openMany } from "./actions.js";
 import { Problem, get, getNewer, part, post, postOnce, query } from "./api.js";
+import { callbackLines } from "./callbacks.js";
 import { codeView } from "./code.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
 import { crown, draw, el, own, roving, svg } from "./dom.js";
@@ -118,7 +119,9 @@ export default function job(project, name) {
         up: graph.edges.filter((edge) => edge.job === `${project}/${name}`),
         down: graph.edges.filter((edge) => edge.on === `${project}/${name}`),
       };
-      const lines = problems ? [...problemLines(problems), ...eventLines(problems), ...staleLines(problems)] : [];
+      const lines = problems
+        ? [...problemLines(problems), ...eventLines(problems), ...callbackLines(problems), ...staleLines(problems)]
+        : [];
       const hidden = grid.instances.length - gridLines(grid).size;
       const toggleSteps = () => {
         allSteps = !allSteps;

@@ -1,6 +1,7 @@
 // Overview: problems and their reasons, the activity of the day, active runs, next ticks, recent failures, the cluster.
 import { get } from "./api.js";
 import { approvalList } from "./approvals.js";
+import { callbackLines } from "./callbacks.js";
 import { draw, el, own, svg } from "./dom.js";
 import {
   DAY,
@@ -90,7 +91,7 @@ export default function overview() {
         approvals.read(),
       ]);
       session.failing =
-        (problems?.problem_count ?? 0) + (problems?.failed_event_count ?? 0) ||
+        (problems?.problem_count ?? 0) + (problems?.failed_event_count ?? 0) + (problems?.failed_callback_count ?? 0) ||
         (data.counts.failed ?? 0) + (data.counts.upstream_failed ?? 0);
       session.agent = data.meta.agent;
     },
@@ -103,6 +104,7 @@ export default function overview() {
         verdict(data, problems, all, more, Boolean(cluster.paused_since)),
         approvals.view(),
         problems && failedEvents(problems, more),
+        problems && failedCallbacks(problems, more),
         problems && outdatedModels(problems),
         problems && stale(problems, more),
         problems && doubtful(problems, more),
@@ -182,8 +184,8 @@ function verdict(data, problems, all, more, paused) {
           ? `${troubled.toLocaleString("en-GB")} of ${count(all, "job")} ${troubled === 1 ? "needs" : "need"} attention`
           : paused
             ? "No job runs while the cluster is paused"
-            : problems?.failed_event_count
-              ? "Some events have failed"
+            : problems?.failed_event_count || problems?.failed_callback_count
+              ? `Some ${problems.failed_event_count ? "events" : "callbacks"} have failed`
               : problems?.stale_ticks || problems?.outdated_model_count
                 ? "Nothing has failed, but some data is stale"
                 : problems?.doubtful_tick_count
@@ -217,6 +219,20 @@ function verdict(data, problems, all, more, paused) {
       ),
   );
 }
+/** @param {Problems} problems @param {() => void} more */
+const failedCallbacks = (problems, more) =>
+  problems.failed_callback_count > 0 &&
+  el(
+    "section",
+    { "aria-labelledby": "callbacks-title", key: "failed-callbacks" },
+    el(
+      "div",
+      { class: "head" },
+      el("h2", { id: "callbacks-title" }, count(problems.failed_callback_count, "failed callback")),
+    ),
+    el("ul", { class: "attention" }, callbackLines(problems)),
+    others(problems.failed_callbacks.length, problems.failed_callback_count, more),
+  );
 /** @param {Problems} problems @param {() => void} more */
 const failedEvents = (problems, more) =>
   problems.failed_event_count > 0 &&

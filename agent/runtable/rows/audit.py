@@ -14,6 +14,7 @@ MARK_FAILED: Final = "mark failed: "  # the same of a successful run that was ma
 EVENT_DISMISSED: Final = "dismissed: "  # begins the note that closes the failed run of an event
 EVENT_REPEATED: Final = "retried as run "  # the same, if a new run has taken its place
 EVENT_AWAITED: Final = "the task that started this run has got its result"  # the same, of such a run
+CALLBACK_DISMISSED: Final = "callback dismissed: "  # begins the note that closes the failed callback of a DAG
 BY_TASK: Final = "task:"  # begins the name of a caller that is a task
 CHANGES_MAX: Final = 1000  # entries that belong to no run, replay or event
 OVERRIDES_MAX: Final = 1000  # entries about overrides, in addition to these

@@ -21,6 +21,7 @@ from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach, namespace_of
 from agent.service.data_days import DaySpan
 from agent.service.problems.dismissed_ticks import Chosen, count_blocked, spans_of, stale_within, ticks_of_groups
+from agent.service.problems.failed_callbacks import FailedCallbacks
 from agent.service.problems.failed_events import FailedEvents
 from agent.service.problems.problem_views import JobTicksView, ticks_view
 from agent.service.problems.problems import Problems
@@ -51,6 +52,7 @@ class DismissRequest:
         doubtful: the doubtful ticks of the jobs are meant.
         seen: the log index of the list that the operator has seen.
         runs, events: in place of ticks, these failed runs of events, or all those of the jobs.
+        callbacks: in place of ticks, the failed callbacks of the jobs.
     """
 
     problems: Sequence[str] = ()
@@ -66,6 +68,7 @@ class DismissRequest:
     dry_run: bool = False
     runs: Sequence[str] = ()
     events: bool = False
+    callbacks: bool = False
 
     @property
     def has_period(self) -> bool:
@@ -80,7 +83,7 @@ class DismissalView(msgspec.Struct, frozen=True, kw_only=True):
     - `unfinished`: how many of the `ticks` have not ended. They are missing again if they end without a success.
     - `still_blocked`: missing ticks that the dismissed ones hold up. A dismissal meets no dependency.
     - `index`: the log index of the dismissal; in a dry run that of the list, for `seen`.
-    - `runs`: the failed runs of events.
+    - `runs`: the failed runs of events, or the runs of failed callbacks.
     - `models`: the ids of the out-of-date dbt models.
     """
 
@@ -97,11 +100,19 @@ class DismissalView(msgspec.Struct, frozen=True, kw_only=True):
 class Dismissing:
     """The use case."""
 
-    def __init__(self, problems: Problems, dismissals: Dismissals, stale: StaleTicks, events: FailedEvents) -> None:
+    def __init__(
+        self,
+        problems: Problems,
+        dismissals: Dismissals,
+        stale: StaleTicks,
+        events: FailedEvents,
+        callbacks: FailedCallbacks,
+    ) -> None:
         self._problems = problems
         self._dismissals = dismissals
         self._stale = stale
         self._events = events
+        self._callbacks = callbacks
 
     async def dismiss(self, request: DismissRequest, caller: Caller) -> DismissalView:
         """Dismiss the ticks or failed events that a request means, as far as the caller is their operator.
@@ -114,6 +125,8 @@ class Dismissing:
         readable = Reach.of(caller.rights)
         for scope in scopes:
             self._problems.check(scope, readable)
+        if request.callbacks:
+            return await self._dismiss_callbacks(request, scopes, caller)
         if request.runs or request.events:
             return await self._dismiss_events(request, scopes, caller)
         if request.doubtful:
@@ -253,6 +266,19 @@ class Dismissing:
             index = await self._dismissals.dismiss_doubts(ticks, caller, seen_index)
         return await self._view(survey, by_root, index)
 
+    async def _dismiss_callbacks(
+        self, request: DismissRequest, scopes: Sequence[Scope], caller: Caller
+    ) -> DismissalView:
+        """Dismiss the failed callbacks of the DAGs in some scopes."""
+        await self._problems.newest_index()  # this agent may lag behind the list that the user has seen
+        callbacks = await self._callbacks.of(scopes, caller)
+        index = await self._callbacks.dismiss(callbacks, caller, dry_run=request.dry_run)
+        jobs = {(one.project, one.job) for one in callbacks}
+        runs = [one.run_id for one in callbacks]
+        return DismissalView(
+            dismissed=[], jobs=len(jobs), ticks=0, unfinished=0, still_blocked=0, index=index, runs=runs
+        )
+
     async def _dismiss_events(self, request: DismissRequest, scopes: Sequence[Scope], caller: Caller) -> DismissalView:
         """Dismiss the failed runs of events that a request names, or else all of those in some scopes."""
         if request.runs:
@@ -279,6 +305,8 @@ def _check(request: DismissRequest, caller: Caller) -> None:
     means_ticks = request.problems or request.has_period or request.stale
     if request.doubtful and any((means_events, request.problems, request.stale)):
         raise Refusal("invalid", "doubtful: expected only jobs, a namespace or a period beside it", 422)
+    if request.callbacks and any((means_events, means_ticks, request.doubtful)):
+        raise Refusal("invalid", "callbacks: expected only jobs or a namespace with it, got ticks or events too", 422)
     if means_events and means_ticks:
         raise Refusal("invalid", "expected either failed events or ticks, got keys of both", 422)
     if request.runs:

@@ -163,6 +163,25 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     table_count: int = 0
 
 
+class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):
+    """The newest call of a DAG's callback, which has failed and was not dismissed. Its run keeps its state.
+
+    - `callback`: `on_success_callback` or `on_failure_callback`.
+    - `output`: the last line of the log of the hook `instance`. `command` shows all of it.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    run: str
+    callback: str
+    failed_at: datetime
+    instance: str
+    why: str
+    output: str
+    command: str
+
+
 class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     """The failed run of an event, which was neither retried nor dismissed.
 
@@ -241,6 +260,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `notes`: about lost or silent agents for which runs of the selected jobs wait, missing or not, and about
       selected jobs that get no more runs because the job that they run after is gone.
     - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
+    - `failed_callbacks`: the newest of the `failed_callback_count` failed callbacks of the selected DAGs, on any day.
     - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
     - `asking_runs`: how many runs of the selected jobs are waiting for approval, on any day. That is no problem.
     - `doubtful_ticks`: the newest of the `doubtful_tick_count` doubtful ticks of the selected jobs.
@@ -259,6 +279,8 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     notes: list[str] = []
     failed_events: list[FailedEventView] = []
     failed_event_count: int = 0
+    failed_callbacks: list[FailedCallbackView] = []
+    failed_callback_count: int = 0
     ending_schedules: list[EndingScheduleView] = []
     ending_schedule_count: int = 0
     asking_runs: int = 0

@@ -1,0 +1,52 @@
+// The failed callbacks of DAGs, each with Dismiss.
+import { post } from "./api.js";
+import { ask, reasonField } from "./dialogs.js";
+import { el } from "./dom.js";
+import { time } from "./format.js";
+import { withOutput } from "./problems.js";
+import { guarded, lacks } from "./rights.js";
+import { session } from "./session.js";
+import { badge, fullName, fullyNamed, runPath } from "./states.js";
+
+/** @typedef {import("./session.js").Schemas["FailedCallbackView"]} Callback */
+
+/** The entries of a list of failed callbacks. @param {import("./problems.js").Problems} answer */
+export const callbackLines = (answer) => (answer.failed_callbacks ?? []).map(line);
+
+/** @param {Callback} one */
+function line(one) {
+  const button = guarded(lacks("operator", one), {
+    type: "button",
+    "aria-label": `Dismiss the failed callbacks of ${fullName(one)}`,
+    on: { click: () => dismiss(one) },
+  });
+  return el(
+    "li",
+    { key: `callback ${one.run}` },
+    badge("failed"),
+    el(
+      "div",
+      { class: "what" },
+      el("p", {}, fullyNamed({ ...one, name: one.job }, runPath(one.run))),
+      el("p", { class: "soft reason" }, `${one.callback}: `, withOutput(one)),
+    ),
+    el("div", { class: "since" }, el("p", {}, "1 callback"), el("p", { class: "quiet small" }, time(one.failed_at))),
+    el("div", { class: "act row" }, el("button", button, "Dismiss")),
+  );
+}
+
+/** @param {Callback} one */
+function dismiss(one) {
+  ask({
+    title: `Dismiss the failed callbacks of ${fullName(one)}`,
+    word: "Dismiss",
+    body: reasonField(true),
+    effect: async () => "They are not called again. The next callback that fails appears here.",
+    act: async (form) => {
+      const reason = form.reason.value;
+      await post("/problems/dismiss", { project: one.project, jobs: [one.job], callbacks: true, reason });
+      session.refresh();
+      return "Dismissed the callbacks.";
+    },
+  });
+}

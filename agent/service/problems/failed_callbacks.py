@@ -1,0 +1,201 @@
+"""The callbacks of DAGs that have failed. They are often a team's only alerts, and they change no run's state.
+
+A DAG has callbacks for a success and for a failure, and the newest call of each kind counts. So if the alert for
+Monday's failed run could not be sent, Tuesday's successful run does not close that problem. The history is the only
+record, and a note on the run dismisses one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import Final
+
+from agent.errors import Refusal
+from agent.runtable.indexes.change_list import Follower
+from agent.runtable.rows.audit import CALLBACK_DISMISSED, because
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.model import InstanceState, Run, RunState
+from agent.service.actions.run_actions import RunActions
+from agent.service.auth.caller import Caller
+from agent.service.context import Context
+from agent.service.problems.endings import AGAIN_S, Endings
+from agent.service.problems.problem_views import FailedCallbackView
+from agent.service.problems.problems import PATIENCE_S
+from agent.service.problems.run_causes import how_it_failed
+from agent.service.problems.scopes import Scope
+from agent.service.queries import Queries
+from agent.store.errors import LogsError
+from agent.store.history.history import RunFilter
+from agent.util.clock import loop_time
+from agent.util.timestamps import moment
+from prime._dag_contract import CALLBACKS
+
+log = logging.getLogger(__name__)
+
+RUNS_MAX: Final = 100  # of one DAG and one state, among which the newest call is sought (P12)
+_CALLBACK_OF: Final = {RunState.FAILED: "on_failure_callback", RunState.SUCCESS: "on_success_callback"}
+
+
+@dataclass(slots=True, kw_only=True)
+class FailedCallback:
+    """The newest call of a DAG's callback, which has failed.
+
+    Attributes:
+        callback: the argument of the DAG, such as `on_failure_callback`.
+        output: the last line of its log, once that is read.
+        read_at_s: when to try to read that line.
+    """
+
+    run_id: str
+    project: str
+    namespace: str
+    job: str
+    callback: str
+    failed_ms: int
+    why: str
+    output: str = ""
+    read_at_s: float = 0.0
+
+
+class FailedCallbacks:
+    """The use cases. They read the runs of a DAG again only after one of them has ended or changed."""
+
+    def __init__(self, context: Context, queries: Queries, actions: RunActions, endings: Endings) -> None:
+        self._context = context
+        self._queries = queries
+        self._actions = actions
+        self._endings = endings
+        self._known: dict[str, list[FailedCallback]] = {}  # by `project/job`; a DAG without an entry must be read
+        self._changes = Follower()
+        self._history_state: object = None
+        self._reading = asyncio.Lock()
+
+    async def of(self, scopes: Sequence[Scope], caller: Caller) -> list[FailedCallback]:
+        """Return those of some DAGs that a caller may read, newest first."""
+        table = self._context.replica.table
+        found = []
+        async with self._reading:
+            await self._forget_changed()
+            for key in list(table.rows.dags):
+                if table.is_test(key.partition("/")[0]) or not any(scope.has(table, key) for scope in scopes):
+                    continue
+                if key not in self._known:
+                    self._known[key] = await self._read(key)
+                found += self._known[key]
+        readable = [one for one in found if caller.rights.allows(Role.VIEWER, one.project, one.namespace)]
+        return sorted(readable, key=lambda one: one.failed_ms, reverse=True)
+
+    async def _forget_changed(self) -> None:
+        """Forget the DAGs that were deleted, and those of which a run has ended, was retried or got a note."""
+        replica = self._context.replica
+        rows = replica.table.rows
+        if not rows.dags:
+            self._known.clear()
+            return
+        pruned = await asyncio.to_thread(replica.history.pruned)
+        history_state = (pruned, replica.history.missing)  # retention deletes runs, and a new agent fetches them
+        changed_runs = self._changes.take(replica.table.run_changes)
+        if changed_runs is None or history_state != self._history_state:
+            self._history_state = history_state
+            self._known.clear()
+            return
+        for run_id in changed_runs:
+            if (row := rows.finished.get(run_id)) is not None:
+                self._known.pop(f"{row.project}/{row.job}", None)
+        for key, callbacks in list(self._known.items()):
+            if key not in rows.dags or any(one.run_id in changed_runs for one in callbacks):
+                del self._known[key]
+
+    async def _read(self, key: str) -> list[FailedCallback]:
+        project, _, job = key.partition("/")
+        found = []
+        for state, callback in _CALLBACK_OF.items():
+            run = await self._deciding_run(RunFilter(project=project, job=job, state=state.value))
+            if run is None or _is_dismissed(run):
+                continue
+            hook = run.instance(CALLBACKS)
+            if hook is not None and hook.state is InstanceState.FAILED:
+                failed = FailedCallback(
+                    run_id=run.id,
+                    project=project,
+                    namespace=run.namespace,
+                    job=job,
+                    callback=callback,
+                    failed_ms=hook.since_ms,
+                    why=how_it_failed(hook),
+                )
+                found.append(failed)
+        return found
+
+    async def _deciding_run(self, like: RunFilter) -> Run | None:
+        """Return the newest run that shows whether the callback works. That is nearly always the newest of all."""
+        for limit in (1, RUNS_MAX):
+            page = await self._queries.page(like, limit)
+            deciding = next(filter(_decides, page.runs), None)
+            if deciding is not None or page.next_cursor is None:
+                return deciding
+        return None
+
+    async def views(self, callbacks: Sequence[FailedCallback]) -> list[FailedCallbackView]:
+        """Return failed callbacks as clients see them. It waits a moment for the last lines of their logs."""
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                for one in callbacks:
+                    await self._read_output(one)
+        except TimeoutError:
+            log.debug("the logs of failed callbacks are not all read")
+        return list(map(_view, callbacks))
+
+    async def _read_output(self, one: FailedCallback) -> None:
+        if one.output or loop_time() < one.read_at_s:
+            return
+        one.read_at_s = loop_time() + AGAIN_S  # an agent that does not respond must not delay each request
+        try:
+            run = await self._queries.run(one.run_id)
+            hook = run.instance(CALLBACKS)
+            if hook is not None and hook.last is not None:
+                one.output = await self._endings.last_line(run, CALLBACKS, hook.last.number)
+        except (Refusal, LogsError, OSError) as error:
+            log.debug("a last line is not available", extra={"run": one.run_id, "error": str(error)})
+
+    async def dismiss(self, callbacks: Sequence[FailedCallback], caller: Caller, *, dry_run: bool) -> int:
+        """Close failed callbacks with the caller's reason, and return the log index. Raises Refusal."""
+        for one in callbacks:
+            caller.rights.require(Role.OPERATOR, one.project, one.namespace)
+        if not dry_run:
+            for one in callbacks:
+                await self._actions.note(one.run_id, f"{CALLBACK_DISMISSED}{caller.why}", caller)
+        return self._context.replica.applied_index
+
+
+def _decides(run: Run) -> bool:
+    """Return whether a run has called its callbacks, or shows that the DAG has none. An imported run does neither."""
+    hook = run.instance(CALLBACKS)
+    if hook is None:
+        return bool(run.instances)
+    return hook.state in (InstanceState.SUCCESS, InstanceState.FAILED)
+
+
+def _is_dismissed(run: Run) -> bool:
+    """Return whether a note has dismissed the callback of a run since its last retry."""
+    notes = takewhile(lambda entry: entry.what.startswith("note: "), reversed(run.audit))
+    return any(entry.what.startswith(because("note", CALLBACK_DISMISSED)) for entry in notes)
+
+
+def _view(one: FailedCallback) -> FailedCallbackView:
+    return FailedCallbackView(
+        project=one.project,
+        namespace=one.namespace,
+        job=one.job,
+        run=one.run_id,
+        callback=one.callback,
+        failed_at=moment(one.failed_ms),
+        instance=CALLBACKS,
+        why=one.why,
+        output=one.output,
+        command=f"prime run logs {one.run_id} --instance {CALLBACKS}",
+    )
