@@ -75,7 +75,7 @@ async def test_a_tick_whose_inputs_were_never_loaded_is_left_out_and_named(tmp_p
         await house.apply(daily("load"), weekly("report", "load"))
         plan = (await house.agent.ok("POST", PLANS, days(3, 7)))["plan"]
         ((tick, why),) = [(short(one), one["why"]) for one in plan["left_out"]]
-        assert (tick, "load 2024-01-01 (tick" in why, "more days" in why) == ("report 9", True, True)
+        assert (tick, "load for 2024-01-01" in why, "--from 2024-01-01" in why) == ("report 9", True, True)
         plan = (await house.agent.ok("POST", PLANS, days(1, 7, jobs=["report"])))["plan"]
         assert "--upstream" in plan["left_out"][0]["why"]
         await house.repair(**days(1, 7, jobs=["report"], upstream=True))
@@ -90,7 +90,7 @@ async def test_days_without_a_due_tick_are_named(tmp_path: Path) -> None:
         await house.apply(daily("load"), daily("soon", schedule=far), daily("by-hand", schedule={}), latest)
         sent = {"backfill": {"from": "2023-12-30", "to": "2999-02-01"}, "jobs": ["*"]}
         notes = "\n".join((await house.agent.ok("POST", PLANS, sent))["plan"]["notes"])
-        for words in ("before 2024-01-01", "after 2024-01-20", "from 2999-01-01 on", "by-hand", "due yet: site"):
+        for words in ("begins on 2024-01-01", "2024-01-20", "from 2999-01-01 on", "by-hand", "site: "):
             assert words in notes
 
 
@@ -238,7 +238,7 @@ async def test_the_build_of_a_backfill_makes_no_tick_of_its_follower_missing(tmp
         build = daily("site", "load", behavior={**ALL, "needs_ticks": "latest"})
         await house.apply(daily("load"), build, daily("sum", schedule={"after": "site"}))
         plan = (await house.agent.ok("POST", PLANS, days(3, 3)))["plan"]
-        assert [tick["job"] for tick in plan["ticks"] if "latest" in tick["why"]] == ["site"]
+        assert [tick["job"] for tick in plan["ticks"] if "all days" in tick["why"]] == ["site"]
         await house.repair(**days(3, 3))
         assert taken(house) == ["load 3", "site 20", "sum 3"]
         assert await house.wrong() == (0, 0)

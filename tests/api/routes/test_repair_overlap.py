@@ -58,7 +58,7 @@ async def test_a_plan_says_that_new_ticks_may_be_skipped(tmp_path: Path, overlap
         schedule = {"start_date": "2024-01-01", "interval": "0 0 * * *"}
         await house.apply(job("load", schedule=schedule, behavior=one_place(overlap)))
         plan = (await house.agent.ok("POST", PLANS, {"until": day(2)}))["plan"]
-        assert plan["notes"] == ["`overlap: skip` may skip new ticks of p/load during the repair"] * noted
+        assert plan["notes"] == ["`overlap: skip` may skip scheduled runs of p/load during the repair"] * noted
 
 
 @pytest.mark.parametrize(

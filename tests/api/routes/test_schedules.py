@@ -49,8 +49,8 @@ def next_at(hour: int) -> str:
 async def test_a_new_schedule_is_enabled_and_its_first_tick_is_the_next_one(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         notes = (await apply(agent, "daily"))["notes"]
-        assert [next_at(2) in note and "daily" in note for note in notes if "tick" in note] == [True]
-        assert not [note for note in (await apply(agent, "daily"))["notes"] if "tick" in note], "it is not new"
+        assert [next_at(2) in note and "daily" in note for note in notes if "first runs" in note] == [True]
+        assert not [note for note in (await apply(agent, "daily"))["notes"] if "first runs" in note], "it is not new"
         await agent.apply("hello")
         listed = (await agent.ok("GET", f"{P}/jobs"))["jobs"]
         assert [(one["name"], one["schedule"]) for one in listed] == [("daily", "enabled"), ("hello", "none")]
@@ -326,7 +326,7 @@ async def test_an_apply_says_how_many_past_ticks_get_runs(tmp_path: Path) -> Non
         days = (datetime.now(UTC) - datetime(2024, 1, 2, 2, tzinfo=UTC)).days + 1
         catch_up = f"{DAILY}behavior: {{catch_up: true}}\n"
         notes = (await apply(agent, "daily", more=catch_up))["notes"]
-        assert any(f"daily {days} since 2024-01-02T02:00:00Z" in note for note in notes)
+        assert any(f"daily {days} since 2024-01-02 02:00" in note for note in notes)
         removed = (await apply(agent, "daily"))["notes"]
         assert any("job disable" in note and note.endswith(" daily") for note in removed), "they still get runs"
         over = 'schedule: {start_date: "2024-01-01", end_date: "2024-02-01", interval: "@daily"}\n'
