@@ -238,7 +238,11 @@ def _column(encoder: Encoder, pandas: Any, column: Any) -> Tag:
         categories = _index(encoder, pandas, kind.categories)
         return {"codes": _npy(encoder, values.codes), "categories": categories, "ordered": bool(kind.ordered)}
     if isinstance(kind, pandas.DatetimeTZDtype):
-        return {"npy": _npy(encoder, values.tz_convert(None).to_numpy()), "zone": _zone(kind.tz)}
+        tag: Tag = {"npy": _npy(encoder, values.tz_convert(None).to_numpy()), "zone": _zone(kind.tz)}
+        prefers_pytz = int(pandas.__version__.partition(".")[0]) < 3  # for the name of a zone
+        if prefers_pytz and type(kind.tz).__module__ == "zoneinfo":
+            tag["zoneinfo"] = True
+        return tag
     if isinstance(kind, pandas.StringDtype):
         strings = {"storage": kind.storage, "nan": kind.na_value is not pandas.NA}
         if kind.storage == "python":
@@ -291,7 +295,10 @@ def _values(decoder: Decoder, pandas: Any, tag: Tag) -> Any:
         zone = tag.get("zone")
         if zone is None:
             return values
-        zone = zone if isinstance(zone, str) else timezone(timedelta(seconds=zone))
+        if not isinstance(zone, str):
+            zone = timezone(timedelta(seconds=zone))
+        elif tag.get("zoneinfo"):
+            zone = import_module("zoneinfo").ZoneInfo(zone)
         return pandas.DatetimeIndex(values).tz_localize("UTC").tz_convert(zone).array
     values = _objects(decoder, tag) if "objects" in tag else _stream(decoder, tag["arrow"]).read_all().column(0)
     if "strings" in tag:

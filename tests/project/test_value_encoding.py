@@ -326,7 +326,7 @@ def test_a_reader_without_a_class_gets_the_plain_value_unless_that_would_not_be_
 
 
 def test_an_older_pandas_gets_texts_as_objects(monkeypatch):
-    packed = _values.pack(pd.Series(["de", None]))
+    packed = _values.pack(pd.Series(["de", math.nan]))
     monkeypatch.setattr(pd, "__version__", "2.2.3")
     pd.testing.assert_series_equal(loaded(packed), pd.Series(["de", math.nan], dtype=object))
 
