@@ -117,6 +117,7 @@ class LocalValues:
                 await asyncio.to_thread(self._store.append, held.id, piece)
             if not held.pieces:
                 checksums.append(await asyncio.to_thread(checksum_of, piece))
+            del piece  # else it would stay in memory while the next one is read
         return msgspec.structs.replace(held, pieces=held.pieces or tuple(checksums))
 
     async def piece(self, held: Held, number: int) -> bytes | None:

@@ -76,12 +76,20 @@ class LargeValue:
         overlap = max(map(len, self.secrets), default=0)
         with self._open() as file:
             file.seek(offset)
-            data = file.read(size + overlap)
+            data = file.read(size)
+            following = file.read(overlap)  # apart, because cutting it off would copy the piece
         if len(data) < size:
             raise ValueGone("its file has changed while the agent read it")
-        if any(data.find(secret, max(0, self.searched - offset)) >= 0 for secret in self.secrets):
+        seam_at = max(0, size - overlap)
+        seam = data[seam_at:] + following
+        if self._has_secret(data, offset) or self._has_secret(seam, offset + seam_at):
             raise ValueGone(SECRET)
-        return data[:size]
+        return data
+
+    def _has_secret(self, data: bytes, offset: int) -> bool:
+        """Return whether the bytes at an offset of its file have a secret."""
+        start = max(0, self.searched - offset)
+        return any(data.find(secret, start) >= 0 for secret in self.secrets)
 
 
 def collect_value(
