@@ -6,7 +6,8 @@ import asyncio
 from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 
-from agent.jobspec.bundle import find_preset
+from agent.jobspec.bundle import find_preset, with_window_rules
+from agent.jobspec.intervals import has_length
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.needed_ticks import needed_ticks
 from agent.lineage import job_links
@@ -33,6 +34,7 @@ class Needs(NamedTuple):
         by_window: only the window implies `all`.
         incremental: no other run covers the time of a tick that is left out.
         dated: as in `NeededTicks`.
+        only_values: it takes the value of one job and has no window, so a tick has no data but that value.
         checks_rows: its doubtful ticks are shown.
     """
 
@@ -40,6 +42,7 @@ class Needs(NamedTuple):
     by_window: bool = True
     incremental: bool = False
     dated: bool = False
+    only_values: bool = False
     checks_rows: bool = True
 
     @property
@@ -143,11 +146,14 @@ def _needs(job: JobSpec, presets: Presets) -> Needs:
     """Return which ticks a job needs, by its spec and the preset that its window may name."""
     window = job.task.window
     preset = None if window is None else find_preset(presets, window.preset)
-    needed = needed_ticks(job, None if preset is None else WindowSpec(**preset))
+    preset_window = None if preset is None else WindowSpec(**preset)
+    needed = needed_ticks(job, preset_window)
+    only_values = len(job.inputs or ()) == 1 and not has_length(with_window_rules(job), preset_window or window)
     return Needs(
         all=not needed.latest,
         by_window=needed.by_window,
         incremental=needed.incremental,
         dated=needed.dated,
+        only_values=only_values,
         checks_rows=job.behavior.check_rows is not False,
     )

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from agent.runtable.rows.model import NEVER
-from agent.runtable.rows.tick_rows import FOR_EVER, Doubt, Ranges, TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, WROTE, Doubt, Ranges, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.problems.job_needs import ON_PURPOSE, Needs
@@ -20,6 +20,8 @@ from agent.service.schedules.undecided_ticks import UNINTENDED, stopped
 
 UNFINISHED_MAX: Final = 5000  # ticks of one range that are looked at, the newest (P12)
 _WITHOUT_SUCCESS: Final = UNFINISHED | KINDS.keys()
+_NEVER_STARTED: Final = MISSED | {TickState.FOLLOWED_FAILED}
+_MAY_HAVE_SAVED: Final = WROTE | UNFINISHED | {TickState.MARKED_FAILED, TickState.FORGOTTEN}  # the state of its job
 _DEFAULT_NEEDS: Final = Needs()
 _EMPTY_RECORD: Final = TickRecord()
 
@@ -134,7 +136,10 @@ class RecordedTicks:
                 continue
 
             state = self.effective_state(key, recorded)
-            for part in _unclosed_parts(record, needs, after_ms, through_ms):
+            parts = _unclosed_parts(record, needs, after_ms, through_ms)
+            if needs.only_values and recorded in _NEVER_STARTED:
+                parts = self._with_batches(key, parts)
+            for part in parts:
                 ticks = self._timelines.within(key, *part, state)
                 if ticks is None:  # no tick falls into this time
                     continue
@@ -143,6 +148,24 @@ class RecordedTicks:
                 else:
                     ended.append(as_open(ticks, KINDS[state], older=has_later_success))
         return ended, unfinished
+
+    def _with_batches(self, key: str, parts: list[tuple[int, int]]) -> list[tuple[int, int]]:
+        """Return some periods of a job that runs after a cursor, without the ticks that will never have a batch.
+
+        If the cursor fails on 4 March, its success on 5 March fetches those rows too. Its followers then miss nothing.
+        """
+        rows = self._table.rows
+        chain = [job for job in job_names.followed_jobs(self._table, key) if job in rows.records]
+        cursor = next((job for job in chain if rows.schedules[job].terms.has_state), None)
+        if cursor is None:
+            return parts
+        found = []
+        for part in parts:
+            for span in rows.records[cursor].states.within(*part):
+                is_made_up = span.state not in _MAY_HAVE_SAVED and span.through_ms < self.succeeded_ms(cursor)
+                if not is_made_up:
+                    found.append((span.after_ms, span.through_ms))
+        return found
 
     def unsuccessful(self, key: str, first_ms: int, last_ms: int) -> list[Ticks]:
         """Return the ticks of a job from one time to another that have no success, closed ones included.

@@ -108,6 +108,12 @@ async def failover(project):
     project.cluster.kill(project.cluster.leader, MINUTE, power=True)
 
 
+async def outage(project):
+    for host in project.cluster.workers:
+        project.cluster.kill(host, 2 * DAY * 60 * MINUTE, power=True)
+    await project.until(project.now + 2 * DAY + 1)
+
+
 async def story(incident, project):
     await project.apply()
     await project.backfill()
@@ -122,9 +128,9 @@ async def story(incident, project):
     assert await project.check_law(), f"left after the repair: {await project.api('listProblems')}"
 
 
-INCIDENTS = (cursor_fails, follower_fails, last_job_fails, manual_run, manual_run_of_the_past, failover)
+INCIDENTS = (cursor_fails, follower_fails, last_job_fails, manual_run, manual_run_of_the_past, failover, outage)
 CASES = [(shape, incident) for shape in CURSOR_SHAPES for incident in INCIDENTS]
-SAMPLE = [("batches", follower_fails), ("batches", manual_run), ("table", cursor_fails)]
+SAMPLE = [("batches", follower_fails), ("batches", manual_run), ("batches", cursor_fails), ("table", cursor_fails)]
 
 
 @pytest.mark.parametrize(("shape", "incident"), effort(short=SAMPLE, long=CASES))
