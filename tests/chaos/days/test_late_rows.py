@@ -13,7 +13,9 @@ from tests.chaos.days.project import Project
 from tests.effort import effort
 
 BY_NAME = {incident.__name__: incident for incident in LATE_INCIDENTS}
-CASES = [(shape, name) for shape, jobs in LATE_SHAPES.items() for name, one in BY_NAME.items() if applies(one, jobs)]
+NIGHTLY = {shape: jobs for shape, jobs in LATE_SHAPES.items() if shape != "hourly"}  # an incident takes whole days
+CASES = [(shape, name) for shape, jobs in NIGHTLY.items() for name, one in BY_NAME.items() if applies(one, jobs)]
+CASES.append(("hourly", "rows_just_in_time"))
 SAMPLE = [
     ("mail", "rows_too_late"),
     ("plain", "reload_always_fails"),
