@@ -322,6 +322,10 @@ class DayCell(TypedDict, closed=True):
     last: str | None
     asking: int
     doubtful: int
+    data: DayData | None
+    outdated: bool
+
+DayData: TypeAlias = Literal["complete", "gap", "missing", "none", "running", "stale", "unloaded"]
 
 class DayTickView(TypedDict, closed=True):
     scheduled_at: str
@@ -393,6 +397,7 @@ DismissBody = TypedDict("DismissBody", {
     "dry_run": NotRequired[bool],
     "runs": NotRequired[Sequence[str]],
     "events": NotRequired[bool],
+    "callbacks": NotRequired[bool],
     "doubtful": NotRequired[bool],
     "models": NotRequired[Sequence[str]],
     "from": NotRequired[str | None],
@@ -495,6 +500,18 @@ class ExternalSecretView(TypedDict, closed=True):
     name: str
     namespace: str
     source: str
+
+class FailedCallbackView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    job: str
+    run: str
+    callback: str
+    failed_at: str
+    instance: str
+    why: str
+    output: str
+    command: str
 
 class FailedEventView(TypedDict, closed=True):
     project: str
@@ -649,6 +666,7 @@ class JobDays(TypedDict, closed=True):
     job: str
     cells: list[DayCell]
     note: str
+    sources: list[str]
 
 class JobDetailView(TypedDict, closed=True):
     job: JobView
@@ -1297,6 +1315,8 @@ class ProblemsAnswer(TypedDict, closed=True):
     notes: list[str]
     failed_events: list[FailedEventView]
     failed_event_count: int
+    failed_callbacks: list[FailedCallbackView]
+    failed_callback_count: int
     ending_schedules: list[EndingScheduleView]
     ending_schedule_count: int
     asking_runs: int
