@@ -242,7 +242,7 @@ def plan_with_a_tick_that_is_not_selected(shop: Shop) -> None:
     failed_day(shop, needs_ticks="all")
     shop.apply("sums", "load", needs_ticks="all")
     plan = shop.ask("repair", "sums", "--dry-run")
-    option = re.search(r"--tick \S+Z", plan.out + plan.err)
+    option = re.search(r"--include \S+@[\d-]+", plan.out + plan.err)
     assert option is not None, plan
     assert shop.typed(f"prime repair {shop.folder.parent.name}/sums {option[0]}", "repair") == BOTH
 

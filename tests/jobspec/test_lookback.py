@@ -1,4 +1,4 @@
-"""`behavior.lookback` and `behavior.on_stale`: their values, and what contradicts them."""
+"""`behavior.lookback`, `on_stale` and `check_rows`: their values, and what contradicts them."""
 
 from __future__ import annotations
 
@@ -113,3 +113,10 @@ def test_a_lookback_counts_days_on_the_clock_of_the_schedule(interval: str, tick
     timeline = Timeline.of(ScheduleSpec(interval=interval, location="Europe/Berlin", start_date="2026-01-01"))
     tick_ms = milliseconds(datetime.fromisoformat(tick))
     assert len(lookback.ticks_before(timeline, tick_ms, lookback.length_ms(written))) == count
+
+
+def test_check_rows_changes_a_job_only_if_it_is_false_and_no_dag_has_it() -> None:
+    assert job(text({"check_rows": True})) == job(text({}))
+    assert job(text({"check_rows": False})).behavior.check_rows is False
+    problems = parse_job(text({"check_rows": False}, **DAG), "job.yaml").problems
+    assert [problem.key for problem in problems] == ["behavior.check_rows"]

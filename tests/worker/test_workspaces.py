@@ -160,7 +160,7 @@ async def test_a_successful_task_whose_files_are_gone_runs_again_only_if_the_ope
         shared.a_day_passes()
         assert await house.plan() == ([], {"load 1": "stale"})
         await house.apply(load(owner="another"))  # or the last list may be used again
-        assert "needs --stale" in (await problems(house.agent))["problems"][0]["advice"][0]
+        assert "--stale" in (await problems(house.agent))["problems"][0]["advice"][0]
         clear = f"/api/v1/runs/{(await house.run('load'))['id']}/clear"
         assert await house.agent.refused("POST", clear, {"instances": ["send"]}) == (409, "workspace_lost")
         period = {"start": day(1), "end": day(1), "instances": ["send"]}

@@ -151,8 +151,11 @@ async def test_a_replayed_success_that_waits_for_a_tick_before_a_schedule_is_a_p
         await house.agent.ok("POST", REPLAYS, {"project": "p", "job": "core", "start": day(1), "end": day(1)})
         await house.agent.until(lambda: bool(house.agent.replica.table.rows.runs))
         (problem,) = (await house.agent.ok("GET", "/api/v1/problems"))["problems"]
-        assert problem["command"] == f"prime replay create --project p load {day(1)}"
+        assert problem["command"] == "prime backfill p/load --day 2024-01-01"
         assert (await house.wrong(), await house.plan()) == ((1, 0), ([], {"core 1": "in_repair"}))
+        await house.repair(jobs=["p/load"], backfill={"from": "2024-01-01", "to": "2024-01-01"})
+        await house.rest()
+        assert house.written == ["load 1 v1", "core 1 v1"]
 
 
 @in_loop

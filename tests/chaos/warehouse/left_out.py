@@ -32,6 +32,8 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     "task.allow_failure": "the job itself asks for a success without data, so the model could check nothing",
     "behavior.wait_for_window": "it only adds ticks to a gate, and the tasks here read no more than Optimus awaits",
     "behavior.starts_disabled": "it gives a new job the state of `job disable`, which the seeds use",
+    "behavior.check_rows": "a doubt changes no run, and the tasks here report no rows",
+    **dict.fromkeys(("behavior.on_stale", "behavior.lookback"), "tests/chaos/days checks automatic repairs"),
     "behavior.keep_logs": "tasks have no output here",
     "metadata.pull": _ENGINE,
     "metadata.resource.": _ENGINE,

@@ -59,7 +59,6 @@ def test_empty_days_are_marked_and_are_reloaded_or_dismissed(agent: AgentProcess
     expect(entries).to_have_count(1)
     (tmp_path / "2024-01-08").unlink()
     entries.get_by_role("button", name="Reload").click()
-    dialog.get_by_label("from before a later run").check()
     dialog.get_by_role("button", name="Backfill").click()
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
     wait_for_doubts(0)

@@ -14,9 +14,13 @@ import pytest
 
 from agent.jobspec.jobspec import ScheduleSpec
 from agent.jobspec.timeline import Timeline
+from agent.service.auth.reach import Reach
 from agent.service.problems.doubt_rule import comparable_ticks, doubt_about
 from agent.service.problems.doubts import Doubts
+from agent.service.problems.scopes import Scope
 from agent.service.tables.row_counts import TickRuns
+from agent.store.blobs import BlobStore
+from agent.store.errors import BlobMissing
 from agent.util.timestamps import milliseconds
 from executors.base import AttemptSpec
 from tests.api.harness import in_loop
@@ -108,11 +112,14 @@ async def test_empty_days_are_listed_until_they_are_loaded_again_or_the_check_is
         assert [(one["rows"], one["usual"]) for one in found["doubtful_ticks"]] == [(0, 1000), (3, 1000)]
         assert (found["doubtful_tick_count"], found["open_ticks"], found["problem_count"]) == (2, 0, 0)
         assert found["doubtful_ticks"][0]["command"] == "prime backfill p/load --day 2024-01-15 --again --downstream"
-        assert found["doubtful_ticks"][1]["command"].endswith(" --older")
         assert await shop.doubtful("to=2024-01-10") == [8]
         grid = await shop.house.agent.ok("GET", "/api/v1/days?by=data&until=2024-01-08&days=1&only_problems=true")
         (cell,) = grid["jobs"][0]["cells"]
         assert (cell["state"], cell["doubtful"]) == ("complete", 1)
+
+        await shop.house.apply(load(catch_up=False))  # now only its window says that it needs old days
+        commands = [one["command"] for one in (await shop.problems())["doubtful_ticks"]]
+        assert [command.endswith(" --older") for command in commands] == [False, True]
 
         shop.rows[8] = 900
         await shop.load_again(8)
@@ -152,10 +159,17 @@ async def test_outputs_that_are_out_of_reach_are_no_empty_day(tmp_path: Path, mo
     monkeypatch.setattr("agent.service.problems.doubts.AGAIN_S", 0)
     async with shop_with(tmp_path, {1: 1000, 8: 900, 15: 0}) as shop:
         run = await shop.house.agent.service.queries.run((await shop.house.run("load", 8))["id"])
-        (blob,) = tmp_path.rglob(f"*{str(run.instances[0].outputs)[-20:]}")
-        away = blob.rename(tmp_path / "away")
+        away = {run.instances[0].outputs}
+        read = BlobStore.get
+
+        def read_unless_away(store: BlobStore, digest: str) -> bytes:
+            if digest in away:
+                raise BlobMissing(digest)
+            return read(store, digest)
+
+        monkeypatch.setattr(BlobStore, "get", read_unless_away)
         assert await shop.doubtful() == []
-        away.rename(blob)
+        away.clear()
         assert await shop.doubtful() == [15]
 
 
@@ -179,3 +193,14 @@ async def test_a_doubt_is_announced_once_although_its_day_runs_again_and_is_no_p
             assert await news() == []
             await shop.dismiss(8)
             assert await news() == [("doubtful", "gone", "2024-01-08")]
+
+
+@in_loop
+async def test_a_doubt_follows_a_rename_and_is_hidden_from_other_teams_p8(tmp_path: Path) -> None:
+    async with shop_with(tmp_path, {1: 1000, 8: 1000, 15: 0}) as shop:
+        agent = shop.house.agent
+        assert await shop.doubtful() == [15]
+        await agent.ok("POST", "/api/v1/projects/p/jobs/load/rename", {"name": "orders"})
+        assert [one["job"] for one in (await shop.problems())["doubtful_ticks"]] == ["orders"]
+        other_team = Reach(namespaces=frozenset({("p", "other")}))
+        assert (await agent.service.problems.report(Scope(), reach=other_team)).doubtful_tick_count == 0
