@@ -75,7 +75,10 @@ class FailedCallbacks:
         self._reading = asyncio.Lock()
 
     async def of(self, scopes: Sequence[Scope], caller: Caller) -> list[FailedCallback]:
-        """Return those of some DAGs that a caller may read, newest first."""
+        """Return the failed callbacks of the DAGs in some scopes that a caller may read, newest first.
+
+        The projects of tests do not count. The result for each DAG is cached until its runs change.
+        """
         table = self._context.replica.table
         found = []
         async with self._reading:
@@ -99,7 +102,7 @@ class FailedCallbacks:
         pruned = await asyncio.to_thread(replica.history.pruned)
         history_state = (pruned, replica.history.missing)  # retention deletes runs, and a new agent fetches them
         changed_runs = self._changes.take(replica.table.run_changes)
-        if changed_runs is None or history_state != self._history_state:
+        if changed_runs is None or history_state != self._history_state:  # it is unknown which runs have changed
             self._history_state = history_state
             self._known.clear()
             return
@@ -111,13 +114,17 @@ class FailedCallbacks:
                 del self._known[key]
 
     async def _read(self, key: str) -> list[FailedCallback]:
+        """Return the failed callbacks of a DAG from the history: at most one for failures, and one for successes.
+
+        Only the newest call of each kind counts, and not if an operator has dismissed it.
+        """
         project, _, job = key.partition("/")
         found = []
         for state, callback in _CALLBACK_OF.items():
             run = await self._deciding_run(RunFilter(project=project, job=job, state=state.value))
             if run is None or _is_dismissed(run):
                 continue
-            hook = run.instance(CALLBACKS)
+            hook = run.instance(CALLBACKS)  # the hook that calls the DAG's callbacks
             if hook is not None and hook.state is InstanceState.FAILED:
                 failed = FailedCallback(
                     run_id=run.id,
@@ -151,6 +158,7 @@ class FailedCallbacks:
         return list(map(_view, callbacks))
 
     async def _read_output(self, one: FailedCallback) -> None:
+        """Give a failed callback the last line of its log, unless it has that or the last try was within AGAIN_S."""
         if one.output or loop_time() < one.read_at_s:
             return
         one.read_at_s = loop_time() + AGAIN_S  # an agent that does not respond must not delay each request
@@ -176,7 +184,7 @@ def _decides(run: Run) -> bool:
     """Return whether a run has called its callbacks, or shows that the DAG has none. An imported run does neither."""
     hook = run.instance(CALLBACKS)
     if hook is None:
-        return bool(run.instances)
+        return bool(run.instances)  # an imported run has no instances
     return hook.state in (InstanceState.SUCCESS, InstanceState.FAILED)
 
 
@@ -187,6 +195,7 @@ def _is_dismissed(run: Run) -> bool:
 
 
 def _view(one: FailedCallback) -> FailedCallbackView:
+    """Return a failed callback as clients see it, with the command that shows its log."""
     return FailedCallbackView(
         project=one.project,
         namespace=one.namespace,

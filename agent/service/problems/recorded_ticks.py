@@ -137,6 +137,7 @@ class RecordedTicks:
 
             state = self.effective_state(key, recorded)
             parts = _unclosed_parts(record, needs, after_ms, through_ms)
+            # A job that only processes another job's value misses nothing at a tick that never had a value.
             if needs.only_values and recorded in _NEVER_STARTED:
                 parts = self._with_batches(key, parts)
             for part in parts:
@@ -150,20 +151,24 @@ class RecordedTicks:
         return ended, unfinished
 
     def _with_batches(self, key: str, parts: list[tuple[int, int]]) -> list[tuple[int, int]]:
-        """Return some periods of a job that runs after a cursor, without the ticks that will never have a batch.
+        """Return some periods of a job that runs after a job with state, without the ticks that never get rows.
 
-        If the cursor fails on 4 March, its success on 5 March fetches those rows too. Its followers then miss nothing.
+        If the job with state fails on 4 March, its success on 5 March fetches those rows too. The jobs after it then
+        miss nothing on 4 March. The periods of any other job stay as they are.
         """
         rows = self._table.rows
         chain = [job for job in job_names.followed_jobs(self._table, key) if job in rows.records]
-        cursor = next((job for job in chain if rows.schedules[job].terms.has_state), None)
-        if cursor is None:
+        with_state = next((job for job in chain if rows.schedules[job].terms.has_state), None)
+        if with_state is None:
             return parts
         found = []
         for part in parts:
-            for span in rows.records[cursor].states.within(*part):
-                is_made_up = span.state not in _MAY_HAVE_SAVED and span.through_ms < self.succeeded_ms(cursor)
-                if not is_made_up:
+            for span in rows.records[with_state].states.within(*part):
+                # A tick that may have saved the state has rows of its own, which no later run fetches.
+                was_fetched_later = span.state not in _MAY_HAVE_SAVED and span.through_ms < self.succeeded_ms(
+                    with_state
+                )
+                if not was_fetched_later:
                     found.append((span.after_ms, span.through_ms))
         return found
 
