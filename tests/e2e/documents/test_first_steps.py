@@ -1,4 +1,4 @@
-"""A new user's first steps do what their documents show, on three agents."""
+"""A new user's first steps do what their documents show."""
 
 from __future__ import annotations
 

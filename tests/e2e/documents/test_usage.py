@@ -1,4 +1,4 @@
-"""Pages on how prime is used do what they show, on three agents."""
+"""Pages on how prime is used do what they show."""
 
 from __future__ import annotations
 
