@@ -67,8 +67,7 @@ class OutdatedModels:
         by_job: list[list[OutdatedModelView]] = []
         total = 0
         notes = []
-        with_ledger = (key for key, record in table.rows.records.items() if record.ledger)
-        for key in sorted(key for key in with_ledger if not is_known_clean(table, job_links.job_of(key))):
+        for key in self._jobs_to_check():
             if not reach.has_job(table, key):
                 continue
             try:
@@ -84,6 +83,14 @@ class OutdatedModels:
             if tables and len(by_job) < limit:
                 by_job.append(await self._views(standing, tables[:MODELS_MAX], readers))
         return OutdatedList([view for views in by_job for view in views], total, notes)
+
+    def _jobs_to_check(self) -> list[str]:
+        """Return the jobs that can have out-of-date models. Upstream ones come first, as their refreshes must."""
+        table = self._catalog.table
+        with_ledger = (job_links.job_of(key) for key, record in table.rows.records.items() if record.ledger)
+        jobs = sorted(job for job in with_ledger if not is_known_clean(table, job))
+        jobs.sort(key=lambda job: len(job_links.across_builds(table, job, job_links.upstreams)))
+        return ["/".join(job) for job in jobs]
 
     def _readers(self, standing: Standing, reach: Reach) -> dict[JobKey, list[str]]:
         """Return for each job that reads an out-of-date model its own key, and for a build those of its readers."""

@@ -20,6 +20,7 @@ from unittest.mock import patch
 BATCH = "dbt.task.run.MicrobatchBatchRunner.execute"
 WRAPPED = (  # by the task, so they are restored after it
     "dbt.graph.selector.NodeSelector.filter_selection",
+    "dbt.context.providers.ModelContext.generate_builtins",
     "dbt.task.run.ModelRunner.execute",
     "dbt.materializations.incremental.microbatch.MicrobatchBuilder.build_batches",
     "jinja2.runtime.Context.resolve_or_missing",

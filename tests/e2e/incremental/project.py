@@ -7,6 +7,7 @@ from typing import Any, Final
 
 _NEWER: Final = "{% if is_incremental() %} where day > (select max(day) from {{ this }}) {% endif %}"
 _RELOADED: Final = "{% if is_incremental() %} where loaded > (select max(loaded) from {{ this }}) {% endif %}"
+_BY_FLAG: Final = _NEWER.replace("is_incremental()", "execute and load_relation(this) and not flags.FULL_REFRESH")
 _APPEND: Final = "materialized='incremental'"
 _MERGE: Final = f"{_APPEND}, incremental_strategy='merge', unique_key='id'"
 _BATCHES: Final = (
@@ -32,7 +33,7 @@ MODELS: Final = {
     "total": _model("materialized='table'", "micro_below"),
     "protected": _model(f"{_APPEND}, full_refresh=false", "stage", _NEWER),
     "careful": _model(f"{_MERGE}, meta={{'prime_handles_late_rows': true}}", "stage", _RELOADED),
-    "second": _model(_APPEND, "merged", _NEWER),
+    "second": _model(_APPEND, "merged", _BY_FLAG),
 }
 REPORTS: Final = {"report": "total", "second_report": "second"}  # the table that each reads
 _SNAPSHOT: Final = """{% snapshot history %} {{ config(unique_key='id', strategy='check', check_cols=['cents']) }}

@@ -109,10 +109,10 @@ class Shop:
         assert code in (None, done.code)
         return done
 
-    async def apply(self, command: str = "apply") -> Answer:
+    async def apply(self, command: str = "apply", code: int | None = 0) -> Answer:
         """Write the files, and apply or plan them."""
         write(self.root / "project", project.files(self.models, self.jobs, self._dbt.targets))
-        return await self.typed(f"job {command} --python {self._dbt.python}")
+        return await self.typed(f"job {command} --python {self._dbt.python}", code)
 
     async def night(self, days: int = 1) -> None:
         """Move the clock to a later tick, and wait until its runs have done what they can."""

@@ -42,7 +42,7 @@ async def older_backfill(shop: Shop) -> None:
 
 async def missed_nights(shop: Shop) -> None:
     await shop.night(days=4)
-    await shop.follow("problems")
+    await shop.typed("repair --older --yes --wait")
 
 
 async def load_during_a_build(shop: Shop) -> None:
@@ -59,7 +59,7 @@ async def load_during_a_build(shop: Shop) -> None:
 async def changed_sql(shop: Shop) -> None:
     shop.models["appended"] = shop.models["appended"].replace("cents", "cents * 2 as cents")
     shop.models["merged"] += "\n-- only a comment"
-    assert "appended, micro_below\n" in (await shop.apply("plan")).out
+    assert "appended, micro_below\n" in (await shop.apply("plan", code=None)).out
     await shop.apply()
     assert await shop.outdated() == {"appended": "changed", "micro_below": "changed"}
 

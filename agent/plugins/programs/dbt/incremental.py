@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable, Collection, Iterable
+from copy import copy
 from datetime import datetime, timezone
 from typing import Any
 
@@ -46,6 +47,8 @@ class IncrementalModels:
         if self._is_wanted:
             self._watch_models()
             self._watch_batches()
+        if self.to_refresh:
+            self._show_flag()
 
     def refresh(self, manifest: Any, selected: Collection[str]) -> None:
         """Let dbt refresh those of the selected nodes that are ordered, unless their config forbids it."""
@@ -55,6 +58,21 @@ class IncrementalModels:
                 node.config.full_refresh = True
                 self._refreshed.add(node_id)
                 say(f"full refresh of {node.name}")
+
+    def _show_flag(self) -> None:
+        """Let the templates of refreshed models see `flags.FULL_REFRESH`. Some choose their rows by it."""
+        from dbt.context.providers import ModelContext
+
+        original = ModelContext.generate_builtins
+
+        def generate_builtins(context: Any) -> Any:
+            values = original(context)
+            if context.model.unique_id in self._refreshed:
+                values["flags"] = copy(values["flags"])
+                values["flags"].FULL_REFRESH = True
+            return values
+
+        ModelContext.generate_builtins = generate_builtins
 
     def _watch_models(self) -> None:
         from dbt.task.run import ModelRunner

@@ -2,7 +2,7 @@
 
 Two functions are wrapped for this. dbt's filter of selected nodes lets a retry run exactly the nodes that are left,
 whatever ARGS select: dbt's command line cannot name a node by its id. `duckdb.connect` waits for a locked file.
-`incremental.py` wraps two more.
+`incremental.py` wraps more.
 """
 
 from __future__ import annotations
