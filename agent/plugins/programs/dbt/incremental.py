@@ -130,6 +130,16 @@ class IncrementalModels:
         return batches
 
 
+def avoid_deadlock(manifest: Any) -> None:
+    """Let batches run in turn if dbt has one thread. Their model occupies it, so concurrent ones would never start."""
+    from dbt.adapters.factory import get_adapter_by_type
+
+    for node in manifest.nodes.values():
+        is_microbatch = getattr(node.config, "incremental_strategy", None) == "microbatch"
+        if is_microbatch and get_adapter_by_type(manifest.metadata.adapter_type).config.threads == 1:
+            node.config.concurrent_batches = False
+
+
 def _begins_empty(runner: Any, model: Any) -> bool:
     """Return whether an incremental model gets a first build or a refresh. The adapter has its relations cached."""
     refreshes = model.config.full_refresh

@@ -30,7 +30,7 @@ from ..file_locks import when_unlocked
 from ..reporting import FAILED, Failure, encode_outputs, job_folder, masked, say, warn, write_outputs
 from . import report
 from .arguments import option, with_utc_times
-from .incremental import IncrementalModels
+from .incremental import IncrementalModels, avoid_deadlock
 from .kept_parse import KeptParse
 from .models import Listed, chosen_nodes
 from .packages import PROJECT_FILE, install_packages
@@ -252,6 +252,7 @@ class Attempt:
             self._kept.update(filter(self._before.has_done, nodes))
             nodes = nodes - self._kept
             self._incremental.refresh(selector.manifest, nodes)
+            avoid_deadlock(selector.manifest)
             known = selector.manifest.nodes
             lasting = {node for node in nodes if not (node in known and known[node].is_ephemeral_model)}
             self._selected = lasting | (self._selected or set())  # `build` selects with and without unit tests
