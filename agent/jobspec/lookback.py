@@ -1,4 +1,4 @@
-"""The key `behavior.lookback`: how far back a job loads its earlier ticks again (docs/design/late-rows.md)."""
+"""The key `behavior.lookback`: how far back a job loads its earlier ticks again (docs/design/repairs.md)."""
 
 from __future__ import annotations
 

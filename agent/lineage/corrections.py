@@ -1,4 +1,4 @@
-"""Which ticks have read the rows that a dbt job has corrected since (docs/design/ledger.md)."""
+"""Which ticks have read the rows that a dbt job has corrected since (docs/design/dbt.md)."""
 
 from __future__ import annotations
 

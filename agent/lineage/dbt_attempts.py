@@ -1,4 +1,4 @@
-"""What the start and the end of a dbt attempt mean for the ledger of its job (docs/design/ledger.md)."""
+"""What the start and the end of a dbt attempt mean for the ledger of its job (docs/design/dbt.md)."""
 
 from __future__ import annotations
 

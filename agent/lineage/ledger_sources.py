@@ -1,4 +1,4 @@
-"""What has changed above a dbt job since its ledger was stored, and which loads are late (docs/design/ledger.md)."""
+"""What has changed above a dbt job since its ledger was stored, and which loads are late (docs/design/dbt.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The worker's part in the ledger of a dbt job: it stores it before and after each attempt (docs/design/ledger.md)."""
+"""The worker's part in the ledger of a dbt job: it stores it before and after each attempt (docs/design/dbt.md)."""
 
 from __future__ import annotations
 

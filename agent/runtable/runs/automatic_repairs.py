@@ -1,4 +1,4 @@
-"""What the table records of automatic repairs, so that they never loop (docs/design/late-rows.md)."""
+"""What the table records of automatic repairs, so that they never loop (docs/design/repairs.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an apply checks between jobs so that late rows reach all readers (docs/design/late-rows.md)."""
+"""What an apply checks between jobs so that late rows reach all readers (docs/design/repairs.md)."""
 
 from __future__ import annotations
 

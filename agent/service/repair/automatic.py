@@ -1,4 +1,4 @@
-"""The leader's loop that repairs the stale ticks of jobs with `on_stale: run` (docs/design/late-rows.md).
+"""The leader's loop that repairs the stale ticks of jobs with `on_stale: run` (docs/design/repairs.md).
 
 It starts ordinary repairs, one namespace at a time, with the rights of that namespace's operator.
 """

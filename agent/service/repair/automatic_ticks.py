@@ -1,4 +1,4 @@
-"""Which jobs and ticks an automatic repair runs (docs/design/late-rows.md). Nothing here changes the table."""
+"""Which jobs and ticks an automatic repair runs (docs/design/repairs.md). Nothing here changes the table."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The earlier ticks that a new tick outdates in a job with `lookback` (docs/design/late-rows.md)."""
+"""The earlier ticks that a new tick outdates in a job with `lookback` (docs/design/repairs.md)."""
 
 from __future__ import annotations
 

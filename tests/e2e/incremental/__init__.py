@@ -1,1 +1,1 @@
-"""The law for incremental models, with real dbt (docs/design/ledger.md)."""
+"""The law for incremental models, with real dbt (docs/design/dbt.md)."""

@@ -1,4 +1,4 @@
-"""Refreshes single models and adds batches in one invocation of dbt, and notes what was built (docs/design/ledger.md).
+"""Refreshes single models and adds batches in one invocation of dbt, and notes what was built (docs/design/dbt.md).
 
 dbt's command line cannot do that. `--full-refresh` applies to all selected models, and event times replace the
 batches of all microbatch models, also in their first build.
