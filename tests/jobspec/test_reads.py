@@ -150,3 +150,22 @@ def test_a_build_by_default_is_doubted_if_it_takes_the_value_of_a_day(behavior, 
     own = windows("0 5 * * *", behavior=behavior)
     own = replace(own, bundle=replace(own.bundle, job=replace(own.bundle.job, inputs=inputs)))
     assert ("load" in doubt_of_build(on(own, above))) is doubted
+
+
+def test_a_source_with_unknown_windows_is_read_by_time_and_not_awaited():
+    build = Reader(NIGHTLY, {LOAD: Link(DAILY.timeline)})
+    read = of_load(replace(on(REPORT, NIGHTLY, BUILD), builds={BUILD: build}), TICK)
+    assert (times(read.ticks), read.awaited) == (["03-10T02:00"], ())
+
+
+def test_nothing_is_read_of_a_job_before_its_first_tick():
+    young = windows("0 2 * * *", "2026-05-01", size="1d")
+    for reader in (on(EARLY, young), through(NIGHTLY, NIGHTLY, young), through(REPORT, NIGHTLY, young)):
+        assert of_load(reader, TICK).ticks == ()
+        assert readers(reader, LOAD, TICK - DAY_MS, TICK, TICK) == []
+
+
+def test_a_tick_has_no_readers_before_they_are_due():
+    loaded = at("2026-03-10T02:00")
+    for reader in (on(REPORT, DAILY), through(REPORT, NIGHTLY, DAILY)):
+        assert readers(reader, LOAD, loaded - 1, loaded, loaded) == []
