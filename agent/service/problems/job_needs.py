@@ -34,7 +34,7 @@ class Needs(NamedTuple):
         by_window: only the window implies `all`.
         incremental: no other run covers the time of a tick that is left out.
         dated: as in `NeededTicks`.
-        only_values: it takes the value of one job and has no window, so a tick has no data but that value.
+        only_values: it has no window, and its only input is the value of the job that it runs after.
         checks_rows: its doubtful ticks are shown.
     """
 
@@ -148,7 +148,8 @@ def _needs(job: JobSpec, presets: Presets) -> Needs:
     preset = None if window is None else find_preset(presets, window.preset)
     preset_window = None if preset is None else WindowSpec(**preset)
     needed = needed_ticks(job, preset_window)
-    only_values = len(job.inputs or ()) == 1 and not has_length(with_window_rules(job), preset_window or window)
+    followed = job.schedule.after.rpartition("/")[2]
+    only_values = job.inputs == (followed,) and not has_length(with_window_rules(job), preset_window or window)
     return Needs(
         all=not needed.latest,
         by_window=needed.by_window,
