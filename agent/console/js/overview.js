@@ -545,7 +545,7 @@ function active(data, replays) {
           ` ${kindOf(replay)}`,
         ),
       ),
-      el("span", { class: "soft nowrap" }, `${done(replay)} of ${count(replay.ticks, "tick")}`),
+      el("span", { class: "soft nowrap" }, `${done(replay)} of ${count(replay.ticks, "run")}`),
       el(
         "div",
         { class: "wide" },
@@ -578,7 +578,7 @@ const next = (data) =>
       ),
     ),
     "list times",
-    "No tick is coming",
+    "No run is scheduled",
   );
 /** @param {Schemas["OverviewAnswer"]} data */
 const failures = (data) =>

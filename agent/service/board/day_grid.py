@@ -98,7 +98,7 @@ class JobDays(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobFilter:
-    """Which jobs the grid has. search: words that are all in the name. only_problems: as `_has_problems` decides.
+    """Which jobs the grid has. search: words that are all in the name. only_problems: with an open or stale tick.
 
     by_data: a tick is on the days of its data, and else on that of its time. names: exact names.
     """
@@ -194,7 +194,7 @@ class DayGrids:
         """Return a job's row with its cells, or None if it is not wanted."""
         key = row.project, row.job
         shows_data = wanted.by_data and job_links.is_written_build(finder.table, key)
-        if wanted.only_problems and not shows_data and not _has_problems(finder, *key):
+        if wanted.only_problems and not shows_data and not (finder.open_ticks(*key) or finder.stale_ticks(*key)):
             return None
         timeline = finder.timelines.of("/".join(key))
         spans = None
@@ -252,7 +252,7 @@ def _data_of(cell: DayCell) -> DayData:
 
 
 def _is_troubled(cell: DayCell) -> bool:
-    return bool(cell.open or cell.stale or cell.doubtful) or cell.data in (DayData.MISSING, DayData.STALE)
+    return bool(cell.open or cell.stale) or cell.data in (DayData.MISSING, DayData.STALE)
 
 
 @lru_cache(maxsize=1000)
@@ -293,13 +293,6 @@ def _cells(finder: OpenTickFinder, key: str, days: _Spans, *, needs_all: bool, e
     )
     counts = zip(*(_by_day(timeline, spans, some) for some in kinds), strict=True)
     return [_cell(span, next(counts)) if span else DayCell("none", 0, 0, 0, 0, None, None) for span in days]
-
-
-def _has_problems(finder: OpenTickFinder, project: str, job: str) -> bool:
-    """Return whether a job has an open, a stale or a doubtful tick."""
-    if finder.open_ticks(project, job) or finder.stale_ticks(project, job):
-        return True
-    return bool(finder.records.doubts(f"{project}/{job}"))
 
 
 def _queued(finder: OpenTickFinder, key: str, ranges: list[TickRange]) -> Iterator[Ticks]:

@@ -113,7 +113,7 @@ async def test_empty_days_are_listed_until_they_are_loaded_again_or_the_check_is
         assert (found["doubtful_tick_count"], found["open_ticks"], found["problem_count"]) == (2, 0, 0)
         assert found["doubtful_ticks"][0]["command"] == "prime backfill p/load --day 2024-01-15 --again --downstream"
         assert await shop.doubtful("to=2024-01-10") == [8]
-        grid = await shop.house.agent.ok("GET", "/api/v1/days?by=data&until=2024-01-08&days=1&only_problems=true")
+        grid = await shop.house.agent.ok("GET", "/api/v1/days?by=data&until=2024-01-08&days=1")
         (cell,) = grid["jobs"][0]["cells"]
         assert (cell["state"], cell["doubtful"]) == ("complete", 1)
 
