@@ -40,7 +40,6 @@ from agent.service.notifications import Notifications
 from agent.service.pipelines import Pipelines
 from agent.service.pools import Pools
 from agent.service.problems.dismissing import Dismissing
-from agent.service.problems.doubts import Doubts
 from agent.service.problems.failed_callbacks import FailedCallbacks
 from agent.service.problems.failed_events import FailedEvents
 from agent.service.problems.outlooks import Outlooks
@@ -60,6 +59,7 @@ from agent.service.submit.scheduled_runs import ScheduledRuns
 from agent.service.submit.tick_alerts import TickAlerts
 from agent.service.submit.webhooks import Webhooks
 from agent.service.tables.affected import affected_by
+from agent.service.tables.doubts import Doubts
 from agent.service.tables.look import Shared
 from agent.service.tables.outdated_models import OutdatedModels
 from agent.service.tables.stale_tables import stale_tables

@@ -18,11 +18,11 @@ from agent.service.alerts.announcements import Subscriptions, announce, announce
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.problems.doubt_entries import doubt_entry
-from agent.service.problems.doubts import Doubts
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problems import Problems
 from agent.service.problems.recorded_ticks import RecordedTicks
 from agent.service.submit.tick_alerts import TickAlerts
+from agent.service.tables.doubts import Doubts
 from agent.store.errors import StoreError
 from agent.util.pacing import in_slices
 

@@ -33,7 +33,6 @@ from agent.service.alerts.announcements import (
 from agent.service.alerts.doubt_alerts import DoubtAlerts
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
-from agent.service.problems.doubts import Doubts
 from agent.service.problems.groups import Group
 from agent.service.problems.open_kinds import OpenKind
 from agent.service.problems.problem_views import JobTicksView, ProblemGroupView
@@ -46,6 +45,7 @@ from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.problems.wait_graph import open_below
 from agent.service.schedules.ending_lists import EndingScheduleView, ending_lists
 from agent.service.submit.tick_alerts import TickAlerts
+from agent.service.tables.doubts import Doubts
 from agent.store.errors import StoreError
 from agent.util.clock import loop_time
 from agent.util.pacing import Steps, in_slices, paced

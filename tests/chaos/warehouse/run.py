@@ -20,7 +20,7 @@ from agent.leader.repairs import reconciler as repair_reconciler
 from agent.leader.schedules import tick_deadlines
 from agent.service import context
 from agent.service.alerts import problem_alerts
-from agent.service.problems import doubts
+from agent.service.tables import doubts
 from agent.worker import orphans
 from tests.chaos.agent import simulated_random
 from tests.chaos.mutants import Patch, patched

@@ -16,8 +16,8 @@ from agent.jobspec.jobspec import ScheduleSpec
 from agent.jobspec.timeline import Timeline
 from agent.service.auth.reach import Reach
 from agent.service.problems.doubt_rule import comparable_ticks, doubt_about
-from agent.service.problems.doubts import Doubts
 from agent.service.problems.scopes import Scope
+from agent.service.tables.doubts import Doubts
 from agent.service.tables.row_counts import TickRuns
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobMissing
@@ -156,7 +156,7 @@ async def test_neither_a_success_from_before_the_upgrade_nor_a_mark_is_judged(tm
 
 @in_loop
 async def test_outputs_that_are_out_of_reach_are_no_empty_day(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.service.problems.doubts.AGAIN_S", 0)
+    monkeypatch.setattr("agent.service.tables.doubts.AGAIN_S", 0)
     async with shop_with(tmp_path, {1: 1000, 8: 900, 15: 0}) as shop:
         run = await shop.house.agent.service.queries.run((await shop.house.run("load", 8))["id"])
         away = {run.instances[0].outputs}
