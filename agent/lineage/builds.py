@@ -140,7 +140,10 @@ def _record(table: Table, key: JobKey) -> TickRecord:
 
 
 def _is_value_outdated(table: Table, reader: Reader, tick_ms: int, key: JobKey, build_tick_ms: int) -> bool:
-    """Return whether the sources of the reader's tick have changed since a successful tick of the build `key` began."""
+    """Return whether the value that a tick of the build `key` has returned lacks data that the reader's tick needs.
+
+    It does if a source has changed since the run of that tick began. The record finds that start by the run's end.
+    """
     end_index = changed_at(table, key, (build_tick_ms,))
     # As for a reader that began right after that tick had ended.
     starts = _starts_of_builds(table, reader, {key: end_index + 1})

@@ -177,7 +177,8 @@ class WaitGraph(WaitNodes):
         """Yield the ticks for which a run has ended as upstream_failed, as far as they still have no success."""
         table = self.finder.table
         if ending.previous_ms is not None:  # `depends_on_past` has ended it
-            previous_ms = min(ending.previous_ms, ticks.first_ms - 1)  # the ending can be borrowed from a later tick
+            # If their own runs are unread or deleted, the ending is that of a later tick, and names a later time.
+            previous_ms = min(ending.previous_ms, ticks.first_ms - 1)
             previous = past.tick_before(table, *job_of(ticks.key), ticks.first_ms, previous_ms)
             if previous is not None and not previous.done:
                 yield one_tick(ticks.key, previous.tick_ms, previous.state)

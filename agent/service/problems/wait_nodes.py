@@ -109,10 +109,10 @@ class WaitNodes:
 
         numbers: list[int] = []
         for ticks in open_ticks:
-            if ticks.state in UNFINISHED:
+            left_by_repair = ticks.state is TickState.BLOCKED  # it could not start them, so they count as ended
+            if ticks.state in UNFINISHED:  # each unfinished tick is listed alone
                 numbers += self.of_ticks(one_tick(key, ticks.last_ms, ticks.state))
-            # They have no run yet, because they are behind a blocked catch-up.
-            elif ticks.kind is OpenKind.BLOCKED and ticks.state is not TickState.BLOCKED:
+            elif ticks.kind is OpenKind.BLOCKED and not left_by_repair:  # without a run, behind a blocked catch-up
                 numbers.append(self._add(Node(ticks, ticks.kind)))
         ended = self._ended_nodes(key)  # all its other open ticks
         if ended:

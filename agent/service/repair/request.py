@@ -291,7 +291,7 @@ def _intersection(periods: Times, others: Times) -> Times:
 
 
 def _single_job(table: Table, readable: Reach, project: str | None, name: str) -> JobKey:
-    """Return the job with a name. Raises Refusal if the name is a pattern, or the caller can see no such job."""
+    """Return the job with a name. Raises Refusal if the name is a pattern, or fits no visible job or several."""
     if is_pattern(name):
         raise Refusal("invalid", f"a tick is of one job, and {name!r} is a pattern", 422)
     return jobs_called(table, readable, project, name)[0]
