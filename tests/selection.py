@@ -91,6 +91,7 @@ SYSTEM: Final = (
     "api/routes/test_downstream_replays.py",
     "api/routes/test_files.py",
     "api/routes/test_log_location.py",
+    "api/routes/test_model_repairs.py",
     "api/routes/test_partial_repairs.py",
     "api/routes/test_plan_is_what_runs.py",
     "api/routes/test_problems_hints.py",
@@ -125,7 +126,8 @@ SYSTEM: Final = (
     "releases/test_rules.py::test_the_types",
     "releases/test_upgrade.py",
     # Simulations, except one seed of each, and deliberate bugs.
-    "chaos/days/test_law.py",
+    "chaos/days/",
+    "!chaos/days/test_builds.py",
     "chaos/test_chaos.py",
     "!chaos/test_chaos.py::test_no_seed_breaks_a_promise[0]",
     "chaos/warehouse/test_warehouse.py::test_a_",
