@@ -28,6 +28,7 @@ import {
   withCommands,
 } from "./format.js";
 import { jobState } from "./job-state.js";
+import { outdatedLines } from "./outdated.js";
 import { eventLines, problemLines, readProblems, staleLines } from "./problems.js";
 import { backfill } from "./repair.js";
 import { guarded, lacks, may } from "./rights.js";
@@ -122,6 +123,7 @@ export default function job(project, name) {
       const lines = problems
         ? [...problemLines(problems), ...eventLines(problems), ...callbackLines(problems), ...staleLines(problems)]
         : [];
+      if (problems) lines.push(...outdatedLines(problems));
       const hidden = grid.instances.length - gridLines(grid).size;
       const toggleSteps = () => {
         allSteps = !allSteps;

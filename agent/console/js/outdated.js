@@ -96,11 +96,17 @@ function jobLine(models, seen) {
   );
 }
 
-/** Return the section of the overview. Older agents send no models. @param {import("./problems.js").Problems} answer */
-export function outdatedModels({ outdated_models: models = [], outdated_model_count: total, index }) {
-  if (!models.length) return null;
+/** Return an entry for each job. Older agents send no models. @param {import("./problems.js").Problems} answer */
+export function outdatedLines({ outdated_models: models = [], index }) {
   const byJob = Map.groupBy(models, (model) => `${model.project}/${model.job}`);
-  const lines = [...byJob.values()].map((own) => jobLine(own, index));
+  return [...byJob.values()].map((own) => jobLine(own, index));
+}
+
+/** Return the section of the overview. @param {import("./problems.js").Problems} answer */
+export function outdatedModels(answer) {
+  const { outdated_models: models, outdated_model_count: total } = answer;
+  const lines = outdatedLines(answer);
+  if (!lines.length) return null;
   return el(
     "section",
     { "aria-labelledby": "outdated-title", key: "outdated" },

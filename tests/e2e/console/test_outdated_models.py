@@ -66,6 +66,8 @@ def test_days_offers_the_refresh_unchecked_and_a_dismissal_ends_the_problem(dbt:
     dialog.get_by_label("Full refresh").check()
     expect(dialog.get_by_role("button", name="Repair")).to_be_enabled()
 
+    visit(page, dbt, "jobs/p/report")
+    expect(page.get_by_role("button", name="Full refresh of models")).to_be_visible()
     visit(page, dbt)
     page.get_by_role("button", name="Dismiss models").click()
     dialog.get_by_label("Reason").fill("the rows were the same")
