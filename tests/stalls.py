@@ -57,18 +57,18 @@ def descendants(root: int) -> dict[int, int]:
 
 
 def agents_of(process: int) -> list[int]:
-    """Return the agents below a test process: commands `agent start`, and the forks of `tests/e2e/preloaded.py`."""
+    """Return the agents below a test process: commands `agent start`, and forks of `prime dev` and `preloaded.py`."""
 
     def words(pid: int) -> bytes:
         with suppress(OSError):
             return Path(f"/proc/{pid}/cmdline").read_bytes()
         return b""
 
-    return [
-        pid
-        for pid, parent in descendants(process).items()
-        if b"\0agent\0start\0" in words(pid) or b"\0tests.e2e.preloaded\0" in words(parent)
-    ]
+    def is_agent(pid: int, parent: int) -> bool:
+        is_fork_of_dev = b"\0dev\0" in words(pid) and words(pid) == words(parent)
+        return is_fork_of_dev or b"\0agent\0start\0" in words(pid) or b"\0tests.e2e.preloaded\0" in words(parent)
+
+    return [pid for pid, parent in descendants(process).items() if is_agent(pid, parent)]
 
 
 def pause_one(run: int, folder: Path, chance: random.Random) -> bool:
