@@ -65,7 +65,12 @@ def work_of_run(standing: Standing, now_ms: int, *, full_refresh: bool) -> Itera
         may_refresh = flow.may_refresh(table)
         # With `INCREMENTAL: show`, only `--full-refresh` adds batches.
         adds_batches = standing.mode is not Incremental.SHOW or (full_refresh and may_refresh)
-        batches = _beyond_usual(model, standing.batches.get(table, ()), now_ms)
+        needed = standing.batches.get(table, ())
+        batches = _beyond_usual(model, needed, now_ms)
+        if outdated is not None:
+            # Its wrong days count even if dbt builds them anyway, as it does the current batch of a yearly model.
+            other_days = periods.without(needed, outdated.days)
+            batches = periods.union(batches, periods.without(needed, other_days))
         if batches and adds_batches:
             yield ModelWork(model, ModelAction.BATCHES, cause, batches, may_refresh)
         if outdated is not None and table not in corrected:  # it stays out of date
