@@ -1285,6 +1285,7 @@ class ProblemGroupView(TypedDict, closed=True):
     ready_readers: list[str]
     counted_ticks: int
     command_advice: list[str]
+    first_command: str
 
 class ProblemModelView(TypedDict, closed=True):
     id: str
@@ -1779,6 +1780,7 @@ class StaleGroupView(TypedDict, closed=True):
     counted_ticks: int
     tables: list[str]
     table_count: int
+    first_command: str
 
 class StartedRepairAnswer(TypedDict, closed=True):
     plan: RepairPlanView

@@ -112,6 +112,7 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     report = await context.service.problems.report(
         replace(scope, days=days), sent.problem, sent.limit, newest, reach(request)
     )
+    report = await context.service.outdated_models.with_first_commands(report, reach(request))
     notes = await paced(upstream_notes(table, scope, reach(request)))
     if needs_agents(table):
         notes += await paced(absence_notes(table, await silent_ms(context), scope, reach(request)))

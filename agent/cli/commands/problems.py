@@ -333,6 +333,8 @@ def _tables(group: Group, project: str) -> Iterator[str]:
 
 
 def _repair(group: Group) -> Iterator[str]:
+    if first_command := group.get("first_command"):  # older agents do not send it
+        yield _line("first", formatting.cell(first_command))
     yield _line("repair", group["command"])
     if group.get("narrowed"):  # older agents do not send it
         yield _line("", f"this is for the selected jobs; for all: `prime problems --problem {group['id']}`")

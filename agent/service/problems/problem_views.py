@@ -96,6 +96,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `ready_readers`: the blocked jobs (`project/job`) that read only complete tables of a failed dbt job.
     - `counted_ticks`: its share of the report's `open_ticks`. A tick that several problems block counts for the first.
     - `command_advice`: the part of `advice` that is only about typing `command`.
+    - `first_command`: the `command` of an out-of-date dbt model that holds up the repair, or "".
     """
 
     id: str
@@ -129,6 +130,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     ready_readers: list[str] = []
     counted_ticks: int = 0
     command_advice: list[str] = []
+    first_command: str = ""
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -143,6 +145,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `data`: the first and the last stale day. A job that rebuilds all its data counts only if no other is stale.
     - `lookback`: the job's own ticks are stale because its `lookback` loads them again.
     - `counted_ticks`: its share of the report's `stale_ticks`. A tick with several causes counts for the first.
+    - `first_command`: as in `ProblemGroupView`.
     """
 
     id: str
@@ -161,6 +164,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     counted_ticks: int = 0
     tables: list[str] = []
     table_count: int = 0
+    first_command: str = ""
 
 
 class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):

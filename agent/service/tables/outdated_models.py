@@ -6,12 +6,15 @@ import asyncio
 import shlex
 from collections.abc import Mapping, Sequence
 from datetime import UTC, date
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
+
+from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec.needed_ticks import needed_ticks
-from agent.jobspec.tables.dbt_models import MICROBATCH
+from agent.jobspec.tables.dbt_models import MICROBATCH, Incremental
 from agent.lineage import job_links, ledger_rows
+from agent.lineage.corrections import spans_of_days
 from agent.lineage.ledger_sources import is_known_clean
 from agent.lineage.standing import Outdated, Standing
 from agent.runtable import commands as c
@@ -26,7 +29,13 @@ from agent.service.context import Context, one_line
 from agent.service.data_days import DaySpan
 from agent.service.jobs.catalog import Catalog
 from agent.service.problems.dismissing import DismissalView, DismissRequest
-from agent.service.problems.problem_views import OutdatedModelView
+from agent.service.problems.problem_views import (
+    JobTicksView,
+    OutdatedModelView,
+    ProblemGroupView,
+    ProblemReport,
+    StaleGroupView,
+)
 from agent.service.problems.problems import Problems
 from agent.service.problems.scopes import Scope
 from agent.service.submit.selections import chosen_tables
@@ -35,11 +44,13 @@ from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 from agent.util.table_names import whole_name
 from agent.util.text import listed
-from agent.util.timestamps import moment
+from agent.util.timestamps import milliseconds, moment
 
 MODELS_MAX: Final = 50  # P12: of one job in the list
 READERS_MAX: Final = 100  # P12: of one model
 _NAMED_MAX: Final = 20  # models in a message
+
+Group = TypeVar("Group", ProblemGroupView, StaleGroupView)
 
 
 class OutdatedList(NamedTuple):
@@ -156,6 +167,69 @@ class OutdatedModels:
             seen |= below
             readers += below
         return False
+
+    # -- the repairs that they hold up -------------------------------------------------------------------------------
+
+    async def with_first_commands(self, report: ProblemReport, reach: Reach) -> ProblemReport:
+        """Return a report whose groups name the command for the out-of-date models that hold up their repair."""
+        if not report.problems and not report.stale:
+            return report
+        for key in self._jobs_to_check():
+            if not reach.has_job(self._catalog.table, key):
+                continue
+            try:
+                standing = await self._ledgers.of_job(job_links.job_of(key))
+                if standing is None or not standing.outdated:
+                    continue
+                if standing.mode is Incremental.SHOW:  # a repair runs the readers anyway
+                    continue
+                readers = self._readers(standing, reach)
+                problems = [await self._advised(group, group.roots, standing, readers) for group in report.problems]
+                stale = [await self._advised(group, group.ticks, standing, readers) for group in report.stale]
+            except (BlobError, Refusal, ValueError):
+                continue  # the list of models notes that this job cannot be checked
+            report = replace(report, problems=problems, stale=stale)
+        return report
+
+    async def _advised(
+        self, group: Group, entries: Sequence[JobTicksView], standing: Standing, readers: Mapping[JobKey, list[str]]
+    ) -> Group:
+        """Return a group with its `first_command`, if some of its entries read an out-of-date model of a job."""
+        if not group.command or group.first_command:
+            return group
+        sources = set(job_links.across_builds(self._catalog.table, standing.job.key, job_links.upstreams))
+        if any((entry.project, entry.job) in sources for entry in entries):
+            return group  # its repair comes first, because a load after the refresh would outdate the models again
+        async for entry in in_slices(entries):
+            table = await self._wrong_input(entry, standing, readers)
+            if table is None:
+                continue
+            (model,) = await self._views(standing, [table], readers)
+            cure = "refresh" if model.refreshable else "correct and dismiss"
+            note = f"first {cure} the out-of-date models that {entry.job} reads, and then repair what is still listed"
+            return replace(group, first_command=model.command, advice=[note, *group.advice])
+        return group
+
+    async def _wrong_input(
+        self, entry: JobTicksView, standing: Standing, readers: Mapping[JobKey, list[str]]
+    ) -> str | None:
+        """Return a table that a job reads, and that is out of date between the first and the last tick of an entry."""
+        direct_readers = [reader for reader, keys in readers.items() if f"{entry.project}/{entry.job}" in keys]
+        is_build = job_links.is_written_build(self._catalog.table, (entry.project, entry.job))
+        if not direct_readers or is_build:  # a repair never leaves out a build
+            return None
+        windows = await self._catalog.windows(entry.project, entry.job)
+        if windows is None:
+            return None
+        read = standing.read_by(direct_readers)
+        table_by_days = {model.days: table for table, model in standing.outdated.items() if table in read}
+        first_ms = milliseconds(entry.first)
+        last_ms = milliseconds(entry.last)
+        for days, table in table_by_days.items():
+            spans = spans_of_days(windows, days, last_ms)
+            if any(after_ms < last_ms and first_ms <= through_ms for after_ms, through_ms in spans):
+                return table
+        return None
 
     # -- the dismissal -----------------------------------------------------------------------------------------------
 

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import re
+import shlex
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -12,18 +16,22 @@ import pytest
 
 from agent.cli.commands.goal_plans import show_plan
 from agent.errors import Refusal
+from agent.jobspec.tables.dbt_models import Batching
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.grant_rows import Grant
 from agent.service.auth.caller import Caller
 from agent.service.auth.rights import Rights
+from agent.service.repair.model_work import work_of_run
 from agent.service.repair.request import RepairRequest
-from agent.util.timestamps import timestamp
+from agent.service.tables.ledgers import Ledgers
+from agent.util.timestamps import milliseconds, timestamp
 from executors.base import AttemptSpec
 from prime._dbt_contract import ORDERS
 from tests.api.backfilling import ALL, days, taken
 from tests.api.dbt_jobs import INCREMENTAL, Dbt, dbt_house
 from tests.api.harness import in_loop
-from tests.api.repairing import LATEST, PLANS, REPLAYS, job, named, short
+from tests.api.repairing import BAD, LATEST, PLANS, REPLAYS, job, named, short
+from tests.cli.terminal import prime
 
 pytestmark = pytest.mark.system
 
@@ -155,3 +163,78 @@ async def test_a_backfill_gives_its_days_to_microbatch_models_only_with_the_conf
         await dbt.house.repair(**only_models)
         assert list(map(timestamp, batches["model.shop.costs"][0])) == ["2024-01-02T00:00:00Z", "2024-01-03T00:00:00Z"]
         assert dbt.refreshed == []
+
+
+@in_loop
+async def test_a_plan_names_an_outdated_child_whose_batch_dbt_builds_anyway(tmp_path: Path) -> None:
+    yearly = MICROBATCH | {"batching": Batching("year"), "full_refresh": False}
+    async with loaded(tmp_path, "repair", orders=INCREMENTAL, margin=yearly) as dbt:
+        await dbt.house.repair(**RELOAD)
+        service = dbt.house.agent.service
+        standing = await Ledgers(service.context, service.catalog).of_job(("p", "models"))
+        assert standing is not None
+        parent, child = work_of_run(standing, milliseconds(datetime(2024, 1, 5, tzinfo=UTC)), full_refresh=True)
+        assert (parent.action, child.model.table, child.action) == ("refresh", "m.margin", "batches")
+        assert list(map(timestamp, child.days[0])) == ["2024-01-01T00:00:00Z", "2025-01-01T00:00:00Z"]
+
+
+async def typed(dbt: Dbt, line: str) -> str:
+    host = str(dbt.house.agent.client.make_url(""))
+    done = await asyncio.to_thread(prime, "--host", host, *shlex.split(line))
+    assert done.code == 0, done.err
+    return done.out
+
+
+async def follow_first_repair(dbt: Dbt) -> None:
+    first, *_others = re.findall(r"prime .*?(repair .*)", await typed(dbt, "problems"))
+    await typed(dbt, f"{first} --yes --wait")
+
+
+@in_loop
+async def test_the_first_command_for_a_reader_of_an_outdated_model_is_the_refresh(tmp_path: Path) -> None:
+    async with loaded(tmp_path, "repair") as dbt:
+        await dbt.house.repair(**RELOAD)
+        await follow_first_repair(dbt)
+        assert (dbt.refreshed, await is_right(dbt)) == (["orders"], True)
+
+
+@in_loop
+async def test_the_first_commands_repair_a_failed_load_and_then_its_blocked_report(tmp_path: Path) -> None:
+    async with dbt_house(tmp_path) as dbt:
+        house = dbt.house
+        dbt.kinds = {"orders": INCREMENTAL}
+        house.down = {"load 2"}
+        await house.apply(job("load", days=3, writes=["raw.orders"]))
+        await dbt.ended(3)
+        await dbt.apply(config={"INCREMENTAL": "repair"}, days=3, behavior=LATEST)
+        await house.repair(**days(3, 3, jobs=["models"]))
+        await house.begin(job("report", days=3, reads=["m.margin"]), ticks=7)
+        house.down = set()
+        await follow_first_repair(dbt)
+        assert dbt.refreshed == []
+        await follow_first_repair(dbt)
+        assert (dbt.refreshed, await is_right(dbt)) == (["orders"], True)
+
+
+@pytest.mark.parametrize(
+    ("mode", "reader", "number", "is_held_up"),
+    [
+        ("repair", "report", 2, True),
+        ("repair", "report", 1, False),
+        ("repair", "other", 2, False),
+        ("show", "report", 2, False),
+    ],
+)
+@in_loop
+async def test_a_problem_has_a_first_command_only_if_its_repair_waits_for_the_model(
+    tmp_path: Path, mode: str, reader: str, number: int, is_held_up: bool
+) -> None:
+    async with loaded(tmp_path, mode, orders=INCREMENTAL | {"full_refresh": False}) as dbt:
+        house = dbt.house
+        await house.repair(**RELOAD)
+        await house.act(reader, "mark", number, **BAD)
+        (problem,) = (await house.agent.ok("GET", "/api/v1/problems?consistent=true"))["problems"]
+        _ticks, left_out = await house.plan(problems=[problem["id"]], stale=True)
+        assert ("outdated_model" in left_out.values()) == is_held_up
+        dismissal = "prime problems dismiss p/models --model orders --reason TEXT"
+        assert problem["first_command"] == (dismissal if is_held_up else "")
