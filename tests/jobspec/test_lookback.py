@@ -53,6 +53,7 @@ def test_run_with_a_window_counts_as_a_written_all() -> None:
         ({"lookback": "3d", "depends_on_past": True}, {}),
         ({"lookback": "3d", "needs_ticks": "latest"}, {}),
         ({"lookback": "3d"}, {"state": {"last": 0}}),
+        ({"lookback": "3d"}, {"task": {**TASK, "latest_only": True}}),
         ({"on_stale": "again"}, {}),
         ({"on_stale": "run"}, {"state": {"last": 0}}),
         ({"on_stale": "run"}, {"schedule": None}),

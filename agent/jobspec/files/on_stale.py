@@ -65,3 +65,5 @@ def _contradictions(job: JobSpec) -> Iterator[str]:
             "contradicts `needs_ticks: latest`, under which each run replaces all data; "
             "remove this key, or write `needs_ticks: all` if each run loads its own window"
         )
+    if all(task.latest_only for task in tasks_of(job).values()):
+        yield "contradicts `latest_only`, which would skip each reload of an earlier day; remove one of the two"
