@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _NAMES_MAX: Final = 50
 _CAUSES: Final = {
     "late": "may lack late rows",
-    "changed": "built with SQL that has changed since",
+    "changed": "its SQL, or that of a model above, has changed",
     "revision": "built before the job's new revision",
     "interrupted": "a first build or a refresh did not finish",
 }
@@ -54,7 +54,8 @@ def _paragraph(models: Sequence[api.OutdatedModelView]) -> Iterator[str]:
         yield "  note      a refresh loses the rows that the sources no longer have; the plan names the models first"
     else:
         yield f"  dismiss   {completed(formatting.cell(first['command']))}"
-        yield "  note      prime must not refresh that model; correct its rows yourself or accept them, then dismiss it"
+        yield "  note      prime never refreshes a model that has `full_refresh: false`, or that several steps build"
+        yield "  note      correct its rows yourself or accept them, and then dismiss it"
 
 
 def _why(model: api.OutdatedModelView) -> str:
