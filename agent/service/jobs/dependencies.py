@@ -142,7 +142,8 @@ def may_be_warned_of(table: Table, project: str, names: Iterable[str]) -> dict[s
         schedule = schedules.get(f"{project}/{name}")
         follows = bool(job.interval and job.dependencies) and (schedule is None or bool(schedule.terms.after))
         misses = bool(job.dependencies) and any(other not in jobs.get(owner, {}) for owner, other in awaited_jobs(job))
-        if follows or misses or key in in_circles or is_crowded(graph, key):
+        has_lookback = schedule is not None and bool(schedule.terms.lookback_ms)  # its readers can miss late rows
+        if any((follows, misses, has_lookback, key in in_circles, is_crowded(graph, key))):
             found[name] = job
     return found
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from agent.jobspec.tables.dbt_models import Batching
+from agent.project.job_digests import job_digest
+from agent.service.context import JobFile
+from tests.api.asking import JOBS
 from tests.api.dbt_jobs import INCREMENTAL, dbt_house
 from tests.api.harness import in_loop
 from tests.api.repairing import job
@@ -69,3 +73,14 @@ async def test_an_incremental_model_below_a_lookback_needs_one_of_three_cures(tm
         assert not await is_warned("repair", orders=INCREMENTAL | {"handles_late_rows": True})
         assert not await is_warned("refresh", orders=INCREMENTAL)
         assert not await is_warned("repair", costs=INCREMENTAL), "this model does not read the load"
+
+
+@in_loop
+async def test_an_apply_that_skips_an_unchanged_load_still_warns_of_its_lookback(tmp_path: Path) -> None:
+    load = job("load", days=5, writes=["raw.orders"], behavior={"lookback": "3d"})
+    async with dbt_house(tmp_path) as dbt:
+        dbt.kinds = {"orders": INCREMENTAL}
+        await dbt.apply(load, days=5, behavior={"needs_ticks": "latest", "on_stale": "run"})
+        digest = job_digest(JobFile("job.yaml", json.dumps(load)), {})
+        applied = await dbt.house.agent.ok("POST", JOBS, {"specs": [], "unchanged": {"load": digest}})
+        assert [one["key"] for one in applied["warnings"]].count("behavior.lookback") == 1
