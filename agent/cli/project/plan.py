@@ -158,8 +158,8 @@ def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
             "renamed_to": None,
             "dependencies": [],
             "ticks_with_data": 0,
-            "outdated_models": [],
             "window": None,
+            "outdated_models": [],
             "unused_state": [],
         }
 
