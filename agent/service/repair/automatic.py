@@ -160,7 +160,7 @@ def _is_used(table: Table) -> bool:
 
 def _situation(table: Table, key: JobKey) -> list[object]:
     """Return what decides whether a job's stale ticks can run. While it stays equal, a new plan would be equal too."""
-    found: list[object] = [table.job_changes]
+    found: list[object] = [table.job_changes, table.rows.access.revision]  # a new policy can allow a refused job
     for job in (key, *job_links.across_builds(table, key, job_links.upstreams)):
         path = "/".join(job)
         replays = list(table.replaying.of_jobs.get(job, ()))
