@@ -201,7 +201,7 @@ class Doubts:
         reports = await self._runs.written(runs)
         counts: dict[int, Counts] = {}
         async for (_key, tick_ms), written in in_slices(reports.items()):
-            counts[tick_ms] = {table.name: written.rows(table, is_only=is_only) or 0 for table in tables}
+            counts[tick_ms] = {table.name: written.known_rows(table, is_only=is_only) for table in tables}
         return counts
 
 

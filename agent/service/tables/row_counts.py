@@ -14,6 +14,8 @@ from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.task_outputs import decode_outputs
 from agent.lineage.listing import identity
 from agent.runtable.rows.model import InstanceKind, InstanceState, Run, RunState
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
@@ -62,10 +64,22 @@ class Written(NamedTuple):
 
     def rows(self, entry: Entry, *, is_only: bool) -> int | None:
         """Return the rows of a table, summed over items. The last step counts. is_only: the job has no other table."""
+        counts = self._counts(entry, is_only=is_only)
+        return next((sum(filter(None, task)) for task in reversed(counts) if None not in task), None)
+
+    def known_rows(self, entry: Entry, *, is_only: bool) -> int:
+        """Return the rows of a table as `rows` does, but count an item or a run that has reported none as 0."""
+        for task in reversed(self._counts(entry, is_only=is_only)):
+            reported = [count for count in task if count is not None]
+            if reported:
+                return sum(reported)
+        return 0
+
+    def _counts(self, entry: Entry, *, is_only: bool) -> list[list[int | None]]:
+        """Return for each task the rows that its items have written to a table. None = the item has no count."""
         named = ([one[entry.identity] for one in task if entry.identity in one] for task in self.tasks)
         plain = ([one.get("", _Table()) for one in task] for task in self.plain if is_only)
-        counts = [[_count(one.rows) for one in task] for task in (*plain, *named) if task]
-        return next((sum(filter(None, task)) for task in reversed(counts) if None not in task), None)
+        return [[_count(one.rows) for one in task] for task in (*plain, *named) if task]
 
     def columns(self, entry: Entry) -> tuple[Column, ...]:
         """Return the columns of a table by the last step that has named some."""
@@ -86,14 +100,20 @@ class TickRuns:
         replica = self._context.replica
         known = {tick: one for tick in ticks if (one := tick_run(replica.table, *job_of(tick[0]), tick[1]))}
         found = {tick: run for tick, (run_id, _state) in known.items() if (run := replica.run(run_id)) is not None}
-        found |= await asyncio.to_thread(self._ended, {tick: run for tick, run in known.items() if tick not in found})
+        ended = {tick: run for tick, run in known.items() if tick not in found}
+        former_names = {key: _former_names(replica.table, key) for key, _tick_ms in ended}
+        found |= await asyncio.to_thread(self._ended, ended, former_names)
         return {tick: run for tick, run in found.items() if reach.has(run.project, run.namespace)}
 
-    def _ended(self, ticks: dict[Tick, tuple[str, RunState]]) -> dict[Tick, Run]:
+    def _ended(self, ticks: dict[Tick, tuple[str, RunState]], former_names: Mapping[str, list[str]]) -> dict[Tick, Run]:
+        """Read runs from the history, which has each under the name that its job had then."""
         history = self._context.replica.history
         found = {}
         for (key, tick_ms), (known_id, state) in ticks.items():
-            run_id = known_id or history.run_of_tick(*job_of(key), tick_ms, state)
+            project, job = job_of(key)
+            run_id: str | None = known_id  # "" if the table has forgotten the run
+            for name in (job, *former_names[key]):
+                run_id = run_id or history.run_of_tick(project, name, tick_ms, state)
             if run_id and (row := history.get(run_id)) is not None:
                 found[key, tick_ms] = run_of(row)
         return found
@@ -139,6 +159,16 @@ class TickRuns:
             with suppress(BlobError):  # `_read` asks the other agents
                 found[project, digest] = _report_in(project, self._context.blobs.get(digest))
         return found
+
+
+def _former_names(table: Table, key: str) -> list[str]:
+    """Return the names that a job had before, the last one first, except those that another job has taken."""
+    record = table.rows.records.get(key)
+    if record is None:
+        return []
+    project, _job = job_of(key)
+    names = [former.name for former in reversed(record.names)]
+    return [name for name in names if job_names.meant(table, f"{project}/{name}") == key]
 
 
 def _steps_with_table(job: JobSpec) -> list[str]:

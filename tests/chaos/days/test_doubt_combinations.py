@@ -1,0 +1,166 @@
+"""Doubtful days together with other features. Each story begins with a week of 1,000 rows a day."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from agent.errors import Refusal
+from agent.runtable import levels
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.grant_rows import Grant
+from agent.runtable.rows.model import Limits
+from agent.runtable.ticks.tick_runs import tick_run
+from agent.service.auth.caller import Caller
+from agent.service.auth.reach import Reach
+from agent.service.auth.rights import Rights
+from agent.service.problems.dismissing import DismissRequest
+from agent.service.problems.scopes import Scope
+from tests.chaos.days.late_incidents import first_week, last_tick, next_evening, next_tick
+from tests.chaos.days.oracle import LOAD, WEEK
+from tests.chaos.days.project import FIRST_MS, Project
+from tests.chaos.warehouse import cluster
+from tests.chaos.warehouse.api import Refused
+from tests.chaos.warehouse.timetables import HOUR
+
+pytestmark = pytest.mark.system
+
+EMPTY_DAY = [("load", 0, 1000)]
+
+
+class Shop(Project):
+    """A project whose next attempts report the row counts in `counts`, and later ones 1,000. None is no report."""
+
+    def __init__(self, jobs=(LOAD,)):
+        super().__init__(jobs)
+        self.counts = []
+
+    def begin(self, environment):
+        attempt = super().begin(environment)
+        count = self.counts.pop(0) if self.counts else 1000
+        if count is not None:
+            attempt.outputs["rows"] = count
+        return attempt
+
+    def configure(self, part, **keys):
+        """Add keys to a part of the load's file."""
+        self.more["load"] = {part: self._spec(LOAD)[part] | keys}
+
+    async def night(self, *counts):
+        """Return the doubts after a night whose attempts report these counts."""
+        self.counts = list(counts)
+        assert len(await next_evening(self)) == len(counts)
+        return await self.doubts()
+
+    async def doubts(self):
+        """Return the job, the rows and the usual rows of each doubtful tick, once the leader has judged all."""
+        await asyncio.sleep(10)
+        found = await self.api("listProblems", {"consistent": True})
+        return [(one["job"], one["rows"], one["usual"]) for one in found["doubtful_ticks"]]
+
+
+def test_only_the_successful_attempt_counts():
+    async def story(shop):
+        shop.configure("behavior", retry={"count": 1, "delay": "1m"})
+        await first_week(shop)
+        shop.fails = lambda name, tick: shop.begun.count((name, tick)) == 1
+        assert await shop.night(0, 1000) == []
+        assert await shop.night(1000, None) == EMPTY_DAY
+
+    Shop().play(story)
+
+
+def test_the_counts_of_items_are_summed_and_an_absent_one_is_zero():
+    async def story(shop):
+        shop.configure("task", for_each={"values": "de,fr"})
+        await first_week(shop)
+        assert await shop.night(1000, 0) == []
+        assert await shop.night(1000, None) == []
+        assert await shop.night(3, 4) == [("load", 7, 2000)]
+
+    Shop().play(story)
+
+
+@pytest.mark.parametrize("is_in_table", [True, False], ids=["in the table", "only in the history"])
+def test_a_renamed_job_is_compared_with_the_runs_of_its_former_name(is_in_table):
+    async def story(shop):
+        await shop.apply()  # without a backfill, whose runs the table would keep
+        await next_evening(shop)
+        await shop.until(shop.now + WEEK)
+        run_id, _state = tick_run(shop.cluster.table, "shop", "load", FIRST_MS + (next_tick(shop) - WEEK) * HOUR)
+        assert bool(run_id) is is_in_table
+        await shop.api("renameJob", {"name": "orders"}, job="load")
+        assert await shop.night(0) == [("orders", 0, 1000)]
+
+    shop = Shop()
+    if not is_in_table:
+        shop.cluster.table.rows.limits = Limits(finished_max=2)
+    shop.play(story)
+
+
+def test_a_revision_keeps_a_doubt_and_the_usual_counts_until_its_repair():
+    async def story(shop):
+        await first_week(shop)
+        await shop.night(0)
+        shop.world.versions["load"] += 1
+        await shop.apply()
+        assert await shop.night(0) == EMPTY_DAY * 2
+        await shop.repair(jobs=["load"], stale=True)
+        assert await shop.doubts() == EMPTY_DAY, "the newest day was not stale"
+
+    Shop().play(story)
+
+
+def test_a_disabled_job_keeps_its_doubt_and_a_backfill_ends_it():
+    async def story(shop):
+        await first_week(shop)
+        await shop.night(0)
+        empty = last_tick(shop)
+        await shop.api("disableSchedules", {"jobs": ["load"], "reason": "the source is empty"})
+        assert await shop.night() == EMPTY_DAY
+        assert await shop.backfill(7, 7, jobs=["load"], again=True, downstream=True) == [("load", empty)]
+        assert await shop.doubts() == []
+
+    Shop().play(story)
+
+
+def test_a_team_sees_and_dismisses_only_its_own_doubts_p8():
+    async def story(shop):
+        shop.namespaces = {"other": "finance"}
+        await first_week(shop)
+        assert len(await shop.night(0, 0)) == 2
+        service = shop.cluster.front.service
+        grant = Grant(Role.OPERATOR, "shop", "finance")
+        report = await service.problems.report(Scope(), reach=Reach.of(Rights.of([grant])))
+        assert [one.job for one in report.doubtful_ticks] == ["other"]
+
+        finance = Caller(rights=Rights.of([grant, Grant(Role.VIEWER, "shop", "n")]), why="a holiday")
+        with pytest.raises(Refusal) as refused:
+            await service.dismissing.dismiss(DismissRequest(project="shop", jobs=["load"], doubtful=True), finance)
+        assert refused.value.code == "not_allowed"
+        await service.dismissing.dismiss(DismissRequest(project="shop", jobs=["other"], doubtful=True), finance)
+        assert await shop.doubts() == EMPTY_DAY
+
+    Shop((LOAD, replace(LOAD, name="other"))).play(story)
+
+
+def test_a_mixed_cluster_refuses_the_key_and_judges_only_the_days_after_its_upgrade(monkeypatch):
+    async def story(shop):
+        await first_week(shop)
+        assert await shop.night(3) == []
+        shop.configure("behavior", check_rows=False)
+        with pytest.raises((Refused, Refusal)) as refused:
+            await shop.apply()
+        assert refused.value.code == "feature_level"
+
+        monkeypatch.setattr(cluster, "NEWEST", levels.NEWEST)
+        for host in shop.cluster.workers:
+            shop.cluster.kill(host, 1000, power=False)
+            await asyncio.sleep(60)
+        assert shop.cluster.table.rows.level == levels.NEWEST
+        assert await shop.night(0) == EMPTY_DAY
+
+    monkeypatch.setattr(cluster, "NEWEST", levels.PREVIOUS)
+    Shop().play(story)
