@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Collection
 
 from agent.jobspec.data_windows import DataDays
 from agent.lineage import job_links
+from agent.runtable.rows.schedule_rows import OnStale
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
@@ -17,6 +18,7 @@ from agent.service.problems.repair_options import stale_remedy
 from agent.service.problems.scopes import JOBS_MAX, Scope, selection
 from agent.service.problems.survey import Census, stale_id, total
 from agent.service.problems.tick_ranges import FIRST_MS, LAST_MS, ByJob, job_of
+from agent.util import text
 from agent.util.pacing import Steps, in_slices, paced
 
 StaleTables = Callable[[Table, str, Collection[str]], Awaitable[list[str]]]
@@ -45,6 +47,11 @@ async def stale_entry(
     repairs_all = len(to_repair) == len(by_job)
     arguments = selection(table, stale_id(root), scope, starts, windows, whole=repairs_all)
     remedy = await paced(stale_remedy(census.finder, arguments, starts))
+    automatic = [job_of(key)[1] for key in shown if _is_repaired_automatically(table, key)]
+    needs_operator = census.revision(root) is not None or bool(census.marked(root))
+    if automatic and not needs_operator:
+        names = text.listed(automatic)
+        remedy.advice.append(f"prime usually repairs recent days of {names} by itself; see `prime backfill list`")
 
     tables = await tables_of(table, root, by_job)
     project, job = job_of(root)
@@ -65,6 +72,14 @@ async def stale_entry(
         lookback=census.is_lookback(root),
         data=await _stale_days(census.finder, by_job, days),
     )
+
+
+def _is_repaired_automatically(table: Table, key: str) -> bool:
+    """Return whether a job has `on_stale: run` or a `lookback`, and its schedule is enabled."""
+    schedule = table.rows.schedules.get(key)
+    if schedule is None or not schedule.runs:
+        return False
+    return schedule.terms.on_stale is OnStale.RUN
 
 
 def _jobs_to_repair(table: Table, stale_jobs: Collection[str], scope: Scope) -> Steps[list[str]]:

@@ -45,3 +45,14 @@ async def test_a_stale_entry_has_the_days_of_its_reports_and_the_models_below_th
         assert [one["job"] for one in entry["ticks"]] == ["models", "report"]
         assert entry["data"]["label"] == "2024-01-01"
         assert {name.rpartition("/")[2] for name in entry["tables"]} == {"m.stage", "m.orders", "m.margin"}
+
+
+@in_loop
+async def test_stale_days_name_the_jobs_that_an_automatic_repair_runs(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        eager = job("eager", "load", days=2, behavior={"catch_up": True, "on_stale": "run"})
+        await settle(house, job("load", days=2), eager, job("patient", "load", days=2), ticks=6)
+        await house.act("load", "clear", 2)
+        (entry,) = (await house.agent.ok("GET", "/api/v1/problems?consistent=true"))["stale"]
+        (note,) = entry["advice"]
+        assert (entry["stale_jobs"], "eager" in note, "patient" in note) == (2, True, False)
