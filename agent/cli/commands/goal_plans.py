@@ -115,7 +115,9 @@ def _what_of_model(model: api.PlannedModelView) -> str:
     cause = _CAUSES.get(model["cause"] or "", model["cause"])
     if model["action"] == "refresh":
         return f"full refresh: {cause}"
-    cure = "it needs a run with --full-refresh" if model["refreshable"] else "prime must not refresh it"
+    cure = "it needs a run with --full-refresh"
+    if not model["refreshable"]:
+        cure = "it or a model above has `full_refresh: false`, or is built by several steps"
     return f"stays out of date: {cause}; {cure}"
 
 

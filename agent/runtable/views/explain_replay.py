@@ -76,7 +76,7 @@ def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> Repl
         told = (failed, "of its runs did not succeed"), (blocked, unrun)
         why = f"{', and '.join(f'{number} {what}' for number, what in told if number)}; see `prime problems`"
         why += _rest_of_backfill(parts[0]) if blocked else ""
-        return ReplayExplanation(why if failed or blocked else "nothing is left to run", ended_ms)
+        return ReplayExplanation(why if failed or blocked else "the planned work is finished", ended_ms)
     runs = [run for part in parts for run in unfinished(table, part)]
     if not runs:
         return ReplayExplanation(_FULL if _is_full(table) else "creates its next run when its upstream work has ended")

@@ -187,7 +187,8 @@ class Exclusions:
         if not self._planning.caller_may_run(wrong.job):
             return Exclusion(reason, f"{cause}; {ask_owner(self._table, wrong.job)}")
         if not wrong.refreshable:
-            return Exclusion(reason, f"{cause}, which prime must not refresh", f"see `prime problems --job {path}`")
+            obstacle = "`full_refresh: false`, or a build by several steps, forbids its refresh"
+            return Exclusion(reason, f"{cause}; {obstacle}", f"see `prime problems --job {path}`")
         if not self._dbt.would_refresh(wrong.job):  # adding `--full-refresh` to this request would not help
             return Exclusion(reason, cause, f"first run `prime repair {path} --full-refresh --stale`")
         risks = self._dangers.risks(case, repeats=repeats)
