@@ -12,6 +12,7 @@ from agent.jobspec.bundle import timing_bundle
 from agent.jobspec.checks.lookback_checks import is_rolling, lookback_problems
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.instances import tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.lookback import DAY_MS
 from agent.jobspec.render.compile import spec_file
@@ -94,6 +95,10 @@ class LateRows:
         async for reader in in_slices(self._applied):
             with suppress(Refusal, BlobError, ValueError):  # so has a wrong window
                 found += await self._below_rolling_loads(reader, reach)
+        async for build, applied in in_slices((await self._builds_nearby()).items()):
+            if reach.has_job(self._table, build):
+                with suppress(BlobError):
+                    found += await self._of_build_between(build, applied)
         return tuple(found)
 
     # -- below a lookback ----------------------------------------------------------------------------------------------
@@ -144,7 +149,7 @@ class LateRows:
         if not job_links.is_written_build(self._table, key):
             return False
         readers = job_links.across_builds(self._table, key, job_links.downstreams)
-        return any(terms.on_stale is OnStale.RUN for terms in filter(None, map(self._terms, readers)))
+        return any(map(self._runs_when_stale, readers))
 
     async def _late_models(self, key: JobKey, blob: JobBlob, changing: Mapping[JobKey, JobKey]) -> list[str]:
         """Return the names of a dbt job's models that would miss the late rows of the `changing` jobs."""
@@ -163,6 +168,51 @@ class LateRows:
         mode = dbt_models.mode_of_job(blob.job)
         models = [flow.incremental[table] for table in flow.below(sources) & flow.incremental.keys()]
         return sorted(model.name for model in models if _misses_late_rows(model, mode, lookback_ms))
+
+    # -- a build between two jobs with `on_stale: run` -----------------------------------------------------------------
+
+    async def _builds_nearby(self) -> dict[JobKey, JobKey]:
+        """Map the written builds that this apply concerns to a job of the apply, if possible to themselves."""
+        found: dict[JobKey, JobKey] = {}
+        async for key in in_slices(self._applied):
+            found[key] = key
+            if not self._runs_when_stale(key):
+                continue
+            for direction in (job_links.upstreams, job_links.downstreams):
+                for neighbour in job_links.across_builds(self._table, key, direction):
+                    found.setdefault(neighbour, key)
+        return {key: applied for key, applied in found.items() if job_links.is_written_build(self._table, key)}
+
+    async def _of_build_between(self, build: JobKey, applied: JobKey) -> list[Problem]:
+        """Return a warning at the job `applied` if automatic repairs need a build whose spec speaks against that."""
+        terms = self._terms(build)
+        if terms is None or terms.has_state:
+            return []
+        sources = job_links.across_builds(self._table, build, job_links.upstreams)
+        if not any(map(self._runs_when_stale, sources)) or not self._is_built_for_readers(build):
+            return []
+
+        project, name = build
+        blob = self._applied.get(build) or await self._blob_of(self._table.rows.jobs[project][name])
+        if terms.on_stale is OnStale.IGNORE:
+            effect = (
+                "its `on_stale: ignore` leaves its readers stale after each change above it; "
+                "remove that key, or give its readers `on_stale: wait` or `ignore`"
+            )
+        elif any(task.approval for task in tasks_of(blob.job).values()):
+            effect = (
+                "each automatic repair can run it and ask for its approval again; "
+                "remove the approval, or give its readers `on_stale: wait`"
+            )
+        elif terms.on_stale is OnStale.WAIT and blob.job.behavior.on_stale:  # the user has written the default
+            effect = (
+                "it can run by itself despite its `on_stale: wait`; "
+                "remove that key, or give its readers `on_stale: wait` too"
+            )
+        else:
+            return []
+        text = f"{self._name(build)} is a build between two jobs with `on_stale: run` or `lookback`, so {effect}"
+        return [self._warning(applied, "behavior", text)]
 
     # -- below a rolling window ----------------------------------------------------------------------------------------
 
@@ -200,6 +250,11 @@ class LateRows:
         if schedule is None or name not in self._table.rows.jobs.get(project, ()):
             return None
         return schedule.terms if schedule.terms.scheduled else None
+
+    def _runs_when_stale(self, key: JobKey) -> bool:
+        """Return whether an applied job has `on_stale: run` or a `lookback`."""
+        terms = self._terms(key)
+        return terms is not None and terms.on_stale is OnStale.RUN
 
     def _turns_stale(self, key: JobKey) -> bool:
         """Return whether a job has ticks that become stale when their input changes."""

@@ -42,6 +42,37 @@ def test_each_reader_of_a_lookback_needs_a_decision() -> None:
     assert warned_jobs((*LATE_SHAPES["mail"], Job("archive", "report", 5, ("mail",)))) == []
 
 
+def build_with(on_stale: str) -> dict:
+    return {"behavior": {"needs_ticks": "latest", "on_stale": on_stale}}
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_warned"),
+    [
+        (build_with("ignore"), True),
+        (build_with("wait"), True),
+        ({"task": Project((LOAD, BUILD))._spec(BUILD)["task"] | {"approval": {"text": "Build?"}}}, True),
+        (build_with("run"), False),
+        ({}, False),
+    ],
+    ids=["ignore", "wait", "approval", "run", "no key"],
+)
+def test_a_build_between_automatic_jobs_must_be_free_to_run(keys: dict, is_warned: bool) -> None:
+    async def warned_files(project):
+        return [one["file"] for one in await project.apply()]
+
+    async def story(project):
+        project.more["build"] = keys
+        project.namespaces["report"] = "other"  # it is applied after the build
+        assert await warned_files(project) == []
+
+        project.jobs["report"] = replace(REPORT, on_stale="run")
+        assert await warned_files(project) == ["report/job.yaml"] * is_warned
+        assert await warned_files(project) == ["build/job.yaml", "report/job.yaml"] * is_warned
+
+    Project((replace(LOAD, on_stale="run"), BUILD, replace(REPORT, on_stale="wait"))).play(story)
+
+
 def test_a_reader_with_a_shorter_window_misses_the_late_rows_of_a_rolling_load() -> None:
     assert warned_jobs((LOAD, BUILD, REPORT), load="3d") == ["report"]
     assert warned_jobs((LOAD, BUILD, REPORT), load="3d", report="3d") == []
