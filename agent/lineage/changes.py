@@ -57,6 +57,18 @@ def can_be_stale(table: Table, key: str, state: TickState) -> bool:
     return True
 
 
+def repeats_skips(table: Table, key: str) -> bool:
+    """Return whether the skipped ticks of a job (`project/job`) become stale like its successes.
+
+    They do with `lookback` or `on_stale: run`, because a day that had no rows can get some later. A build needs no
+    skipped tick, since its newest success serves all days.
+    """
+    schedule = table.rows.schedules.get(key)
+    if schedule is None or schedule.terms.on_stale is not OnStale.RUN:
+        return False
+    return not schedule.terms.can_build and can_be_stale(table, key, TickState.SUCCESS)
+
+
 def ignores_changes(table: Table, key: str) -> bool:
     """Return whether a job (`project/job`) has `on_stale: ignore`, like a mail that must not be sent twice."""
     schedule = table.rows.schedules.get(key)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from agent.lineage.changes import repeats_skips
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, WROTE, Doubt, Ranges, TickRecord, TickState
 from agent.runtable.table import Table
@@ -200,13 +201,17 @@ class RecordedTicks:
         return self.unsuccessful(followed_job, ticks.first_ms, ticks.last_ms)
 
     def successes_within(self, key: str, record: TickRecord, marks: Ranges) -> list[Ticks]:
-        """Return the successful ticks of a job that have a mark, such as `record.stale`, unless they are superseded."""
+        """Return the successful ticks of a job that have a mark, such as `record.stale`, unless they are superseded.
+
+        In a job that runs its stale ticks by itself, a skip counts as a success without rows.
+        """
         found = []
         for marked in marks.within():
             if marked.state is TickState.NONE:
                 continue
             for span in record.states.within(marked.after_ms, marked.through_ms):
-                if span.state is not TickState.SUCCESS:
+                is_empty_day = span.state is TickState.SKIPPED and repeats_skips(self._table, key)
+                if span.state is not TickState.SUCCESS and not is_empty_day:
                     continue
                 ticks = self._timelines.within(key, span.after_ms, span.through_ms, TickState.STALE)
                 if ticks is not None and not self.is_superseded(key, ticks.last_ms):

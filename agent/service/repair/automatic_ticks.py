@@ -21,6 +21,7 @@ from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, Span, TickRecord,
 from agent.runtable.runs.automatic_repairs import has_part_ended
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
+from agent.runtable.ticks.tick_data import ended_at
 from agent.service.auth.reach import namespace_of
 from agent.service.problems.tick_ranges import Timelines
 from agent.service.repair.dangers import ONLY_NAMED
@@ -31,6 +32,7 @@ from agent.util.pacing import in_slices
 AGE_MAX_MS: Final = 31 * DAY_MS  # older stale ticks are left to an operator (P12)
 _NO_RECORD: Final = TickRecord()
 _UNFINISHED_OR_FOR_OPERATOR: Final = UNDER_WAY | ONLY_NAMED.keys()
+_ENDED_WELL: Final = frozenset({TickState.SUCCESS, TickState.SKIPPED})
 
 
 class AutomaticJobs:
@@ -144,7 +146,7 @@ class DueTicks:
         """Return the stale ticks of the last 31 days that have had no try since the last change, oldest first.
 
         A stale tick whose last run has failed gets another try only if data has changed since the last automatic repair
-        ended. A stale success is also due if data has changed since that repair was planned.
+        ended. A stale success or skip is also due if data has changed since that repair was planned.
         """
         retries_failures = self._has_changed_since_last_try()
         if not retries_failures and not self._has_changed_since_last_plan():
@@ -152,7 +154,7 @@ class DueTicks:
         found = []
         for after_ms, through_ms in parts(self._record.stale, now_ms - AGE_MAX_MS, now_ms):
             for span in self._record.states.within(after_ms, through_ms):
-                gets_try = retries_failures or span.state is TickState.SUCCESS
+                gets_try = retries_failures or span.state in _ENDED_WELL
                 if gets_try and span.state not in _UNFINISHED_OR_FOR_OPERATOR:
                     found += await self._ranges_within(span)
         return found
@@ -219,7 +221,7 @@ class DueTicks:
         """For each root with `lookback`, the oldest tick that its newest success loads again, and that success.
 
         The roots are the jobs that have made ticks of this one stale. With a lookback of three days and a newest
-        success on 6 March, the pair is (3 March, 6 March).
+        success on 6 March, the pair is (3 March, 6 March). A skip counts as a success.
         """
         found = []
         for root in self._roots:
@@ -227,7 +229,7 @@ class DueTicks:
             if schedule is None or not schedule.terms.lookback_ms:
                 continue
             timeline = self._timelines.of("/".join(root))
-            newest_ms = newest_tick(self._table, root, timeline)
+            newest_ms = newest_tick(self._table, root, timeline, _ENDED_WELL)
             if newest_ms is not None:
                 reloaded = ticks_before(timeline, newest_ms, schedule.terms.lookback_ms)
                 found.append((min(reloaded, default=newest_ms), newest_ms))
@@ -254,5 +256,22 @@ def _last_change(table: Table, jobs: Iterable[JobKey]) -> int:
     """Return the log index at which one of some jobs last got other data, also by a refresh of dbt models, or 0."""
     index = 0
     for key in jobs:
-        index = max(index, table.changed.get(key, 0), corrected_at(table, key))
+        index = max(index, table.changed.get(key, 0), corrected_at(table, key), _last_skip(table, key))
+    return index
+
+
+def _last_skip(table: Table, key: JobKey) -> int:
+    """Return the log index at which a job with `lookback` last skipped a tick of the last 31 days, or 0.
+
+    That counts as a change. If the tick of 6 March finds no rows and skips, those of 3 to 5 March are still due.
+    """
+    schedule = table.rows.schedules.get("/".join(key))
+    if schedule is None or not schedule.terms.lookback_ms:
+        return 0
+    index = 0
+    for after_ms, through_ms, state in _record(table, key).states.within(table.rows.time_ms - AGE_MAX_MS):
+        if state is not TickState.SKIPPED:
+            continue
+        for tick_ms in table.past.within(key, after_ms, through_ms):
+            index = max(index, ended_at(finished_run(table, key, tick_ms)))
     return index

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from agent.jobspec.timeline import Timeline
-from agent.lineage.changes import PARTLY_WRITTEN, can_be_stale, finished_run, has_data
+from agent.lineage.changes import PARTLY_WRITTEN, can_be_stale, finished_run, has_data, repeats_skips
 from agent.lineage.job_links import job_of
 from agent.runtable.rows.model import Origin
 from agent.runtable.rows.tick_rows import FOR_EVER, WROTE, Ranges, Span, TickRecord, TickResult, TickState
@@ -85,7 +85,10 @@ class Candidates:
         return found
 
     def _with_data(self, span: JobSpan) -> Ranges:
-        """Return the ticks in a span that have written data which can become stale, as ranges with the state STALE."""
+        """Return the ticks in a span that have written data which can become stale, as ranges with the state STALE.
+
+        In a job that runs its stale ticks by itself, a skip counts as data without rows.
+        """
         table = self._table
         job = job_of(span.key)
         states = table.rows.records.get(span.key, _NO_RECORD).states
@@ -93,7 +96,8 @@ class Candidates:
         for after_ms, through_ms, state in states.within(span.after_ms, span.through_ms):
             if not can_be_stale(table, span.key, state):
                 continue
-            if state in WROTE:  # the task has succeeded
+            is_empty_day = state is TickState.SKIPPED and repeats_skips(table, span.key)
+            if state in WROTE or is_empty_day:  # WROTE: the task has succeeded
                 found = found.put(Span(after_ms, through_ms, TickState.STALE))
             elif state in PARTLY_WRITTEN:  # only the run of each tick shows whether it has written something
                 for tick_ms in table.past.within(job, after_ms, through_ms):

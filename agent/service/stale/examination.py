@@ -173,18 +173,21 @@ class Examination:
         old_roots = self._draft.roots(key, (result.tick_ms,))
         new_roots = await self._judge_own_tick(key, result, old_roots)
         roots = _roots_for_readers(key, result, old_roots, new_roots)
-        if not roots:  # the run has changed no data, and its tick has no new root
-            return
+        was_stale = bool(old_roots)
+        if roots:  # the run has changed data, or its tick has a new root
+            await self._outdate_readers(key, result, roots, was_stale=was_stale)
+        # In a job with `lookback`, the first data or skip of a tick also outdates the ticks just before it.
+        if lookback.looks_back(self._table, key, result, was_stale=was_stale):
+            await self._outdate_lookback(key, result.tick_ms)
 
+    async def _outdate_readers(self, key: str, result: TickResult, roots: Sequence[str], *, was_stale: bool) -> None:
+        """Make the ticks that have read the tick of a result stale, because of the jobs `roots`."""
         # An import outdates no other import, because the order of two imports says nothing about that of their runs.
         is_import = result.changed and result.fresh  # the result comes from another scheduler
         visit = partial(self._mark_candidates, roots=roots, skip_imported=is_import)
         tick = JobSpan(key, result.tick_ms - 1, result.tick_ms)
-        cause = self._cause(key, result, was_stale=bool(old_roots))
+        cause = self._cause(key, result, was_stale=was_stale)
         await self._links.walk([tick], self._candidates.any_after, visit, cause)
-        # In a job with `lookback`, the first data of a tick also outdates the ticks just before it.
-        if lookback.looks_back(self._table, key, result, was_stale=bool(old_roots)):
-            await self._outdate_lookback(key, result.tick_ms)
 
     async def _outdate_lookback(self, key: str, tick_ms: int) -> None:
         """Make the ticks in the lookback of a new tick stale, and their readers. Their root is the job itself.

@@ -6,20 +6,21 @@ from agent.jobspec.lookback import ticks_before
 from agent.jobspec.timeline import Timeline
 from agent.lineage.changes import finished_run
 from agent.lineage.job_links import job_of
-from agent.runtable.rows.model import RunState
+from agent.runtable.rows.model import FinishedRow, RunState
 from agent.runtable.rows.tick_rows import TickResult, TickState
 from agent.runtable.table import Table
+from agent.runtable.ticks.tick_results import state_of_row
 
 
 def looks_back(table: Table, key: str, result: TickResult, *, was_stale: bool) -> bool:
-    """Return whether a run of a job with `lookback` has given its tick the first data, on time or in a repair.
+    """Return whether a run of a job with `lookback` is the first to load or skip its tick, on time or in a repair.
 
     A reload must not count. It would outdate the three days before its own, and so on through the job's history.
     """
     schedule = table.rows.schedules.get(key)
     if schedule is None or not schedule.terms.lookback_ms:
         return False
-    if not result.changed:  # the run has written no data
+    if not result.changed and not result.fresh:  # the run has neither written data nor skipped
         return False
     if result.is_first:  # the first end of a scheduled run
         return True
@@ -28,10 +29,15 @@ def looks_back(table: Table, key: str, result: TickResult, *, was_stale: bool) -
         return False
 
     finished_runs = filter(None, map(table.rows.finished.get, table.awaiting.runs_of(*job_of(key), result.tick_ms)))
-    earlier_states = [row.state for row in finished_runs if row.finished_at_ms < result.at_ms]
-    if earlier_states:
-        return RunState.SUCCESS not in earlier_states
+    earlier_runs = [row for row in finished_runs if row.finished_at_ms < result.at_ms]
+    if earlier_runs:
+        return not any(map(_has_looked_back, earlier_runs))
     return not was_stale  # a stale tick had data, although the table has dropped that run
+
+
+def _has_looked_back(row: FinishedRow) -> bool:
+    """Return whether a run has succeeded or skipped. One that `overlap` has skipped does not count."""
+    return row.state is RunState.SUCCESS or state_of_row(row) is TickState.SKIPPED
 
 
 def ticks_to_reload(table: Table, key: str, timeline: Timeline, tick_ms: int) -> list[int]:
