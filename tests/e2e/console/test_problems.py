@@ -149,7 +149,7 @@ def test_a_range_of_days_is_selected_and_repaired_and_the_rest_dismissed(
         page.get_by_role("link", name="Overview").click()
         page.get_by_role("button", name="Dismiss").click()
         dialog = page.get_by_role("dialog")
-        expect(dialog).to_contain_text("2 ticks of 2 jobs")
+        expect(dialog).to_contain_text("2 days of 2 jobs")
         dialog.get_by_label("Reason").fill("the shops were closed")
         dialog.get_by_role("button", name="Dismiss").click()
         wait_for(agent)
