@@ -163,11 +163,11 @@ def test_a_repair_takes_as_many_bytes_as_on_an_agent_that_lacks_the_newer_terms(
     assert driver.table.sizes["run/new"] == len("run/new") + len(
         encode(astuple(replace(run, instances=instances))[:-2])
     )
-    assert driver.table.sizes["record/p/a"] == len("record/p/a") + len(encode(astuple(driver.record("a"))[:-4]))
+    assert driver.table.sizes["record/p/a"] == len("record/p/a") + len(encode(astuple(driver.record("a"))[:8]))
     schedule, used = driver.table.rows.schedules["p/a"], driver.table.bytes_used
     driver.table.drop_schedule("p/a")
     assert used - driver.table.bytes_used == len("p/a") + len(
-        encode(replace(schedule, terms=astuple(schedule.terms)[:-4]))
+        encode(replace(schedule, terms=astuple(schedule.terms)[:9]))
     )
 
 
