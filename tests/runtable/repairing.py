@@ -7,6 +7,9 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from agent.jobspec.bundle import timing_bundle
+from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.jobspec import JobSpec, TaskSpec
 from agent.jobspec.reads import Read, Reader
 from agent.leader.repairs.goal_ticks import InputsAt, TickInputs
 from agent.leader.repairs.reconciler import QUIET_MS, Command, Reconciler
@@ -21,6 +24,9 @@ from agent.runtable.ticks.tick_data import last_run
 from tests.runtable.builders import HOUR_MS, Driver
 from tests.runtable.hourly import FIRST_MS, Hourly, at, on
 from tests.runtable.replaying import template
+
+PLAIN_JOB = JobSpec(version=3, name="job", owner="me", task=TaskSpec(name="shell"))
+PLAIN_WINDOWS = DataWindows.of(timing_bundle(PLAIN_JOB, "p", "n", {}))
 
 
 def repaired(job: str, *hours: int, run: c.SubmitRun | None = None, at_once: int = 0) -> ReplayJob:
@@ -56,7 +62,7 @@ class Source:
             gates = tuple(replace(on(each), ticks_ms=(tick_ms,)) if isinstance(each, str) else each for each in awaited)
             of_jobs = tuple(gate for gate in gates if gate.job)
             reads = [Read((one.project, one.job), *[one.ticks_ms] * 3, tick_ms) for one in of_jobs]
-            return TickInputs(gates, reads, of_jobs, Reader(None, {}))
+            return TickInputs(gates, reads, of_jobs, Reader(PLAIN_WINDOWS, {}))
 
         return inputs_at
 
