@@ -32,6 +32,7 @@ def search_log(page: Page, text: str) -> Locator:
 
 def test_the_first_hit_opens_by_enter_and_by_a_click(agent: AgentProcess, run: str, page: Page) -> None:
     page.goto(f"{agent.url}/ui/")
+    expect(page.get_by_role("heading", level=1)).to_be_visible()  # before that, the page may load again
     field = page.get_by_label("Search jobs, tables and runs")
     field.fill("load")
     expect(page.get_by_role("option")).to_contain_text("load")
