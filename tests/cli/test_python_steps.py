@@ -259,7 +259,7 @@ def test_skipped_work_is_no_input(ask: Prime, folder: Path, client: package.Clie
     assert client.request(f"runs/{run}")["run"]["state"] == "skipped"
 
 
-SKIPS = """\
+OWN_SKIPS = """\
 import prime
 from prime import Skip as Unchanged
 
@@ -289,6 +289,6 @@ def test_the_apply_that_stores_a_job_warns_if_its_own_skip_would_skip_readers(as
         lines = re.findall(r"jobs\.py:(\d+)", ok(ask, "job", "apply").err)
         return sorted(map(int, lines))
 
-    write(folder, {"jobs/jobs.py": SKIPS})
+    write(folder, {"jobs/jobs.py": OWN_SKIPS})
     assert warned_lines() == [7, 9]
     assert warned_lines() == []

@@ -11,6 +11,7 @@ from agent.runtable.rows.model import InstanceKind, Reason, RetryPolicy
 from agent.service.repair.new_input import has_new_input
 from tests.runtable.builders import Driver, hook, task
 from tests.runtable.hourly import Hourly, on
+from tests.runtable.repairing import PLAIN_WINDOWS
 
 PLANS = (hook("get", InstanceKind.PRE), task("load", ("get",)))
 
@@ -57,7 +58,7 @@ def test_a_task_has_the_inputs_of_the_hook_that_has_filled_its_workspace_p13(wor
     run_again(driver, above)
     driver.clear(run_id, "load")
     driver.go("load", Reason.EXIT_CODE, run_id)
-    nothing_else = TickInputs((), (), (), Reader(None, {}))
+    nothing_else = TickInputs((), (), (), Reader(PLAIN_WINDOWS, {}))
     assert has_new_input(driver.table, driver.run(run_id), nothing_else, [on("up", 1)]) is workspace, (
         "a repair would not keep it"
     )
