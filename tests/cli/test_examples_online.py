@@ -181,7 +181,7 @@ def test_what_is_applied_is_listed_as_tables(shop: Prime) -> None:
     jobs = shop("job", "list").out.splitlines()
     assert [line.split()[0] for line in jobs] == ["NAME", BROKEN, DAILY, "sales.weekly-report"]
     assert shop("job", "apply", "-o", "json").json() == {
-        "project": "shop", "jobs": [BROKEN, DAILY, "sales.weekly-report"], "settings": [],
+        "project": "shop", "jobs": [BROKEN, DAILY, "sales.weekly-report"], "settings": [], "unused_state": [],
     }  # fmt: skip
     shown = shop("job", "show", DAILY).out
     assert shown.startswith("# shop/sales, applied ")
