@@ -218,7 +218,7 @@ class Draft:
                 self._add_days(table, ((through_ms, now_ms),))
 
     def will_refresh(self, key: AttemptKey, tables: Iterable[str]) -> None:
-        """Note the tables that an attempt is told to refresh.
+        """Note the tables that an attempt must refresh.
 
         Only microbatch tables are recorded. dbt refills them batch by batch, so an interruption leaves them incomplete.
         """

@@ -151,7 +151,7 @@ def work_of(bundle: Bundle, task: TaskSpec) -> tuple[object, ...]:
 
 
 def _without_operating_keys(task: TaskSpec) -> TaskSpec:
-    """Return a task's spec without the keys that only say when, where and how fast it runs, and who is told."""
+    """Return a task's spec without the keys that only set its timing, place, speed and notifications."""
     if isinstance(task, StepSpec):
         task = replace(
             task,
