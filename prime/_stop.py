@@ -12,16 +12,18 @@ import signal
 import sys
 from _thread import allocate_lock, start_new_thread
 from contextlib import suppress
-from os import read, write
-from time import sleep
+from os import stat, write
+from pathlib import Path
 from types import FrameType
 
 from prime._contract import STOPPED
 
 _OF_THE_LOOP = ("asyncio.base_events", "asyncio.events")
+_UNHANDLED_STOP_FILE = "out/.unhandled-stop"  # `executors/local/supervised_attempt.py` has this name too
+_LOOK_S = 0.2
 _REACTION_S = 1.0
 _ALL_SIGNALS = signal.valid_signals()
-_NO_REACTION = "the function has not reacted to the stop within a second, so it ends without its `finally`\n"
+_NO_REACTION = "the function has not reacted to the stop within a second, so it ends without its `finally`"
 
 
 class Stopped(KeyboardInterrupt):
@@ -38,19 +40,22 @@ class Stoppable:
     The process ends with the block then, also if the function has caught the exception: its work is incomplete.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, attempt_folder: Path) -> None:
+        self._attempt_folder = attempt_folder
         self._is_stopped = False
         self._was_blocked = False
-        self._starting = allocate_lock()
+        self._watch: _StopWatch | None = None
 
     def __enter__(self) -> None:
         if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
             signal.signal(signal.SIGTERM, self._stop)
             os.register_at_fork(before=self._block, after_in_parent=self._unblock, after_in_child=self._in_child)
-            self._start_watching()
+            self._watch = _StopWatch(self._attempt_folder)
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         self._restore()
+        if self._watch is not None:
+            self._watch.close()
         if not self._is_stopped:
             return
         try:
@@ -64,37 +69,12 @@ class Stoppable:
             signal.raise_signal(signal.SIGTERM)
             os._exit(STOPPED)  # the first process of a container does not get that signal
 
-    def _start_watching(self) -> None:
-        """Start the thread that ends a function which cannot react, such as one whose DELETE waits for a lock.
-
-        Python calls `_stop` only when a call into C has returned. `faulthandler` writes to a pipe as soon as the signal
-        arrives. Unlike `signal.set_wakeup_fd`, no event loop takes it over, and the user's own handler replaces it.
-        """
-        reading, writing = os.pipe()
-        os.set_blocking(writing, False)
-        faulthandler.register(signal.SIGTERM, writing, all_threads=False, chain=True)
-        signal.siginterrupt(signal.SIGTERM, True)
-        self._starting.acquire()
-        start_new_thread(self._watch, (reading,))  # code that joins all threads of `threading` does not see it
-        self._starting.acquire()
-
-    def _watch(self, pipe: int) -> None:
-        signal.pthread_sigmask(signal.SIG_BLOCK, _ALL_SIGNALS)  # they are for the function's threads
-        self._starting.release()
-        if not read(pipe, 1):  # the function has closed all descriptors
-            return
-        sleep(_REACTION_S)
-        if self._is_stopped:
-            return
-        try:
-            write(2, _NO_REACTION.encode())
-        finally:
-            os._exit(STOPPED)
-
     def _stop(self, _number: int, frame: FrameType | None) -> None:
         if self._is_stopped:  # a second signal must not interrupt the clean-up
             return
         self._is_stopped = True
+        if self._watch is not None:
+            self._watch.cancel()
         if frame is not None and frame.f_globals.get("__name__") in _OF_THE_LOOP:
             # An exception here can drop the next step of a task, and asyncio would wait for that task for ever.
             with suppress(RuntimeError, AttributeError):  # no loop runs, or asyncio is still being imported
@@ -117,3 +97,72 @@ class Stoppable:
     def _restore(self) -> None:
         if signal.getsignal(signal.SIGTERM) == self._stop:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+
+class _StopWatch:
+    """The end of a stopped function that cannot react, such as one whose DELETE waits for a lock.
+
+    Python calls the handler of a signal only when a call into C has returned. `faulthandler` writes to a file as soon
+    as the signal arrives. Unlike `signal.set_wakeup_fd`, no event loop takes it over, and the user's own handler
+    replaces it. So a file with content means a stop that is not handled yet.
+
+    A thread watches the file. It cannot run while the call holds Python's global lock, so the supervisor of a local
+    process looks at the file too.
+    """
+
+    def __init__(self, attempt_folder: Path) -> None:
+        self._file = attempt_folder.absolute() / _UNHANDLED_STOP_FILE
+        self._pid = os.getpid()
+        self._is_cancelled = False
+        descriptor = os.open(self._file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+        faulthandler.register(signal.SIGTERM, descriptor, all_threads=False, chain=True)
+        signal.siginterrupt(signal.SIGTERM, True)
+
+        # Two locks serve as events: each is released when that has happened.
+        self._closed = allocate_lock()
+        self._closed.acquire()
+        self._thread_ended = allocate_lock()
+        self._thread_ended.acquire()
+
+        blocked = signal.pthread_sigmask(signal.SIG_BLOCK, _ALL_SIGNALS)  # signals are for the function's threads
+        try:
+            start_new_thread(self._watch, ())  # code that joins all threads of `threading` does not see it
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
+
+    def cancel(self) -> None:
+        """Let the function have its grace period, because it has begun to handle the stop."""
+        self._is_cancelled = True
+        with suppress(OSError):  # the function has removed the file, or has given up the right to do so
+            self._file.unlink()
+
+    def close(self) -> None:
+        """Remove the file, and wait for the end of the thread. A forked child of the function owns neither."""
+        if os.getpid() != self._pid:
+            return
+        self.cancel()
+        self._closed.release()
+        self._thread_ended.acquire()
+
+    def _watch(self) -> None:
+        try:
+            while not self._closed.acquire(timeout=_LOOK_S):
+                if self._is_stop_unhandled():
+                    self._await_reaction()
+                    return
+        finally:
+            self._thread_ended.release()
+
+    def _await_reaction(self) -> None:
+        self._closed.acquire(timeout=_REACTION_S)
+        if self._is_cancelled:
+            return
+        with suppress(OSError):  # the function has closed the descriptor
+            write(2, f"{_NO_REACTION}\n".encode())
+        os._exit(STOPPED)
+
+    def _is_stop_unhandled(self) -> bool:
+        try:
+            return stat(self._file).st_size > 0  # noqa: PTH116  see the module's docstring
+        except OSError:  # `cancel` has removed it
+            return False

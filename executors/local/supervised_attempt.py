@@ -48,6 +48,8 @@ from executors.procfs import Marks, program_of, start_ticks, start_ticks_of_chil
 _KILLED_S: Final = 0.01  # after a failure: the time until killed processes are looked for again
 _LONG_MS: Final = 1000  # the end of work that took this long is synced; for shorter work that would be a main cost
 _RESCAN_S: Final = 0.1  # while killing processes: interval between searches for new ones
+_UNHANDLED_STOP_FILE: Final = "out/.unhandled-stop"  # see `prime/_stop.py`, which the supervisor cannot import
+_REACTION_CHECK_S: Final = 1.5  # a stuck function's own thread ends it after a second, if that thread can run
 _RECORD_RETRY_S: Final = 1.0  # on a full disk: interval between tries to write exit.json
 _LEFT_BYTES_MAX: Final = 1024 * 1024  # of a file that an ended task may leave on a full disk; outputs are smaller
 _EXHAUSTED: Final = NO_SPACE | {errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE}  # no fault of the command
@@ -80,6 +82,7 @@ class SupervisedAttempt:
         self._status: int | None = None  # wait status, once it has ended
         self._finished_at_ms = 0
         self._stop_at: float | None = None  # CLOCK_MONOTONIC time of the SIGKILL
+        self._react_by: float | None = None  # CLOCK_MONOTONIC time by which a function must handle its stop
         self._stopped = False  # a stop came while the task was running
         self._started_at_ms = 0
         self._left: dict[int, str] = {}  # processes that outlived the task: pid, program
@@ -300,7 +303,14 @@ class SupervisedAttempt:
         assert self._output is not None
         assert self._socket is not None
         while self._is_running():
-            duties = (self._await_copy, self._check_memory, self._lower_session, self._enforce, self._output.settle)
+            duties = (
+                self._await_copy,
+                self._check_memory,
+                self._lower_session,
+                self._await_reaction,
+                self._enforce,
+                self._output.settle,
+            )
             waits_s = [wait_s for duty in duties if (wait_s := duty()) is not None]
             for fd, _ in self._poll.poll(min(waits_s, default=None)):
                 if fd == self._wake_fd:
@@ -366,6 +376,20 @@ class SupervisedAttempt:
         """Return processes that all others of the attempt descend from."""
         return [*([self._task] if self._task and self._status is None else []), *self._reaper.orphans_of(self.name)]
 
+    def _await_reaction(self) -> float | None:
+        """End the grace of a stopped Python function that is stuck in C. Returns the seconds until that is checked."""
+        assert self._output is not None
+        if self._react_by is None:
+            return None
+        left_s = self._react_by - time.monotonic()
+        if left_s > 0:
+            return left_s
+        self._react_by = None
+        if self._task_runs() and _is_stop_unhandled(self._order.directory):
+            self._output.say("the function has not reacted to the stop, so it is killed without its `finally`")
+            self._begin_stop(grace_s=0)
+        return None
+
     def _enforce(self) -> float | None:
         """Kill processes that must not live any longer. Returns the seconds until the next check; None = never."""
         if self._stop_at is None:
@@ -389,6 +413,7 @@ class SupervisedAttempt:
             self._stop_at = min(self._stop_at, stop_at)
             return
         self._stop_at = stop_at
+        self._react_by = time.monotonic() + _REACTION_CHECK_S
         self._stopped = runs
         group = 0
         if runs:  # after the task is reaped, its pid may belong to another process
@@ -486,6 +511,14 @@ class SupervisedAttempt:
             for pid in trees(self._roots()):
                 _kill(pid, signal.SIGKILL)
             time.sleep(_KILLED_S)
+
+
+def _is_stop_unhandled(directory: str) -> bool:
+    """Return whether an attempt is a Python function that has got SIGTERM, and has not begun to handle it."""
+    try:
+        return Path(directory, _UNHANDLED_STOP_FILE).lstat().st_size > 0
+    except OSError:  # it is another task, or has reacted
+        return False
 
 
 def _describe_left(programs: Collection[str]) -> str:

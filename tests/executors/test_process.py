@@ -646,3 +646,36 @@ class TestState:
     def test_the_root_has_to_be_configured(self) -> None:
         with pytest.raises(ExecutorError, match="attempts_root"):
             create({})
+
+
+STOPPED_FUNCTION = """
+import ctypes, pathlib, signal, time
+from prime._stop import Stoppable
+
+with Stoppable(pathlib.Path.cwd()):
+    try:
+        {work}
+    finally:
+        time.sleep(2)
+        print("cleaned up")
+"""
+HOLDS_THE_GIL = """ctypes.PyDLL(None).system(b"trap '' TERM; echo ready; sleep {seconds}")"""
+
+
+@pytest.mark.parametrize(
+    ("work", "cleans_up"),
+    [
+        pytest.param(HOLDS_THE_GIL.format(seconds=40), False, id="stuck"),
+        pytest.param("signal.signal(15, print); " + HOLDS_THE_GIL.format(seconds=1), True, id="own handler"),
+        pytest.param("print('ready', flush=True); time.sleep(40)", True, id="reacts"),
+    ],
+)
+@in_loop
+async def test_a_function_loses_its_grace_only_if_it_cannot_react(processes, work, cleans_up):
+    async with processes.executor() as executor:
+        spec = replace(processes.spec(""), command=(sys.executable, "-c", STOPPED_FUNCTION.format(work=work)))
+        await executor.start(spec)
+        await until_seen(executor, spec, b"ready")
+        await executor.stop(spec.name, spec.directory, 100)
+        await executor.wait(spec.name, spec.directory)
+        assert ("cleaned up" in await output(executor, spec)) == cleans_up

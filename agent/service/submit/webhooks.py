@@ -113,7 +113,10 @@ class Webhooks:
             digest = hashlib.sha256(signed.encode(errors="replace")).hexdigest()  # a retry can have another body
             key = signed if _PLAIN_ID.fullmatch(signed) else ""
         key = key or f"sha256:{digest}"
-        request = RunRequest(key=key, body_hash=digest, origin=Origin.EVENT, params=values, why=f"event {key}")
+        why = f"event {key}"
+        if webhook.id_header and not delivery.header(webhook.id_header.lower()):
+            why += "; it lacks the job's id_header"
+        request = RunRequest(key=key, body_hash=digest, origin=Origin.EVENT, params=values, why=why)
         caller = Caller(f"{SENDER}:{delivery.job}", SENDER, address=delivery.address)  # each job has its own keys
         done = await self._runs.submit(delivery.project, delivery.job, request, caller)
         assert done.run is not None

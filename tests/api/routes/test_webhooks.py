@@ -162,3 +162,6 @@ async def test_p2_a_named_id_tells_equal_bodies_apart_and_named_headers_reach_th
         assert [answer["duplicate"] for answer in answers] == [False, False, True, False, True]
         shown = await agent.ok("GET", f"/api/v1/runs/{answers[1]['run_id']}")
         assert shown["params"]["headers"] == {"X-Topic": "{{ paid }}", "X-Absent": ""}
+        without_id = await agent.ok("GET", f"/api/v1/runs/{answers[3]['run_id']}")
+        assert "id_header" in str(without_id["run"]["audit"])
+        assert "id_header" not in str(shown["run"]["audit"])
