@@ -34,6 +34,7 @@ from agent.service.dags.dag_runs import DagRuns
 from agent.service.dags.dags import Dags
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.graph import Graphs
+from agent.service.jobs.job_applier import JobApplier
 from agent.service.jobs.job_plans import JobPlans
 from agent.service.jobs.schedules import Schedules
 from agent.service.notifications import Notifications
@@ -82,6 +83,7 @@ class Service:
         self.tests = Tests(context)
         self.notifications = Notifications(context)
         self.catalog = Catalog(context)
+        self.applier = JobApplier(context, self.catalog)
         self.states = States(context, self.catalog)
         self.access = AccessFiles(context, self.catalog)
         self.job_plans = JobPlans(context, self.catalog)

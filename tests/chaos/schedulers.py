@@ -56,7 +56,7 @@ class Schedulers:
         every_s = self._rng.choice(EVERY_S)
 
         async def apply(service: Service) -> Answer:
-            return (await service.catalog.put_jobs(PROJECT, "n", [scheduled(name, every_s)])).index, ""
+            return (await service.applier.put_jobs(PROJECT, "n", [scheduled(name, every_s)])).index, ""
 
         self._ask(apply)
 

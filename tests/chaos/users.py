@@ -73,7 +73,7 @@ class Users:
 
         async def apply(service: Service) -> Answer:
             await service.catalog.put_project(PROJECT, config=config)
-            return (await service.catalog.put_jobs(PROJECT, "n", self._jobs)).index, ""
+            return (await service.applier.put_jobs(PROJECT, "n", self._jobs)).index, ""
 
         if not self._cluster.checks.has_jobs:
             self._ask("", apply)

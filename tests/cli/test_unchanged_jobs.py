@@ -144,7 +144,7 @@ CHANGES: list[tuple[str, Callable[[Shop], Awaitable[object]], set[str]]] = [
     ("folder", lambda s: s.do(lambda: os.rename(s.root / "m/late", s.root / "m/later")), {"late"}),  # noqa: PTH104
     ("checks", lambda s: s.do(lambda: write(s.root, {"m/checked/checks/a.sql": ""})), set()),
     ("upstream", lambda s: s.do(lambda: write(s.root, {"m/gone/job.yaml": job_yaml("gone")})), {"gone"}),
-    ("deleted", lambda s: s.agent.service.catalog.delete_job("p", "m", "side"), {"side"}),
+    ("deleted", lambda s: s.agent.service.applier.delete_job("p", "m", "side"), {"side"}),
     ("replaced", lambda s: s.agent.apply("script", namespace="m"), {"script"}),
     ("disabled", lambda s: s.ask("job", "disable", "raw", "--reason", "x"), set()),
     ("lost blob", lose_asset, {"mart"}),

@@ -138,7 +138,7 @@ async def test_a_request_that_makes_no_sense_is_refused(tmp_path: Path, request_
 @in_loop
 async def test_p11_a_job_that_cannot_be_compiled_is_refused_before_it_is_accepted(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        await agent.service.catalog.put_jobs("p", "n", [file(PASSWORD="{{ .secret.MISSING }}")])
+        await agent.service.applier.put_jobs("p", "n", [file(PASSWORD="{{ .secret.MISSING }}")])
         no = await refused(agent.service.runs.submit("p", "hello", RunRequest(), CALLER))
         assert (no.code, no.status) == ("spec_invalid", 422)
         assert "MISSING" in no.message
@@ -170,8 +170,8 @@ async def test_names_that_are_none_are_refused(tmp_path: Path) -> None:
         await catalog.put_project("p")
         for work in (
             catalog.put_project("a/b"),
-            catalog.put_jobs("p", "-n", [file()]),
-            catalog.put_jobs("", "n", [file()]),
+            agent.service.applier.put_jobs("p", "-n", [file()]),
+            agent.service.applier.put_jobs("", "n", [file()]),
             catalog.put_secret("p", "a b", "A", "x"),
             catalog.put_secret("p", "", "1A", "x"),
             agent.service.runs.submit_file("p", "a/b", file(), RunRequest(), CALLER),
@@ -186,13 +186,13 @@ async def test_names_that_are_none_are_refused(tmp_path: Path) -> None:
 async def test_a_job_has_one_name_and_one_namespace(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         catalog = agent.service.catalog
-        twice = await refused(catalog.put_jobs("p", "n", [file(), replace(file(), path="other.yaml")]))
+        twice = await refused(agent.service.applier.put_jobs("p", "n", [file(), replace(file(), path="other.yaml")]))
         assert (twice.code, twice.status) == ("spec_invalid", 422)
         assert "'hello'" in twice.message
-        await catalog.put_jobs("p", "n", [file()])
-        moved = await refused(catalog.put_jobs("p", "m", [file()]))
+        await agent.service.applier.put_jobs("p", "n", [file()])
+        moved = await refused(agent.service.applier.put_jobs("p", "m", [file()]))
         assert (moved.code, moved.status) == ("job_elsewhere", 409)
-        assert await code(catalog.delete_job("p", "m", "hello")) == "unknown_job"
+        assert await code(agent.service.applier.delete_job("p", "m", "hello")) == "unknown_job"
         near = await refused(agent.service.runs.submit("p", "helo", RunRequest(), CALLER))
         assert "hello" in near.message
         assert list(catalog.jobs("p", "n")) == ["hello"]
@@ -210,7 +210,7 @@ async def test_p12_assets_are_bounded_one_by_one_and_together(tmp_path: Path, mo
             ({"../a": b""}, "invalid_path"),
             ({"/a": b""}, "invalid_path"),
         ):
-            assert await code(agent.service.catalog.put_jobs("p", "n", [replace(file(), assets=assets)])) == wanted
+            assert await code(agent.service.applier.put_jobs("p", "n", [replace(file(), assets=assets)])) == wanted
         assert "p" not in agent.service.catalog.projects()
 
 
@@ -230,7 +230,7 @@ async def test_p11_assets_that_no_attempt_can_be_given_are_refused_when_they_are
     tmp_path: Path, assets: dict[str, bytes], said: str
 ) -> None:
     async with prime(tmp_path) as agent:
-        no = await refused(agent.service.catalog.put_jobs("p", "n", [replace(file(), assets=assets)]))
+        no = await refused(agent.service.applier.put_jobs("p", "n", [replace(file(), assets=assets)]))
         assert (no.code, no.status) == ("spec_invalid", 422)
         (problem,) = no.problems
         assert (problem.file, problem.key) == ("hello/job.yaml", "assets")
@@ -245,14 +245,14 @@ async def test_p11_a_value_that_no_program_can_be_given_is_refused_when_it_is_ap
     async with prime(tmp_path) as agent:
         catalog, runs = agent.service.catalog, agent.service.runs
         no = await refused(
-            catalog.put_jobs(
+            agent.service.applier.put_jobs(
                 "p", "n", [file(text=job_yaml().replace("IMAGE:", f"BIG: {json.dumps(value)}\n    IMAGE:"))]
             )
         )
         (problem,) = no.problems
         assert (problem.file, problem.line, problem.key) == ("hello/job.yaml", 8, "task.config.BIG")
         await catalog.put_project("p", variables={"big": "not yet"})
-        await catalog.put_jobs("p", "n", [file(BIG="{{ .GLOBAL__big }}")])
+        await agent.service.applier.put_jobs("p", "n", [file(BIG="{{ .GLOBAL__big }}")])
         await catalog.put_project("p", variables={"big": value})
         for request in (RunRequest(), RunRequest(config={"BIG": value})):
             no = await refused(runs.submit("p", "hello", request, CALLER))
@@ -264,10 +264,10 @@ async def test_p11_a_value_that_no_program_can_be_given_is_refused_when_it_is_ap
 async def test_p9_applying_a_job_again_mends_its_damaged_blobs(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         one = replace(file(), assets={"query.sql": b"select 1"})
-        await agent.service.catalog.put_jobs("p", "n", [one])
+        await agent.service.applier.put_jobs("p", "n", [one])
         for digest, data in stored(tmp_path / "blobs").items():
             damage(tmp_path / "blobs", digest, b"?" * len(data))
-        await agent.service.catalog.put_jobs("p", "n", [one])
+        await agent.service.applier.put_jobs("p", "n", [one])
         assert (await agent.ended((await agent.submit())["id"]))["state"] == "success"
         assert all(name_of(data) == digest for digest, data in stored(tmp_path / "blobs").items())
 
@@ -276,7 +276,7 @@ async def test_p9_applying_a_job_again_mends_its_damaged_blobs(tmp_path: Path) -
 async def test_p9_a_run_and_its_rendered_files_get_damaged_blobs_from_another_agent(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         context, query = agent.service.context, b"select 1"
-        await agent.service.catalog.put_jobs("p", "n", [replace(file(), assets={"query.sql": query})])
+        await agent.service.applier.put_jobs("p", "n", [replace(file(), assets={"query.sql": query})])
 
         async def from_another_agent(digest: str) -> None:
             assert context.blobs.put(query) == digest
@@ -292,7 +292,7 @@ async def test_p9_a_run_and_its_rendered_files_get_damaged_blobs_from_another_ag
 @in_loop
 async def test_values_for_primes_own_variables_are_told_and_not_shown_as_if_they_were_used(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        applied = await agent.service.catalog.put_jobs("p", "n", [file(PRIME_ATTEMPT="7")])
+        applied = await agent.service.applier.put_jobs("p", "n", [file(PRIME_ATTEMPT="7")])
         assert [(one.key, one.severity) for one in applied.warnings] == [("task.config.PRIME_ATTEMPT", "warning")]
         asked = RunRequest(config={"JOB_DIR": "/etc", "PRIME_RUN_ID": "x", "MINE": "y"})
         accepted = await agent.service.runs.submit("p", "hello", asked, CALLER)
@@ -311,7 +311,7 @@ async def test_one_note_tells_of_all_disabled_schedules(tmp_path: Path) -> None:
         schedule = "schedule:\n  start_date: 2022-01-01\n  interval: '@daily'\n"
         files = [file(f"job{n}", text=job_yaml(f"job{n}") + schedule) for n in range(12)]
         await agent.service.catalog.put_project("p", config={"scheduler": "external"})
-        (note,) = (await agent.service.catalog.put_jobs("p", "n", files)).notes
+        (note,) = (await agent.service.applier.put_jobs("p", "n", files)).notes
         assert ("job9" in note, "job10" in note, "2 more" in note) == (True, False, True)
 
 

@@ -171,7 +171,7 @@ async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView
     files = await asyncio.to_thread(list, map(job_file, sent.specs))
     if sent.unchanged:  # no command may follow, so nothing else would reveal that this agent is behind
         await catch_up(service.context.replica)
-    done = await service.catalog.put_jobs(
+    done = await service.applier.put_jobs(
         request.match_info["project"],
         request.match_info["namespace"],
         files,
@@ -217,8 +217,8 @@ async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -
 
 async def _delete_job(request: web.Request) -> c.JobsAppliedView:
     info = request.match_info
-    catalog = context_of(request).service.catalog
-    done = await catalog.delete_job(info["project"], info["namespace"], info["job"], caller(request))
+    applier = context_of(request).service.applier
+    done = await applier.delete_job(info["project"], info["namespace"], info["job"], caller(request))
     return views.jobs_applied(done)
 
 

@@ -194,8 +194,10 @@ class DayGrids:
         """Return a job's row with its cells, or None if it is not wanted."""
         key = row.project, row.job
         shows_data = wanted.by_data and job_links.is_written_build(finder.table, key)
-        if wanted.only_problems and not shows_data and not (finder.open_ticks(*key) or finder.stale_ticks(*key)):
-            return None
+        if wanted.only_problems and not shows_data:  # a row of data days can have problems that its own ticks lack
+            has_problems = finder.open_ticks(*key) or finder.stale_ticks(*key)
+            if not has_problems:
+                return None
         timeline = finder.timelines.of("/".join(key))
         spans = None
         needs_all = True

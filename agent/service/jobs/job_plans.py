@@ -34,7 +34,7 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context, JobFile
 from agent.service.file_changes import Comparison, changed_texts, values_of
 from agent.service.jobs.build_changes import ChangedModelView, outdated_by_apply
-from agent.service.jobs.catalog import JOBS_AT_A_TIME, Catalog, check_assets, check_name
+from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dependency_plans import (
     DependencyPlanView,
     PlannedDependencyView,
@@ -44,6 +44,7 @@ from agent.service.jobs.dependency_plans import (
     terms_in,
 )
 from agent.service.jobs.followed_jobs import all_stranded
+from agent.service.jobs.job_checker import JOBS_AT_A_TIME, check_assets
 from agent.service.jobs.job_parser import JobParser, parser_of
 from agent.service.jobs.job_validation import Scope, invalid, scope_of
 from agent.service.jobs.moved_windows import MovedWindowView, moved_window

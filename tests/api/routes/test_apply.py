@@ -12,7 +12,7 @@ import pytest
 
 from agent.jobspec.checks import dry_run
 from agent.jobspec.render.compile import Rendering, render_instance
-from agent.service.jobs import catalog
+from agent.service.jobs import job_checker
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.blobs import stored
 
@@ -159,11 +159,11 @@ async def test_p12_many_jobs_are_tried_beside_the_event_loop_a_few_at_a_time(
             return render_instance(*args, **named)
 
         monkeypatch.setattr(dry_run, "render_instance", watched)
-        count = 3 * catalog.JOBS_AT_A_TIME
+        count = 3 * job_checker.JOBS_AT_A_TIME
         await agent.ok("POST", JOBS, {"specs": [spec(f"job-{n}", A="{{ .DEND }}") for n in range(count)]})
         assert len(threads) == count
         assert threading.get_ident() not in threads
-        assert min(turns) <= catalog.JOBS_AT_A_TIME  # others had their turn before all was done
+        assert min(turns) <= job_checker.JOBS_AT_A_TIME  # others had their turn before all was done
 
 
 # -- executors ---------------------------------------------------------------------------------------------------------

@@ -150,13 +150,13 @@ async def test_p8_the_project_of_an_ended_test_does_not_become_an_ordinary_one(
     async with teams(tmp_path) as world:
         agent, token = world.agent, await world.token("user@shop/pay")
         name = (await agent.ok("POST", TESTS, {"project": "shop"}, headers=token))["project"]
-        check = agent.service.catalog.check
+        check = agent.service.applier.checker.check
 
         async def ended_meanwhile(*args: Any) -> Any:
             await agent.ok("DELETE", f"{TESTS}/{name}")
             return await check(*args)
 
-        monkeypatch.setattr(agent.service.catalog, "check", ended_meanwhile)
+        monkeypatch.setattr(agent.service.applier.checker, "check", ended_meanwhile)
         path, sent = f"/api/v1/projects/{name}/namespaces/pay/jobs", {"specs": [spec("refunds")]}
         assert await agent.refused("POST", path, sent, headers=token) == (404, "unknown_project")
 

@@ -23,7 +23,7 @@ def file(extra: str = "", assets: dict[str, bytes] | None = None, **config: str)
 
 
 async def apply(agent: Prime, job: JobFile) -> None:
-    await agent.service.catalog.put_jobs("p", "n", [job], CALLER)
+    await agent.service.applier.put_jobs("p", "n", [job], CALLER)
 
 
 async def plan(agent: Prime, job: JobFile, **more: Any) -> PlannedJobView:

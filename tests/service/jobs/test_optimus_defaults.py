@@ -27,7 +27,7 @@ behavior: {{{behavior}}}
 async def apply(agent: Prime, window: str = "size: 1d", behavior: str = "") -> tuple[str, ...]:
     """Apply the job and return the notes, without that about its schedule."""
     file = JobFile("load/job.yaml", JOB.format(window=window, behavior=behavior))
-    notes = (await agent.service.catalog.put_jobs("p", "n", [file], Caller())).notes
+    notes = (await agent.service.applier.put_jobs("p", "n", [file], Caller())).notes
     return tuple(note for note in notes if "first runs" not in note)
 
 

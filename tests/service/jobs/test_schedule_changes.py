@@ -130,10 +130,10 @@ async def test_an_apply_reports_what_its_plan_did_and_the_command_replays_the_ad
         return [JobFile("hello/job.yaml", f"{job_yaml()}schedule: {{{schedule}}}\n")]
 
     async with prime(tmp_path) as agent:
-        await agent.service.catalog.put_jobs("p", "n", files("2024-01-10"), Caller())
+        await agent.service.applier.put_jobs("p", "n", files("2024-01-10"), Caller())
         (plan,) = await agent.service.job_plans.plan("p", "n", files("2024-01-08"))
         assert plan.schedule is not None
-        notes = (await agent.service.catalog.put_jobs("p", "n", files("2024-01-08"), Caller())).notes
+        notes = (await agent.service.applier.put_jobs("p", "n", files("2024-01-08"), Caller())).notes
         assert notes[:2] == tuple(f"hello: {note}" for note in plan.schedule.notes)
         (ticks,) = plan.schedule.replays
         assert (ticks.first, ticks.count) == (datetime(2024, 1, 9, 2, tzinfo=UTC), 2)
@@ -153,8 +153,8 @@ async def test_the_note_about_waiting_runs_has_the_day_of_their_own_window(tmp_p
     ended = 'schedule: {interval: "0 2 * * *", start_date: "2024-01-01", end_date: "2024-02-01"}\n'
     other = JobFile("other/job.yaml", JOB.format(name="other", window="size: 1d") + ended)
     async with prime(tmp_path) as agent:
-        await agent.service.catalog.put_jobs("p", "n", [other, *files("1d")], Caller())
+        await agent.service.applier.put_jobs("p", "n", [other, *files("1d")], Caller())
         request = RunRequest(scheduled_at=datetime.fromisoformat("2024-01-10T02:00:00Z"), check_dependencies=True)
         await agent.service.runs.submit("p", "job", request, Caller())
-        notes = (await agent.service.catalog.put_jobs("p", "n", files("2d"), Caller())).notes
+        notes = (await agent.service.applier.put_jobs("p", "n", files("2d"), Caller())).notes
         assert any("of job for 2024-01-09" in note for note in notes), notes

@@ -53,7 +53,7 @@ async def test_a_majority_has_all_blobs_of_a_job_and_of_a_run_before_they_are_ac
         file = JobFile(
             "job.yaml", f"{TASK}files: [lib]", {"main.py": b"2"}, (), (), {"lib": name_of(archive)}, archives
         )
-        await service.catalog.put_jobs("p", "n", [file])
+        await service.applier.put_jobs("p", "n", [file])
         assert held == {service.catalog.job("p", "hello").spec, name_of(b"2"), *archives}
         held.clear()
         await service.runs.submit("p", "hello", RunRequest(), ANONYMOUS)

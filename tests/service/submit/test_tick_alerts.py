@@ -41,7 +41,7 @@ async def test_a_disabled_schedule_is_told_of_when_the_deadline_of_a_tick_passes
 ) -> None:
     monkeypatch.setattr(tick_deadlines, "GRACE_MS", 100)
     async with prime(tmp_path) as agent:
-        await agent.service.catalog.put_jobs("p", "n", [file(text=JOB)], CALLER)
+        await agent.service.applier.put_jobs("p", "n", [file(text=JOB)], CALLER)
         await agent.service.schedules.disable("p", ["told"], "vacation", CALLER)
         agent.start("tick deadlines")
         event = await first_event(agent)
@@ -58,7 +58,7 @@ async def test_a_job_of_which_no_run_can_be_made_is_told_of_at_once(
         raise Refusal("spec_invalid", "its hooks wait for each other", 422)
 
     async with prime(tmp_path) as agent:
-        await agent.service.catalog.put_jobs("p", "n", [file(text=JOB)], CALLER)
+        await agent.service.applier.put_jobs("p", "n", [file(text=JOB)], CALLER)
         monkeypatch.setattr(Runs, "prepare_scheduled", refuse)
         agent.start("schedules")
         event = await first_event(agent)
@@ -75,7 +75,7 @@ async def test_an_error_in_the_dependencies_of_a_job_is_told_of_too(
 
     async with prime(tmp_path) as agent:
         text = JOB + "dependencies: [{job: other}]\n"
-        await agent.service.catalog.put_jobs("p", "n", [file(text=text)], CALLER)
+        await agent.service.applier.put_jobs("p", "n", [file(text=text)], CALLER)
         monkeypatch.setattr(scheduled_runs, "gates_at", fail)
         agent.start("schedules")
         event = await first_event(agent)
@@ -96,7 +96,7 @@ async def test_an_error_in_one_job_stops_no_other(tmp_path: Path, monkeypatch: p
     monkeypatch.setattr(tick_deadlines, "latest_overdue", latest_overdue)
     async with prime(tmp_path) as agent:
         bad = JOB.replace("told", "bad").replace("every 1s", "every 2s")
-        await agent.service.catalog.put_jobs("p", "n", [file("bad", bad), file(text=JOB)], CALLER)
+        await agent.service.applier.put_jobs("p", "n", [file("bad", bad), file(text=JOB)], CALLER)
         agent.start("tick deadlines")
         assert (await first_event(agent)).job == "told"
 
@@ -108,7 +108,7 @@ async def test_of_ticks_that_get_their_runs_too_late_only_the_latest_has_its_dea
     daily = JOB.replace('{start_date: 2026-01-01, interval: "@every 1s"}', schedule)
     follower = daily.replace("told", "next").replace(schedule, "{after: told}")
     async with prime(tmp_path) as agent:
-        await agent.service.catalog.put_jobs("p", "n", [file(text=daily), file("next", follower)], CALLER)
+        await agent.service.applier.put_jobs("p", "n", [file(text=daily), file("next", follower)], CALLER)
         days = [milliseconds(datetime(2020, 1, day, tzinfo=UTC)) for day in (2, 3, 4)]
         for name, job in agent.replica.table.rows.jobs["p"].items():
             runs = await agent.service.scheduled_runs.make([Tick("p", name, at_ms, job.spec) for at_ms in days])

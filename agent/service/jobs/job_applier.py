@@ -1,0 +1,290 @@
+"""The use cases that apply and delete jobs, with their warnings and notes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec.bundle import INCREMENTAL
+from agent.jobspec.errors import Problem
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.jobspec import JobSpec, WindowSpec
+from agent.jobspec.timing.window import NO_TRUNCATION
+from agent.lineage import job_links
+from agent.runtable import commands as c
+from agent.runtable.rows.catalog_rows import (
+    Job,
+    Role,
+)
+from agent.runtable.table import Table
+from agent.service import unused_state
+from agent.service.auth.caller import ANONYMOUS, Caller
+from agent.service.auth.reach import Reach
+from agent.service.context import Accepted, Context, JobFile, not_found
+from agent.service.jobs.batch_readers import BatchReaders
+from agent.service.jobs.build_changes import former_build_warnings
+from agent.service.jobs.catalog import Catalog, check_name
+from agent.service.jobs.dag_datings import ending_datings
+from agent.service.jobs.dependencies import (
+    broken_circles,
+    dependency_rows,
+    may_be_warned_of,
+    missing_jobs,
+    relative_name,
+)
+from agent.service.jobs.file_checks import keep_unchanged
+from agent.service.jobs.followed_jobs import follower_notes, follower_warnings
+from agent.service.jobs.job_checker import CheckedJobs, JobChecker
+from agent.service.jobs.job_commands import JobRows, store_jobs
+from agent.service.jobs.late_rows import LateRows
+from agent.service.jobs.name_owners import refuse_foreign_names
+from agent.service.jobs.schedule_notes import NAMED_MAX, revision_warnings, schedule_notes, schedules_before
+from agent.service.jobs.unchanged_jobs import kept_warnings
+from agent.service.jobs.value_expiry import expiry_warnings
+from agent.service.jobs.waiting_runs import waiting_notes
+from agent.service.schedules.changes import schedule_changes
+from agent.service.schedules.status import TickFinder
+from agent.service.schedules.terms import terms_of
+from agent.service.unused_state import UnusedStateView
+from agent.store.errors import BlobError
+from agent.util.pacing import paced
+from agent.util.text import listed
+
+
+class JobApplier:
+    """The changes of the applied jobs. `Catalog` reads them."""
+
+    def __init__(self, context: Context, catalog: Catalog) -> None:
+        self._context = context
+        self._catalog = catalog
+        self.checker = JobChecker(context, catalog)
+        self._ticks = TickFinder()
+
+    @property
+    def _table(self) -> Table:
+        return self._context.replica.table
+
+    async def put_jobs(
+        self,
+        project: str,
+        namespace: str,
+        files: Sequence[JobFile],
+        caller: Caller = ANONYMOUS,
+        *,
+        dry_run: bool = False,
+        move: bool = False,
+        unchanged: Mapping[str, str] | None = None,
+    ) -> Accepted:
+        """Apply jobs, all or none. With `dry_run` they are only checked. With `move` they can change their namespace.
+
+        unchanged: further jobs of the same apply, by name, with the hashes that `unchanged_jobs` has confirmed. They
+        stay as they are, and get their warnings and notes.
+
+        Raises Refusal: "spec_invalid" with every problem of every file, "too_large" for assets beyond their limits,
+        "jobs_changed" if one of `unchanged` is not.
+        """
+        check_name(project)
+        check_name(namespace)
+        context = self._context
+        kept = unchanged or {}
+        earlier = await kept_warnings(context, project, namespace, kept) if kept else ()
+        checked = await self.checker.check(project, files, namespace, caller)
+        names = [blob.job.name for blob in checked.blobs]
+        if twice := sorted(kept.keys() & set(names)):
+            raise Refusal("invalid", f"unchanged: the job {twice[0]!r} is in `specs` too; name it once", 422)
+        refuse_foreign_names(self._table, project, names, caller.rights, Role.USER)
+        warnings = tuple(dict.fromkeys((*checked.warnings, *earlier)))
+        if dry_run:
+            return Accepted(context.replica.applied_index, warnings=warnings)
+        await self._catalog.ensure_project(project, caller)
+        if not move:
+            self._refuse_other_namespace(project, namespace, names)
+        applied = await self._with_files(project, checked.blobs)
+        blobs, file_notes = await keep_unchanged(self._catalog.archives, checked.blobs, applied)
+        rows = await self._store_specs(project, namespace, checked._replace(blobs=blobs))
+        empty = await self._newly_empty_windows(project, rows.blobs)
+        jobs = [blob.job for blob in blobs]
+        presets = self._catalog.project(project).presets
+        changes = await schedule_changes(self._table, project, jobs, presets, context.now_ms())
+        changed = [
+            name for name, row in rows.jobs.items() if (self._catalog.applied(project, name) or row).spec != row.spec
+        ]
+        datings = await self._ending_datings(project, {name: rows.blobs[name] for name in changed})
+        unused = await self._unused_state(project, [rows.blobs[name].job for name in changed])
+        batch_readers = self._batch_readers(project, rows.blobs)
+        closed = await batch_readers.closed_ticks()
+        names += kept
+        before = schedules_before(self._table, project, names)
+        index = context.replica.applied_index
+        if files or not kept:
+            by = caller.by(context.agent)
+            holders = caller.rights.namespaces(Role.USER, project)
+            index = await store_jobs(context, project, rows, by, move=move, holders=holders, datings=datings)
+        state_notes = await batch_readers.keep_closed(closed, caller.by(context.agent))
+        state_notes += tuple(one.note for one in unused)
+        warnings += await self._warnings_between(project, rows, kept, Reach.of(caller.rights))
+        warnings += tuple(former_build_warnings(self._table, project, before, rows.blobs))
+        warnings += revision_warnings(self._table, project, before, rows.blobs)
+        await asyncio.sleep(0)  # each of these steps visits all jobs
+        notes = await schedule_notes(self._table, project, before, self._ticks, changes, self._catalog.windows)
+        await asyncio.sleep(0)
+        notes += follower_notes(self._table, project, names, self._ticks, Reach.of(caller.rights))
+        await asyncio.sleep(0)
+        notes += await waiting_notes(self._table, project, changed, context.blobs, self._catalog.windows)
+        notes += _window_notes(empty)
+        notes = (*file_notes, *notes, *state_notes)
+        return Accepted(index, names=tuple(names), warnings=warnings, notes=notes, unused_state=tuple(unused))
+
+    async def delete_job(self, project: str, namespace: str, name: str, caller: Caller = ANONYMOUS) -> Accepted:
+        """Delete a job. Its runs and their history are kept."""
+        job = self._catalog.job(project, name)
+        if job.namespace != namespace:
+            raise not_found(
+                "unknown_job", f"job in namespace {namespace} called", name, self._catalog.jobs(project, namespace)
+            )
+        by = caller.by(self._context.agent)
+        now_ms = self._context.now_ms()
+        before = job_links.downstreams(self._table, (project, name))
+        unused = unused_state.of_deletion(self._table, project, name)
+        applied = await self._context.propose(c.DeleteJob(now_ms, project, namespace, name, by))
+        after = job_links.downstreams(self._table, (project, name))  # without those that read what it wrote
+        notes = [one.note for one in unused]
+        if dependents := [relative_name(project, key) for key in after]:
+            notes.append(f"applied jobs still depend on it: {listed(dependents, NAMED_MAX)}")
+        if readers := [relative_name(project, key) for key in before if key not in after]:
+            notes.append(f"jobs read what it wrote, and no longer wait for it: {listed(readers, NAMED_MAX)}")
+        return Accepted(applied.index, names=(name,), notes=tuple(notes), unused_state=tuple(unused))
+
+    async def _applied_spec(self, project: str, name: str) -> JobSpec | None:
+        """Return the spec of a job. None: it is not applied, or its content is lost until it is applied again."""
+        row = self._catalog.applied(project, name)
+        try:
+            return None if row is None else (await self._catalog.job_blob(row)).job
+        except BlobError:
+            return None
+
+    def _batch_readers(self, project: str, blobs: Mapping[str, JobBlob]) -> BatchReaders:
+        return BatchReaders(self._context, project, blobs, partial(self._applied_spec, project))
+
+    async def _unused_state(self, project: str, changed: Sequence[JobSpec]) -> list[UnusedStateView]:
+        """Return the stored state that these new versions of jobs drop, or that hides their first values."""
+        found = []
+        for job in changed:
+            has_stored = f"{project}/{job.name}" in self._table.rows.states
+            if has_stored and (old := await self._applied_spec(project, job.name)) is not None:
+                found += unused_state.of_change(self._table, project, old, job)
+        return found
+
+    async def _store_specs(self, project: str, namespace: str, checked: CheckedJobs) -> JobRows:
+        """Make jobs and their assets durable (P1), and return their rows."""
+        blobs = checked.blobs
+
+        def encode() -> tuple[list[bytes], set[str]]:
+            specs = [msgspec.json.encode(blob, order="deterministic") for blob in blobs]
+            return specs, {digest for blob in blobs for digest in blob.blobs}
+
+        def rows(digests: Sequence[str], now_ms: int) -> JobRows:
+            jobs = {
+                blob.job.name: _row(project, namespace, digest, blob, now_ms, verdict)
+                for blob, digest, verdict in zip(blobs, digests, checked.verdicts, strict=True)
+            }
+            builds = job_links.all_agents_track_builds(self._table)
+            terms = {blob.job.name: terms_of(project, blob.job, builds=builds) for blob in blobs}
+            return JobRows(jobs, checked.resources, terms, {blob.job.name: blob for blob in blobs})
+
+        specs, referenced = await asyncio.to_thread(encode)
+        return await asyncio.to_thread(rows, await self._context.store(specs, also=referenced), self._context.now_ms())
+
+    async def _warnings_between(
+        self, project: str, rows: JobRows, kept: Collection[str], reach: Reach
+    ) -> tuple[Problem, ...]:
+        """Return the warnings that depend on other jobs, for stored jobs and for unchanged ones."""
+        await asyncio.sleep(0)  # the command was applied in this turn
+        await paced(self._table.graph_steps())
+        others = may_be_warned_of(self._table, project, kept)
+        below = {key for name in rows.blobs if kept for key in self._table.graph.downstreams((project, name))}
+        others |= {
+            name: row for name in kept if (project, name) in below and (row := self._catalog.applied(project, name))
+        }
+        found = await self._catalog.job_blobs(list(others.values()))
+        blobs = {**rows.blobs, **{name: found[job.spec] for name, job in others.items() if job.spec in found}}
+        table = self._table
+        warnings = missing_jobs(table, project, blobs, reach)
+        warnings += broken_circles(table, project, blobs, reach) if rows.resources or kept else ()
+        if (values := self._context.values) is not None:
+            timing = partial(self._catalog.timing, project)
+            warnings += await expiry_warnings(blobs, timing, values.local.limits.keep_s, self._context.now_ms())
+        warnings += await self._batch_readers(project, blobs).warnings()
+        warnings += await LateRows(
+            self._context, project, blobs, self._catalog.job_blob, self._catalog.windows_of
+        ).warnings(reach)
+        return warnings + follower_warnings(table, project, blobs, self._ticks, reach)
+
+    async def _with_files(self, project: str, blobs: Sequence[JobBlob]) -> dict[str, JobBlob]:
+        """Return the applied versions of those of these jobs that have `files`, by name."""
+        rows = {
+            blob.job.name: row
+            for blob in blobs
+            if blob.files and (row := self._catalog.applied(project, blob.job.name))
+        }
+        found = await self._catalog.job_blobs(list(rows.values())) if rows else {}
+        return {name: found[row.spec] for name, row in rows.items() if row.spec in found}
+
+    async def _ending_datings(self, project: str, changed: Mapping[str, JobBlob]) -> dict[str, bytes]:
+        """Return the `datings` of the command that stores these jobs."""
+        dags = (name for name in changed if f"{project}/{name}" in self._table.rows.dags)
+        rows = {name: self._catalog.job(project, name) for name in dags}
+        found = await self._catalog.job_blobs(list(rows.values())) if rows else {}
+        changes = {name: (found[row.spec], changed[name]) for name, row in rows.items() if row.spec in found}
+        return await ending_datings(self._context, project, changes, self._catalog.timing)
+
+    async def _newly_empty_windows(self, project: str, blobs: Mapping[str, JobBlob]) -> list[str]:
+        """Return the scheduled jobs whose window has no length, and that are new or had another one."""
+        found = []
+        for name, blob in blobs.items():
+            if blob.job.state:  # its cursor says what a run covers
+                continue
+            if blob.job.schedule.interval and blob.job.task.window == WindowSpec(truncate_to=NO_TRUNCATION):
+                row = self._catalog.applied(project, name)
+                if row is None or (await self._catalog.job_blob(row)).job.task.window != blob.job.task.window:
+                    found.append(name)
+        return found
+
+    def _refuse_other_namespace(self, project: str, namespace: str, names: Sequence[str]) -> None:
+        jobs = self._context.replica.table.rows.jobs.get(project, {})
+        for name in names:
+            if name in jobs and jobs[name].namespace != namespace:
+                existing = jobs[name].namespace
+                raise Refusal(
+                    "job_elsewhere",
+                    f"the job {name!r} already exists in the namespace {existing!r}, and names are unique in a "
+                    "project: move it with `job apply --move`, or choose another name",
+                    409,
+                )
+
+
+def _row(project: str, namespace: str, digest: str, blob: JobBlob, now_ms: int, verdict: bytes) -> Job:
+    job = blob.job
+    return Job(
+        namespace,
+        digest,
+        job.owner,
+        job.description[:200],
+        job.schedule.text,
+        job.task.name or "steps",
+        now_ms,
+        dependency_rows(project, job),
+        verdict,
+    )
+
+
+def _window_notes(empty: Sequence[str]) -> tuple[str, ...]:
+    """Return one note about all jobs whose window has no length."""
+    if not empty:
+        return ()
+    remedy = f"add `window: {{preset: {INCREMENTAL}}}` for the time since the previous run"
+    return (f"{listed(empty, NAMED_MAX)}: without task.window a run covers no time; {remedy}",)
