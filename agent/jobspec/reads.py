@@ -341,7 +341,8 @@ def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
     with_end_of_window = upstream.overlapping(end_ms - 1, end_ms, deadline_ms)
     if with_end_of_window is None:  # no upstream tick completes the window in time
         return tick_ms
-    return max(tick_ms, with_end_of_window[0])
+    completing_tick_ms, _last_ms = with_end_of_window
+    return max(tick_ms, completing_tick_ms)
 
 
 def _readers_by_time(reader: Reader, link: Link, after_ms: int, through_ms: int, until_ms: int) -> Bounds | None:
@@ -369,7 +370,7 @@ def _readers_by_window(reader: Reader, link: Link, after_ms: int, through_ms: in
     if upstream_ticks is None:
         return None
 
-    earliest_ms = upstream_ticks[0]
+    earliest_ms, _latest_ms = upstream_ticks
     tick_before_ms = own.timeline.latest_ms(earliest_ms - 1)
     if tick_before_ms and _until_ms(reader, link, tick_before_ms) >= earliest_ms:
         earliest_ms = tick_before_ms  # it was due before the span, but has waited for it
@@ -449,7 +450,11 @@ def _by_time_after_ms(reader: Reader, link: Link, tick_ms: int, until_ms: int) -
 
 
 def _readers_of_source(reader: Reader, key: JobKey, source_ticks: Bounds, until_ms: int) -> Bounds | None:
-    """Return the reader's first and last tick up to `until_ms` that read some ticks of the job `key` through builds."""
+    """Return the reader's first and last tick up to `until_ms` that read some ticks of the job `key` through builds.
+
+    In `load -> build -> report`, the load with the data of 5 March is read by the report with the data of 5 March. But
+    if the build that this report awaits was due before that load, the report has not read it.
+    """
     timeline = reader.own.timeline
     first_source_ms, last_source_ms = source_ticks
 

@@ -15,6 +15,7 @@ from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.timeline import Timeline
 from agent.lineage import corrections
 from agent.lineage.changes import has_changed_up_to
+from agent.lineage.ledger_rows import Correction
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import BUILDS_MAX, FOR_EVER, TickRecord, TickState
 from agent.runtable.runs.gates import TICKS_MAX
@@ -233,13 +234,15 @@ def _corrected_since(table: Table, reader: Reader, tick_ms: int, below: Reader, 
     `below` is the reader itself, or a build above it.
     """
     below_key = (below.own.bundle.project, below.own.bundle.job.name)
-    found = []
-    for key in filter(reader.builds.__contains__, below.links):
-        later = (one for one in corrections.corrections_of(table, key) if one.index > index)
-        read = (one for one in later if corrections.concerns(table, one, below_key))
-        if any(corrections.has_days(reader.own, tick_ms, one.days) for one in read):
-            found.append(key)
-    return found
+
+    def outdates_tick(correction: Correction) -> bool:
+        """Return whether a correction came after the read, and is of tables and days that the tick gets."""
+        if correction.index <= index or not corrections.concerns(table, correction, below_key):
+            return False
+        return corrections.has_days(reader.own, tick_ms, correction.days)
+
+    builds = [key for key in below.links if key in reader.builds]
+    return [key for key in builds if any(map(outdates_tick, corrections.corrections_of(table, key)))]
 
 
 def _has_changed(table: Table, reader: Reader, read: Read, index: int) -> bool:

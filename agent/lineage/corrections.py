@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.timeline import BEGINNING_MS
@@ -47,7 +47,8 @@ def has_days(windows: DataWindows, tick_ms: int, days: Periods) -> bool:
     if not days:
         return True
     if windows.latest or not windows.has_length:
-        return tick_ms >= days[0][0]
+        first_day_ms, _end_ms = days[0]
+        return tick_ms >= first_day_ms
     return periods.overlaps(days, *windows.at(tick_ms))
 
 
@@ -60,7 +61,8 @@ def spans_of_days(windows: DataWindows, days: Periods, until_ms: int) -> list[tu
     if not days:
         return [(BEGINNING_MS, until_ms)]
     if windows.latest or not windows.has_length:
-        return [(days[0][0] - 1, until_ms)]
+        first_day_ms, _end_ms = days[0]
+        return [(first_day_ms - 1, until_ms)]
     bounds = (windows.overlapping(start_ms, end_ms, until_ms) for start_ms, end_ms in days)
     return [(first_ms - 1, last_ms) for first_ms, last_ms in filter(None, bounds)]
 
@@ -70,17 +72,22 @@ class ModelReaders:
 
     def __init__(self, table: Table, job: JobKey, listing: Listing) -> None:
         self._listing = listing
-        self._rows = {
+        self._resources_by_reader = {
             key: table.rows.resources.get(key[0], {}).get(key[1]) for key in job_links.downstreams(table, job)
         }
-        self._read: dict[JobKey, set[str]] = {}
+        self._models_by_reader: dict[JobKey, set[str]] = {}
 
     def of(self, tables: Iterable[str]) -> list[JobKey]:
         """Return the readers of some models and of those below. A job that names no model may read any."""
-        if not self._rows:  # no job depends on the dbt job
+        if not self._resources_by_reader:  # no job depends on the dbt job
             return []
         below = self._listing.flow.below(tables)
-        return sorted(key for key in self._rows if not self._models(key) or not below.isdisjoint(self._models(key)))
+        readers = []
+        for key in self._resources_by_reader:
+            named_models = self._models(key)
+            if not named_models or not below.isdisjoint(named_models):
+                readers.append(key)
+        return sorted(readers)
 
     def read_by(self, readers: Iterable[JobKey]) -> set[str]:
         """Return the tables that some of these jobs read, and all above. A job that names no model may read any."""
@@ -91,10 +98,14 @@ class ModelReaders:
 
         It is empty if the job may read any model: it names none, or one of its names has a wildcard.
         """
-        if key not in self._read:
-            resources = self._rows[key]
+        if key in self._models_by_reader:
+            return self._models_by_reader[key]
+        resources = self._resources_by_reader[key]
+        names: Sequence[str] = ()
+        if resources is not None:
             # A job that an early release has applied has only `sources`.
-            names = [] if resources is None else [read.name for read in resources.reads] or resources.sources
-            has_wildcard = any(WILDCARD in name for name in names)
-            self._read[key] = set() if has_wildcard else self._listing.of.keys() & map(identity, names)
-        return self._read[key]
+            names = [read.name for read in resources.reads] or resources.sources
+        has_wildcard = any(WILDCARD in name for name in names)
+        own_tables = self._listing.of.keys()
+        self._models_by_reader[key] = set() if has_wildcard else own_tables & map(identity, names)
+        return self._models_by_reader[key]

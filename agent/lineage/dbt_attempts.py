@@ -123,7 +123,8 @@ class DbtAttempt:
         """Return the ledger with the end of the attempt, and with the corrections that it completes.
 
         Args:
-            results: its output of this name, if it has one.
+            stored, news: the ledger, and the upstream changes since it was stored.
+            results: dbt's result for each model and test, if the task has reported them.
             ran: False = dbt has certainly run no node.
         """
         draft = self.job.draft(stored)
@@ -149,42 +150,52 @@ class DbtAttempt:
         return ledger
 
     def _work(self, results: Results, revision: int) -> Work:
-        """Return what this attempt has done to each of its tables, from dbt's result for each node.
+        """Return what this attempt has done to each of its tables, from dbt's result for each model and test.
 
-        `results` names nodes by their place in the listing. The work mends models (`counts`) only if the run had the
-        job's own config, and its present `revision`.
+        `results` names these nodes by their place in the listing. `revision` is the one that the job has now.
         """
         state_by_node = dict(zip(self.listing.order, results.states, strict=True))
+        built = {}
+        failed = set()
+        for table, model in self._models.items():
+            if state_by_node[model.id] in (PASSED, WARNED):
+                built[table] = model
+            elif state_by_node[model.id] == ERROR:
+                failed.add(table)
+
         table_of = {model.id: table for table, model in self._models.items()}
-        tables = {place: table_of[node] for place, node in enumerate(self.listing.order) if node in table_of}
+        table_at = {place: table_of[node] for place, node in enumerate(self.listing.order) if node in table_of}
+        from_nothing = {table_at[place] for place in results.from_nothing if place in table_at}
+        batches = {table_at[place]: periods.union(days) for place, days in results.batches.items() if place in table_at}
         return Work(
-            built={table: one for table, one in self._models.items() if state_by_node[one.id] in (PASSED, WARNED)},
-            failed={table for table, one in self._models.items() if state_by_node[one.id] == ERROR},
-            from_nothing={tables[place] for place in tables.keys() & results.from_nothing},
-            batches={tables[place]: periods.union(results.batches[place]) for place in tables.keys() & results.batches},
+            built=built,
+            failed=failed,
+            from_nothing=from_nothing,
+            batches=batches,
             undone=() if self._has_done_all(results) else self._undone(state_by_node),
-            counts=not self.has_own_config and self.revision == revision,
+            can_mend=not self.has_own_config and self.revision == revision,
         )
 
     def _has_done_all(self, results: Results) -> bool:
         """Return whether this attempt has all models of its job, and no model or test is left to run again."""
         return len(self._models) == len(self.listing.graph.models) and set(results.states) <= set(DONE)
 
-    def _undone(self, letters: Mapping[str, str]) -> set[str]:
+    def _undone(self, state_by_node: Mapping[str, str]) -> set[str]:
         """Return the tables that the run has not built, or that have a failed or skipped test in this attempt.
 
-        `letters` has the result of each node by its id. A test that was not selected is ABSENT.
+        `state_by_node` has the result of each node by its id.
         """
 
         def is_built(model: Model) -> bool:
             """Return whether this attempt has built its own model, or the step that has another model has succeeded."""
             if self._is_own(model):
-                return letters[model.id] in DONE
+                return state_by_node[model.id] in DONE
             return (model.instance, model.item) in self.succeeded
 
         found = {table for table, models in self.listing.of.items() if not all(map(is_built, models))}
         for table, tests in self.listing.tests.items():
-            if any(letters[test.id] not in DONE + ABSENT for test in tests):
+            selected = [test for test in tests if state_by_node[test.id] != ABSENT]
+            if any(state_by_node[test.id] not in DONE for test in selected):
                 found.add(table)
         return found
 

@@ -41,7 +41,7 @@ class Work:
         from_nothing: those for which it has begun a first build or a refresh.
         batches: the event times that it has tried to build, for microbatch models.
         undone: the tables that its run has not built so far, or whose tests have not passed.
-        counts: False = it had its own config or an earlier revision, and so mends nothing.
+        can_mend: False = it had its own config or an earlier revision, and so mends nothing.
     """
 
     built: Mapping[str, Model] = field(default_factory=dict)
@@ -49,7 +49,7 @@ class Work:
     from_nothing: Collection[str] = ()
     batches: Mapping[str, Periods] = field(default_factory=dict)
     undone: Collection[str] = ()
-    counts: bool = False
+    can_mend: bool = False
 
 
 class Draft:
@@ -66,7 +66,8 @@ class Draft:
         self._flow = flow
         self._pause_ms = pause_ms
         self.tables = {table: entry for table, entry in stored.tables.items() if table in flow.incremental}
-        self._unread = {table: gap for table, gap in stored.unread.items() if table in flow.carriers}
+        # The data that each table above an incremental model lacks until its next build.
+        self._until_rebuilt = {table: gap for table, gap in stored.unread.items() if table in flow.carriers}
         self._attempts = {one.key: one for one in stored.attempts}
         if stored.overflowed:  # it was too large to keep its tables, so each model may lack any day
             unknown = Gap(OutdatedCause.LATE)
@@ -75,7 +76,9 @@ class Draft:
     def ledger(self) -> Ledger:
         """Return the ledger with the changes so far."""
         attempts = tuple(self._attempts.values())
-        return replace(self._stored, tables=self.tables, unread=self._unread, attempts=attempts, overflowed=False)
+        return replace(
+            self._stored, tables=self.tables, unread=self._until_rebuilt, attempts=attempts, overflowed=False
+        )
 
     def is_clean(self) -> bool:
         """Return whether no model is out of date, and no attempt is open.
@@ -104,14 +107,16 @@ class Draft:
     def add_backfill(self, days: Mapping[str, Periods]) -> None:
         """Enter the days of a backfill for some microbatch models.
 
-        If a model has built a day before, its new rows are late for the models below, and a correction for readers.
+        A model was last built on 10 March, and a backfill gives it 3 March again. The model itself gets that batch, and
+        so counts as mended. For an incremental model below it, the new rows of 3 March are late.
         """
         replaced = {}
         for table in days.keys() & self.tables.keys():
             entry = self.tables[table]
             last_batch_ms = batch_start(entry.through_ms, self._flow.microbatch[table].batching.size)
-            if built := periods.before(days[table], last_batch_ms):
-                replaced[table] = Gap(OutdatedCause.LATE, built)
+            built_before = periods.before(days[table], last_batch_ms)
+            if built_before:
+                replaced[table] = Gap(OutdatedCause.LATE, built_before)
             mended = joined(entry.mended, replaced.get(table))
             self.tables[table] = replace(entry, days=periods.union(entry.days, days[table]), mended=mended)
         for gap, tables in _by_gap(replaced).items():
@@ -127,7 +132,7 @@ class Draft:
     def dismiss(self, tables: Iterable[str]) -> None:
         """Let some models count as right, with their present code."""
         for table in tables:
-            self._unread.pop(table, None)
+            self._until_rebuilt.pop(table, None)
             self.tables[table] = replace(
                 self.tables[table], code=self._flow.incremental[table].code, gap=None, mended=None
             )
@@ -147,7 +152,7 @@ class Draft:
         If the days are known, a microbatch model needs their batches in its next build. Otherwise an incremental model
         becomes out of date if its ordinary builds would miss that data.
         """
-        self._note_unread(tables, gap)
+        self._lack_until_rebuilt(tables, gap)
         for table in tables & self.tables.keys():
             if gap.days and table in self._flow.microbatch:
                 self._add_days(table, gap.days)
@@ -159,13 +164,13 @@ class Draft:
         entry = self.tables[table]
         self.tables[table] = replace(entry, days=periods.union(entry.days, self.batches_of(table, days)))
 
-    def _note_unread(self, tables: set[str], gap: Gap) -> None:
+    def _lack_until_rebuilt(self, tables: set[str], gap: Gap) -> None:
         """Note that some tables lack the data of `gap` until their next build.
 
         Only `carriers` are tracked: the tables that must be built before new data reaches an incremental model.
         """
         for table in tables & self._flow.carriers:
-            self._unread[table] = joined(self._unread.get(table), gap) or gap
+            self._until_rebuilt[table] = joined(self._until_rebuilt.get(table), gap) or gap
 
     def _outdate(self, tables: Iterable[str], gap: Gap) -> None:
         """Make some incremental models out of date, by adding `gap` to the data that each lacks.
@@ -173,7 +178,9 @@ class Draft:
         Tables without an entry in the ledger are skipped. For a microbatch model, known days grow to whole batches:
         with monthly batches, 3 March becomes all of March.
         """
-        for table in filter(self.tables.__contains__, tables):
+        for table in tables:
+            if table not in self.tables:
+                continue
             own = gap
             if gap.days and table in self._flow.microbatch:
                 own = Gap(gap.cause, _whole_batches(self._flow.microbatch[table].batching, gap.days))
@@ -183,11 +190,11 @@ class Draft:
             self.tables[table] = replace(entry, gap=joined(entry.gap, own))
 
     def _outdate_models_below(self) -> None:
-        """Outdate the models below each model that is out of date."""
+        """Pass the gap of each out-of-date model on to all tables below it, which are made from its rows."""
         gaps = {table: entry.gap for table, entry in self.tables.items() if entry.gap is not None}
         for gap, tables in _by_gap(gaps).items():
             below = self._flow.strictly_below(tables)
-            self._note_unread(below, gap)
+            self._lack_until_rebuilt(below, gap)
             self._outdate(below, gap)
 
     # -- attempts ----------------------------------------------------------------------------------------------------
@@ -203,7 +210,8 @@ class Draft:
         for table in new:
             self.tables[table] = Entry(models[table].code or self._flow.incremental[table].code)
         changed = tuple(self._with_other_code(models))
-        emptied = tuple(table for table in own & self._flow.microbatch.keys() if not self.tables[table].through_ms)
+        own_microbatch = own & self._flow.microbatch.keys()
+        emptied = tuple(table for table in own_microbatch if not self.tables[table].through_ms)
         self._attempts[attempt.key] = replace(attempt, changed=changed, emptied=emptied)
         self._outdate_models_below()
 
@@ -223,7 +231,7 @@ class Draft:
         Only microbatch tables are recorded. dbt refills them batch by batch, so an interruption leaves them incomplete.
         """
         attempt = self._attempts[key]
-        emptied = {*attempt.emptied, *filter(self._flow.microbatch.__contains__, tables)}
+        emptied = set(attempt.emptied) | (self._flow.microbatch.keys() & tables)
         self._attempts[key] = replace(attempt, emptied=tuple(sorted(emptied)))
 
     def lose(self, key: AttemptKey, *, succeeded: bool = False) -> None:
@@ -246,13 +254,14 @@ class Draft:
         # A microbatch table that was emptied, and whose build has not succeeded, is incomplete.
         self._outdate((microbatch & work.from_nothing) - work.built.keys(), _INTERRUPTED)
         self._outdate_models_below()
-        if not work.counts:  # it had its own config or an earlier revision, and so mends nothing
+        if not work.can_mend:  # it had its own config or an earlier revision, and so mends nothing
             return {}
 
         for table in work.built.keys() & self.tables.keys():
             self._mend(table, work, attempt.at_ms)
-        self._unread = {table: gap for table, gap in self._unread.items() if table not in work.built}
-        for gap, tables in _by_gap(self._unread).items():  # a model that has read such a table lacks the same
+        self._until_rebuilt = {table: gap for table, gap in self._until_rebuilt.items() if table not in work.built}
+        # A model that was built from a table which still lacks data lacks the same.
+        for gap, tables in _by_gap(self._until_rebuilt).items():
             self._note_new_data(self._flow.strictly_below(tables) & work.built.keys(), gap)
         self._outdate_models_below()
         return self._settle(work.undone)  # a mended model is corrected once all below it is done
@@ -315,14 +324,14 @@ def _after_batches(entry: Entry, built: Periods, began_ms: int) -> Entry:
 
     It needs 2 to 5 March, and dbt builds 4 and 5 March. Then 2 and 3 March are late: no later build takes them.
     """
-    end_ms = built[-1][1]
+    _start_ms, end_ms = built[-1]
     if end_ms >= began_ms:  # the build has reached the present; the next attempt adds the later days anew
         built = periods.union(built, [(end_ms, FOR_EVER)])
     gap = entry.gap
     mended = entry.mended
     if gap is not None and gap.days:  # it was out of date for known days, and those that are built are mended
         lacking = periods.without(gap.days, built)
-        if filled := periods.without(gap.days, lacking):
+        if filled := periods.common(gap.days, built):
             mended = joined(mended, Gap(gap.cause, filled))
         gap = Gap(gap.cause, lacking) if lacking else None
     days = periods.without(entry.days, built)
@@ -337,7 +346,9 @@ def _usual_batches(batching: Batching, at_ms: int) -> Periods:
 
     That is the current batch and `lookback` earlier ones: on 5 March with `lookback: 1`, 4 and 5 March.
     """
-    return ((batch_start(at_ms, batching.size, -batching.lookback), batch_start(at_ms, batching.size, 1)),)
+    start_ms = batch_start(at_ms, batching.size, offset=-batching.lookback)
+    end_ms = batch_start(at_ms, batching.size, offset=1)
+    return ((start_ms, end_ms),)
 
 
 def _batches(batching: Batching, days: Periods, pause_ms: int) -> Periods:
@@ -347,7 +358,8 @@ def _batches(batching: Batching, days: Periods, pause_ms: int) -> Periods:
     batch needs its lookback for the time between its runs, so there it says nothing about the delay of events.
     """
     runs_for_each_batch = periods.fits_into_batch(pause_ms, batching.size)
-    return _whole_batches(batching, days, max(0, batching.lookback - 1) if runs_for_each_batch else 0)
+    earlier = max(0, batching.lookback - 1) if runs_for_each_batch else 0
+    return _whole_batches(batching, days, earlier)
 
 
 @lru_cache(maxsize=256)
@@ -358,7 +370,9 @@ def _whole_batches(batching: Batching, days: Periods, earlier: int = 0) -> Perio
     """
     size = batching.size
     first_ms = batch_start(batching.begin_ms, size)
-    return periods.union(
-        (max(first_ms, batch_start(start_ms, size, -earlier)), batch_start(end_ms - 1, size, 1))
-        for start_ms, end_ms in days
-    )
+    widened = []
+    for start_ms, end_ms in days:
+        from_ms = max(first_ms, batch_start(start_ms, size, offset=-earlier))
+        until_ms = batch_start(end_ms - 1, size, offset=1)
+        widened.append((from_ms, until_ms))
+    return periods.union(widened)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import zlib
 from enum import StrEnum
-from functools import lru_cache, reduce
+from functools import lru_cache
 from typing import Final
 
 import msgspec
@@ -50,7 +50,8 @@ def joined(first: Gap | None, second: Gap | None) -> Gap | None:
         return second
     if second is None:
         return first
-    return Gap(max(first.cause, second.cause, key=_RANK.__getitem__), _all_days(first.days, second.days))
+    cause = first.cause if _RANK[first.cause] >= _RANK[second.cause] else second.cause
+    return Gap(cause, _all_days(first.days, second.days))
 
 
 def _all_days(first: Periods, second: Periods) -> Periods:
@@ -117,7 +118,7 @@ class Ledger(FrozenRow, frozen=True):
     """What the incremental models of a job lack.
 
     Attributes:
-        restated: oldest first.
+        restated: the corrections of its models, oldest first.
         index, at_ms: the log index and the time at which it was made.
         seen: by `project/job`.
         unread: for the tables above incremental models: what has changed above each since its last build.
@@ -155,9 +156,9 @@ def with_correction(ledger: Ledger, correction: Correction) -> Ledger:
     """
     restated = (*ledger.restated, correction)
     if len(restated) > CORRECTIONS_MAX:
-        oldest = restated[:2]
-        merged = Correction(oldest[-1].index, reduce(_all_days, (one.days for one in oldest)))
-        restated = (merged, *restated[2:])
+        oldest, second, *newer = restated
+        merged = Correction(second.index, _all_days(oldest.days, second.days))
+        restated = (merged, *newer)
     return replace(ledger, restated=restated)
 
 

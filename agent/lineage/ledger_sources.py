@@ -56,7 +56,7 @@ def is_known_clean(table: Table, key: JobKey) -> bool:
         # Of an upstream build, only a correction of its models counts, and not each run.
         changed_index = corrected_at(table, above) if is_build else table.changed.get(above, 0)
         entered_index = head.index if seen is None else seen.index
-        if changed_index > (entered_index):
+        if changed_index > entered_index:
             return False
     return True
 
@@ -169,12 +169,14 @@ class DbtJob:
         listing = self.listings[key]
         found: set[str] = set()
         for above in changed.keys() & job.links.keys():
-            known = self._tables_of(above) & listing.bits.keys()  # what that job writes and this one reads
-            tables = changed[above]
-            if not known:
+            shared = self._tables_of(above) & listing.input_tables
+            changed_tables = changed[above]
+            if not shared:
                 found |= listing.flow.entrances  # all inputs
+            elif changed_tables is None:
+                found |= shared
             else:
-                found |= known if tables is None else known & tables
+                found |= shared & changed_tables
         return found
 
     def _tables_of(self, key: JobKey) -> set[str]:
@@ -201,6 +203,16 @@ class News:
     loads: dict[JobKey, dict[int, bool]] = field(default_factory=dict)
     corrections: list[tuple[JobKey, Correction]] = field(default_factory=list)
     lost: list[AttemptKey] = field(default_factory=list)
+
+    def add_corrections(self, build: JobKey, corrections: Sequence[Correction], seen: Seen, read_index: int) -> None:
+        """Add those corrections of an upstream dbt job that the ledger has not `seen`.
+
+        Only the ones up to `read_index` count as seen from now on, because an open attempt may lack the later ones.
+        """
+        new = [correction for correction in corrections if correction.index > seen.index]
+        self.corrections += [(build, correction) for correction in new]
+        read = [correction.index for correction in new if correction.index <= read_index]
+        self.seen["/".join(build)] = Seen(index=max(read, default=seen.index), tick_ms=NEVER)
 
     def enter(self, job: DbtJob, draft: Draft) -> None:
         """Enter the lost attempts and the upstream changes into a ledger. A new `revision` outdates all its models."""
@@ -262,9 +274,10 @@ def find_news(
     rows = table.rows
     schedule = rows.schedules.get("/".join(job.key))
     news = News(rows.index, rows.time_ms, stored.revision if schedule is None else schedule.terms.revision)
-    others = [one for one in stored.attempts if one.key != ending]
-    news.lost = [one.key for one in others if not _is_open(table, one.key)]
-    oldest_start = min((one.index for one in others if one.key not in news.lost), default=rows.index)
+    other_attempts = [attempt for attempt in stored.attempts if attempt.key != ending]
+    news.lost = [attempt.key for attempt in other_attempts if not _is_open(table, attempt.key)]
+    open_attempts = [attempt for attempt in other_attempts if attempt.key not in news.lost]
+    oldest_start = min((attempt.index for attempt in open_attempts), default=rows.index)
     # For each upstream job, the log index up to which all open attempts have its changes.
     read_at = read_indexes(table, job.reader, oldest_start)
     # How far the stored ledger has followed each upstream job, by the job's present name.
@@ -272,21 +285,28 @@ def find_news(
 
     for build in job.reader.builds:  # corrections of upstream dbt jobs
         seen = known.get("/".join(build), Seen(stored.index, NEVER))
-        new = [one for one in corrections_of(table, build) if one.index > seen.index]
-        news.corrections += ((build, one) for one in new)
-        taken = (one.index for one in new if one.index <= read_at[build])
-        news.seen["/".join(build)] = Seen(max(taken, default=seen.index), NEVER)
+        news.add_corrections(build, corrections_of(table, build), seen, read_at[build])
 
     for source, windows in _sources(job.reader):  # loads
         seen = known.get("/".join(source)) or _seen_at_first(table, source, windows, stored)
         changed = _changed_ticks(table, source, seen.index)
-        read = (tick_ms for tick_ms, index in changed.items() if index <= read_at[source])
-        news.seen["/".join(source)] = Seen(max(seen.index, read_at[source]), max((seen.tick_ms, *read)))
-        changed |= dict.fromkeys((planned or {}).get(source, ()), FOR_EVER)
+        news.seen["/".join(source)] = _advanced(seen, changed, read_at[source])
+        if planned is not None:
+            changed |= dict.fromkeys(planned.get(source, ()), FOR_EVER)  # they change after all that has happened
         # With an open attempt, dbt may have read until now. Otherwise it last read when the ledger was stored.
-        news.loads[source] = late_ticks(changed, seen.tick_ms, rows.index if stored.attempts else stored.index)
+        last_read_index = rows.index if stored.attempts else stored.index
+        news.loads[source] = late_ticks(changed, seen.tick_ms, last_read_index)
         yield  # lets the caller pause between two sources
     return news
+
+
+def _advanced(seen: Seen, changed: Mapping[int, int], read_index: int) -> Seen:
+    """Return how far a ledger has followed a source, once dbt has the source's changes up to a log index.
+
+    `changed` has the log index of the change of each tick that has changed since `seen`.
+    """
+    read_ticks = [tick_ms for tick_ms, index in changed.items() if index <= read_index]
+    return Seen(index=max(seen.index, read_index), tick_ms=max([seen.tick_ms, *read_ticks]))
 
 
 def late_ticks(changed: Mapping[int, int], seen_ms: int, last_read_index: int) -> dict[int, bool]:
@@ -300,7 +320,8 @@ def late_ticks(changed: Mapping[int, int], seen_ms: int, last_read_index: int) -
         last_read_index: the last log index at which a build was at work.
     """
     found = {}
-    for tick_ms in sorted(changed, key=lambda tick_ms: (changed[tick_ms], tick_ms)):
+    in_order_of_change = sorted(changed, key=lambda tick_ms: (changed[tick_ms], tick_ms))
+    for tick_ms in in_order_of_change:
         found[tick_ms] = tick_ms <= seen_ms
         if changed[tick_ms] <= last_read_index:  # a build can have read this change
             seen_ms = max(seen_ms, tick_ms)
@@ -335,8 +356,9 @@ def _changed_ticks(table: Table, job: JobKey, index: int) -> dict[int, int]:
     if len(ticks) > rows.index - index:  # the log entries since are fewer, so search the recent runs
         ended = takewhile(lambda row: row.index > index, reversed(rows.finished.values()))
         # An unfinished run may have ended before, and been retried.
-        resumed = (rows.runs[run_id].scheduled_at_ms for run_id in table.listing.newest(*job))
-        ticks = {*resumed, *(row.scheduled_at_ms for row in ended if (row.project, row.job) == job)}
+        of_unfinished = {rows.runs[run_id].scheduled_at_ms for run_id in table.listing.newest(*job)}
+        of_ended = {row.scheduled_at_ms for row in ended if (row.project, row.job) == job}
+        ticks = of_unfinished | of_ended
     indexes = {tick_ms: changed_at(table, job, (tick_ms,)) for tick_ms in ticks}
     return {tick_ms: at for tick_ms, at in indexes.items() if at > index}
 

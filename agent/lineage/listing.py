@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import KeysView
 from contextlib import suppress
-from functools import cached_property, reduce
+from functools import cached_property
 from graphlib import CycleError, TopologicalSorter
-from operator import or_
 from typing import Final
 
 from agent.jobspec.tables.dbt_models import Graph, Model, Node
@@ -77,8 +77,16 @@ class Listing:
         found = dict(self.bits)
         with suppress(CycleError):  # a source can be a later model's table. Then all sources count for all models
             for table in TopologicalSorter(above).static_order():
-                found[table] = reduce(or_, (found[one] for one in above.get(table, ())), found.get(table, 0))
+                mask = found.get(table, 0)
+                for parent in above.get(table, ()):
+                    mask |= found[parent]
+                found[table] = mask
         return found
+
+    @property
+    def input_tables(self) -> KeysView[str]:
+        """The tables that its models read, and that none of them builds."""
+        return self.bits.keys()
 
     def table(self, name: str) -> str:
         """Return the name by which a table of this dbt project is compared: complete, and in one spelling."""

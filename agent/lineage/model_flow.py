@@ -22,7 +22,7 @@ class Flow:
 
     def __init__(self, of: Mapping[str, Sequence[Model]], above: Mapping[str, Iterable[str]]) -> None:
         """Link each table to its parents and children. A snapshot gets no parents, because no build corrects it."""
-        self.of = of
+        self._models_by_table = of
         self.incremental = {table: models[0] for table, models in of.items() if models[0].is_incremental}
         self.microbatch = {table: model for table, model in self.incremental.items() if model.kind == MICROBATCH}
         self._parents = {table: tuple(above[table]) for table, models in of.items() if models[0].kind != SNAPSHOT}
@@ -49,15 +49,19 @@ class Flow:
         It must not for a dbt snapshot, or a model with `full_refresh: false`. Nor may it if several steps or items
         build the table, because each would drop the rows of the others.
         """
-        model, *others = self.of[table]
+        model, *others = self._models_by_table[table]
         return model.kind != SNAPSHOT and model.full_refresh is not False and not others
+
+    def _kind(self, table: str) -> str:
+        """Return the kind of the model that builds a table, such as VIEW or SEED."""
+        return self._models_by_table[table][0].kind
 
     @cached_property
     def carriers(self) -> set[str]:
         """The tables that must be built before new data reaches an incremental model. A view passes it on at once."""
         parents = (parent for table in self.incremental for parent in self._parents[table])
         # Sources and snapshots are not among the keys of `_parents`.
-        return {table for table in self.above(parents) if table in self._parents and self.of[table][0].kind != VIEW}
+        return {table for table in self.above(parents) if table in self._parents and self._kind(table) != VIEW}
 
     @cached_property
     def entrances(self) -> set[str]:
@@ -65,8 +69,9 @@ class Flow:
 
         A source is a table that models read and none builds. A seed has no parent either, but reads only its file.
         """
-        roots = (table for table, parents in self._parents.items() if not parents)
-        return (self._children.keys() - self.of.keys()) | {one for one in roots if self.of[one][0].kind != SEED}
+        sources = self._children.keys() - self._models_by_table.keys()
+        without_parents = [table for table, parents in self._parents.items() if not parents]
+        return sources | {table for table in without_parents if self._kind(table) != SEED}
 
 
 def reached(starts: Iterable[str], links: Mapping[str, Iterable[str]]) -> set[str]:

@@ -29,10 +29,12 @@ def union(*sets: Iterable[Period]) -> Periods:
     for start_ms, end_ms in sorted(chain(*sets)):
         if start_ms >= end_ms:
             continue
-        if found and start_ms <= found[-1][1]:
-            found[-1] = (found[-1][0], max(found[-1][1], end_ms))
-        else:
-            found.append((start_ms, end_ms))
+        if found:
+            last_start_ms, last_end_ms = found[-1]
+            if start_ms <= last_end_ms:
+                found[-1] = (last_start_ms, max(last_end_ms, end_ms))
+                continue
+        found.append((start_ms, end_ms))
     return tuple(found)
 
 
@@ -52,6 +54,11 @@ def without(periods: Periods, removed: Periods) -> Periods:
     return union(found)  # drops the empty pieces
 
 
+def common(periods: Periods, others: Periods) -> Periods:
+    """Return the time that two sorted sets of periods share: 1 to 5 March and 3 to 9 March give 3 to 5 March."""
+    return without(periods, without(periods, others))
+
+
 def before(periods: Periods, limit_ms: int) -> Periods:
     """Return the part of some periods that lies before a time."""
     return union((start_ms, min(end_ms, limit_ms)) for start_ms, end_ms in periods)
@@ -68,11 +75,14 @@ def batch_start(at_ms: int, size: str, offset: int = 0) -> int:
     For 15 March, the size `month` and the offset -1, that is 1 February.
     """
     if size in _FIXED_MS:  # an hour or a day
-        return max(0, (at_ms // _FIXED_MS[size] + offset) * _FIXED_MS[size])
+        batch = at_ms // _FIXED_MS[size] + offset
+        return max(0, batch * _FIXED_MS[size])
     at = moment(at_ms)
-    months_each = 12 if size == "year" else 1
-    batch = (at.year * 12 + at.month - 1) // months_each + offset
-    year, month = divmod(max(batch * months_each, 1970 * 12), 12)  # no batch begins before 1970
+    months_per_batch = 12 if size == "year" else 1
+    months_since_year_0 = at.year * 12 + at.month - 1
+    batch = months_since_year_0 // months_per_batch + offset
+    first_month = max(batch * months_per_batch, 1970 * 12)  # no batch begins before 1970
+    year, month = divmod(first_month, 12)
     return milliseconds(datetime(year, month + 1, 1, tzinfo=UTC))
 
 

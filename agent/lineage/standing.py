@@ -82,9 +82,12 @@ class Standing:
         These are the batches for a model's next build (`days`), and those that earlier builds have missed (`gap`).
         """
         found = {}
-        for table in filter(self._draft.tables.__contains__, self._flow.microbatch):
-            entry = self._draft.tables[table]
-            if days := periods.union(entry.days, entry.gap.days if entry.gap else ()):
+        for table in self._flow.microbatch:
+            entry = self._draft.tables.get(table)
+            if entry is None:
+                continue
+            missed = () if entry.gap is None else entry.gap.days
+            if days := periods.union(entry.days, missed):
                 found[table] = days
         return found
 
@@ -102,8 +105,7 @@ class Standing:
         """Return the incremental models that are out of date, by table.
 
         A model is out of date while it lacks data (`gap`). After a build has `mended` it, it still counts until the
-        models and tests below it are done. A model that prime must not mend is `protected`, and also keeps those below
-        it out of date. Each of these gets its name.
+        models and tests below it are done.
         """
         found = {}
         for table, model in self._flow.incremental.items():
@@ -115,14 +117,21 @@ class Standing:
                 # A microbatch model that lacks known days needs only their batches.
                 needs_refresh = entry.gap is not None and not (entry.gap.days and table in self._flow.microbatch)
                 found[table] = Outdated(model, gap.cause, gap.days, needs_refresh)
+        self._note_protected(found)
+        return found
 
+    def _note_protected(self, found: dict[str, Outdated]) -> None:
+        """Note in each out-of-date model the topmost table that keeps it so, because prime must not refresh that.
+
+        In `events -> sessions`, both are out of date and `events` has `full_refresh: false`. A refresh of `sessions`
+        would read the same wrong rows, so both get `events` as `protected`.
+        """
         protected = {table for table, one in found.items() if self._is_protected(table, one)}
         topmost = protected - self._flow.strictly_below(protected)
         for top in (*sorted(topmost), *sorted(protected)):  # in a circle, no table is the topmost
             if found[top].refreshable:  # no protected table above it has been handled yet
                 for table in self._flow.below([top]) & found.keys():
                     found[table] = found[table]._replace(protected=top)
-        return found
 
     def _is_protected(self, table: str, outdated: Outdated) -> bool:
         """Return whether a model needs work that prime must not do.

@@ -35,12 +35,13 @@ class _Reader(NamedTuple):
 
     Attributes:
         next_ms: the next tick that it will start.
-        awaited: the producer's ticks that its oldest unfinished tick needs, in order.
+        first_needed_ms, last_needed_ms: the range of the producer's ticks that its oldest unfinished tick needs.
     """
 
     job: JobKey
     next_ms: int
-    awaited: Sequence[int]
+    first_needed_ms: int
+    last_needed_ms: int
 
 
 class Headway:
@@ -66,14 +67,15 @@ class Headway:
         """
         planned = replay.plan.jobs[position]
         job = (planned.project, planned.job)
-        repair_id = replay.parts[0]
+        repair_id = replay.public_id
         has_finished_run = bool(replay.progress[position].counts)
         for gate in gates:
             producer = (gate.project, gate.job)
             if not self.has_values(producer):
                 continue
             # If the gate awaits no tick, the reader's own time stands in.
-            reader = _Reader(job, next_ms, awaited=gate.ticks_ms or (next_ms,))
+            needed = gate.ticks_ms or (next_ms,)
+            reader = _Reader(job, next_ms, first_needed_ms=needed[0], last_needed_ms=needed[-1])
             self._readers.setdefault((repair_id, producer), []).append(reader)
             if not has_finished_run:  # assume that its own values are as large as its input
                 self._sizes.setdefault(job, self._sizes[producer])
@@ -93,10 +95,10 @@ class Headway:
         """
         if not self.has_values(job):
             return False
-        repair_id = replay.parts[0]
+        repair_id = replay.public_id
         readers = self._readers.get((repair_id, job), ())
         # The readers whose oldest unfinished tick does not need this one yet.
-        lagging = [reader for reader in readers if tick_ms > reader.awaited[-1]]
+        lagging = [reader for reader in readers if tick_ms > reader.last_needed_ms]
         if self._is_space_short(replay, job, active):
             return bool(lagging) or active[job] > 0
 
@@ -104,7 +106,8 @@ class Headway:
         for reader in lagging:
             if tick_ms > reader.next_ms:
                 ticks_ahead = bisect_right(ticks, tick_ms) - bisect_right(ticks, reader.next_ms)
-                lead = max(lead, ticks_ahead + active[reader.job])
+                being_read = active[reader.job]  # the values that its unfinished runs have still count
+                lead = max(lead, ticks_ahead + being_read)
         return lead >= replay.plan.parallel
 
     def _is_space_short(self, replay: Replay, job: JobKey, active: Counter[JobKey]) -> bool:
@@ -119,7 +122,7 @@ class Headway:
 
     def _unread_bytes(self, replay: Replay) -> int:
         """Return the size of the values that were stored since a repair began, and that its jobs have yet to read."""
-        repair_id = replay.parts[0]
+        repair_id = replay.public_id
         if repair_id in self._unread_cache:
             return self._unread_cache[repair_id]
         total = 0
@@ -128,8 +131,7 @@ class Headway:
                 continue
             producer = (value.project, value.job)
             readers = self._readers.get((repair_id, producer), ())
-            # `awaited[0]` is the oldest tick of the producer that a reader still needs.
-            if any(value.tick_ms >= reader.awaited[0] for reader in readers):
+            if any(value.tick_ms >= reader.first_needed_ms for reader in readers):
                 total += value.size
         self._unread_cache[repair_id] = total
         return total

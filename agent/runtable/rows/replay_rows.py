@@ -275,6 +275,11 @@ class Replay(msgspec.Struct, array_like=True, gc=False, frozen=True):
         return (self.id,) if self.plan.repair is None else self.plan.repair.parts
 
     @property
+    def public_id(self) -> str:
+        """The id by which users know it. A large repair is stored as several replays, and has the id of the first."""
+        return self.parts[0]
+
+    @property
     def counts(self) -> dict[str, int]:
         """How many of `made` have ended in each state."""
         return dict(sum((Counter(progress.counts) for progress in self.progress if progress.counts), Counter()))

@@ -105,6 +105,15 @@ class Ranges(FrozenRow, frozen=True):
         place = bisect_left(self.ends, at_ms)
         return self.states[place] if place < len(self.ends) else TickState.NONE
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether all times have the state NONE."""
+        return not self.ends
+
+    def covers(self, at_ms: int) -> bool:
+        """Return whether a time has any state but NONE."""
+        return self.at(at_ms) is not TickState.NONE
+
     def within(self, after_ms: int = NEVER, through_ms: int = FOR_EVER) -> Iterator[Span]:
         """Yield the ranges after one time and up to another, oldest first, cut to these times and without gaps."""
         place = bisect_right(self.ends, after_ms)

@@ -28,27 +28,27 @@ class Candidates:
         self._table = table
         self._listed_through = after
         self._queued: dict[str, dict[int, TickResult]] = {}  # by job and number
-        self._none_after_ms: dict[str, int] = {}  # a cache: the job has no candidate after this time
+        self._no_candidate_after_ms: dict[str, int] = {}  # a cache, by job
 
     def advance_to(self, number: int, key: str, result: TickResult) -> None:
         """Note that the examination has reached a result of a job. Its tick can be a candidate from now on."""
         self._list_new_results()
         self._queued.get(key, {}).pop(number, None)
-        if key in self._none_after_ms:  # the cached time after which the job has no candidate must not hide this tick
-            self._none_after_ms[key] = max(self._none_after_ms[key], result.tick_ms)
+        if key in self._no_candidate_after_ms:  # that cache must not hide this tick
+            self._no_candidate_after_ms[key] = max(self._no_candidate_after_ms[key], result.tick_ms)
 
     def any_after(self, key: str, after_ms: int) -> bool:
         """Return whether a job has a tick after a time that can become stale. In a normal night it has none."""
-        if after_ms >= self._none_after_ms.get(key, FOR_EVER):  # an earlier call has found none
+        if after_ms >= self._no_candidate_after_ms.get(key, FOR_EVER):  # an earlier call has found none
             return False
         states = self._table.rows.records.get(key, _NO_RECORD).states
         for span in states.back_from(FOR_EVER):
             if span.through_ms <= after_ms:
                 break
             later_part = JobSpan(key, max(after_ms, span.after_ms), span.through_ms)
-            if self._ranges(later_part).ends:  # not empty
+            if not self._candidate_ranges(later_part).is_empty:
                 return True
-        self._none_after_ms[key] = after_ms
+        self._no_candidate_after_ms[key] = after_ms
         return False
 
     def within(self, span: JobSpan, timeline: Timeline, *, skip_imported: bool = False) -> list[JobSpan]:
@@ -59,7 +59,7 @@ class Candidates:
             timeline: all ticks of their job.
             skip_imported: leave out the ticks that another scheduler has run.
         """
-        ticks = self._ranges(span)
+        ticks = self._candidate_ranges(span)
         if skip_imported:
             ticks = self._without_imported(ticks, span)
         found = []
@@ -72,11 +72,11 @@ class Candidates:
             found.append(JobSpan(span.key, previous_ms, last_ms))
         return found
 
-    def _ranges(self, span: JobSpan) -> Ranges:
+    def _candidate_ranges(self, span: JobSpan) -> Ranges:
         """Return the ticks with data in a span, without those whose own result is still queued."""
         found = self._with_data(span)
         self._list_new_results()
-        if not found.ends:  # no tick has data
+        if found.is_empty:
             return found
         for result in self._queued.get(span.key, {}).values():
             is_in_span = result.tick_ms > span.after_ms and result.after_ms < span.through_ms

@@ -28,7 +28,7 @@ class StaleDraft:
 
     def has_stale_ticks(self, key: str) -> bool:
         """Return whether any tick of a job is stale."""
-        return bool(self._record(key).stale.ends)
+        return not self._record(key).stale.is_empty
 
     def stale_because_of(self, key: str, root: str) -> Ranges:
         """Return the ticks of the job `key` that a change of the job `root` has made stale."""

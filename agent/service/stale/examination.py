@@ -52,7 +52,7 @@ class Examination:
         self._links = self._present_links  # those that hold for the result under examination
         self._draft = StaleDraft(table)
         self._candidates = Candidates(table, after)
-        self._has_marked = False
+        self._has_made_stale = False
         self.through = after
 
     @property
@@ -61,12 +61,12 @@ class Examination:
         return self._draft.edits
 
     @property
-    def matters(self) -> bool:
+    def has_touched_stale_ticks(self) -> bool:
         """Whether a result has touched stale ticks, even ticks that were stale already.
 
         Such a result must leave the queue. A second examination would undo an operator's dismissal of these ticks.
         """
-        return self._has_marked or bool(self.edits)
+        return self._has_made_stale or bool(self.edits)
 
     async def examine_next(self) -> bool:
         """Examine one more result. Return False if there is none, or another agent was faster. Raises BlobError."""
@@ -116,7 +116,7 @@ class Examination:
             """Make the ticks with data in a span stale, add them to `found`, and return them."""
             with_data = await self._candidates_in(span)
             for ticks in with_data:
-                await self._mark(ticks, [key])
+                await self._make_stale(ticks, [key])
                 # `found` omits the ticks whose data a later success has replaced.
                 after_ms = max(ticks.after_ms, await self._superseded_ms(span.key))
                 if after_ms < ticks.through_ms:
@@ -138,11 +138,13 @@ class Examination:
     async def _examine_corrections(self, key: str, result: TickResult) -> None:
         """Make the ticks stale that have read the models which a dbt job has corrected, and their readers."""
         # `restated` is the log index of the corrections that this result announces.
-        known = [one for one in corrections.corrections_of(self._table, job_of(key)) if one.index >= result.restated]
-        own = [one for one in known if one.index == known[0].index]  # the ledger may have merged them into later ones
-        visit = partial(self._mark_candidates, roots=[key], skip_imported=False)
+        in_ledger = corrections.corrections_of(self._table, job_of(key))
+        since_then = [one for one in in_ledger if one.index >= result.restated]
+        # Take the oldest of these. Their index is higher if the ledger has merged them into later ones.
+        announced = [one for one in since_then if one.index == since_then[0].index]
+        visit = partial(self._make_candidates_stale, roots=[key], skip_imported=False)
         starts: list[JobSpan] = []
-        for correction in own:
+        for correction in announced:
             for span in await self._readers_of(key, correction, result.at_ms):
                 starts += [JobSpan(span.key, *times) for times in await visit(span)]
         await self._links.walk(starts, self._candidates.any_after, visit)
@@ -158,9 +160,8 @@ class Examination:
                 readers |= await self._links.readers_of_build(below_key)  # empty unless that job is a build
         spans = []
         for reader_key, job in readers.items():
-            spans += [
-                JobSpan(reader_key, *one) for one in corrections.spans_of_days(job.own, correction.days, until_ms)
-            ]
+            for after_ms, through_ms in corrections.spans_of_days(job.own, correction.days, until_ms):
+                spans.append(JobSpan(reader_key, after_ms, through_ms))
         return spans
 
     # -- the end of a run --------------------------------------------------------------------------------------------
@@ -184,7 +185,7 @@ class Examination:
         """Make the ticks that have read the tick of a result stale, because of the jobs `roots`."""
         # An import outdates no other import, because the order of two imports says nothing about that of their runs.
         is_import = result.changed and result.fresh  # the result comes from another scheduler
-        visit = partial(self._mark_candidates, roots=roots, skip_imported=is_import)
+        visit = partial(self._make_candidates_stale, roots=roots, skip_imported=is_import)
         tick = JobSpan(key, result.tick_ms - 1, result.tick_ms)
         cause = self._cause(key, result, was_stale=was_stale)
         await self._links.walk([tick], self._candidates.any_after, visit, cause)
@@ -198,7 +199,7 @@ class Examination:
         job = await self._links.job(key)
         if job is None:  # it is no longer applied
             return
-        visit = partial(self._mark_candidates, roots=[key], skip_imported=False)
+        visit = partial(self._make_candidates_stale, roots=[key], skip_imported=False)
         outdated = []
         for earlier_ms in lookback.ticks_to_reload(self._table, key, job.own.timeline, tick_ms):
             newly_stale = await visit(JobSpan(key, earlier_ms - 1, earlier_ms))
@@ -238,7 +239,7 @@ class Examination:
         if is_old_data_gone and settled_roots:
             # Drops all roots; the remaining ones return below.
             self._draft.make_fresh(key, span.after_ms, span.through_ms)
-        await self._mark(span, roots)
+        await self._make_stale(span, roots)
 
         if result.changed:  # if the job needs only its latest tick, the earlier ones no longer count
             self._draft.make_fresh(key, NEVER, await self._superseded_ms(key))
@@ -260,8 +261,9 @@ class Examination:
         newest_ms = newest_tick(self._table, job_of(key), job.own.timeline)
         if newest_ms is None or newest_ms <= result.tick_ms:  # no later tick has succeeded
             return
-        as_newest = replace(result, tick_ms=newest_ms)
-        if not await self._inputs_of(key, as_newest).stale_roots(was_stale=True):
+        as_newest = replace(result, tick_ms=newest_ms)  # judge what it has read as if it were a run of that tick
+        outdated_by = await self._inputs_of(key, as_newest).stale_roots(was_stale=True)
+        if not outdated_by:
             self._draft.make_fresh(key, NEVER, newest_ms)
 
     def _inputs_of(self, key: str, result: TickResult) -> RunInputs:
@@ -284,21 +286,21 @@ class Examination:
         assert job is not None
         return self._candidates.within(span, job.own.timeline, skip_imported=skip_imported)
 
-    async def _mark_candidates(self, span: JobSpan, roots: Sequence[str], *, skip_imported: bool) -> list[Times]:
+    async def _make_candidates_stale(self, span: JobSpan, roots: Sequence[str], *, skip_imported: bool) -> list[Times]:
         """Make the ticks with data in a span stale because of the jobs `roots`. Return those that get a new root."""
         newly_stale = []
         for ticks in await self._candidates_in(span, skip_imported=skip_imported):
-            newly_stale += await self._mark(ticks, roots)
+            newly_stale += await self._make_stale(ticks, roots)
         return newly_stale
 
-    async def _mark(self, span: JobSpan, roots: Sequence[str]) -> list[Times]:
+    async def _make_stale(self, span: JobSpan, roots: Sequence[str]) -> list[Times]:
         """Make a span of ticks stale because of the jobs `roots`. Return the parts that lacked one of these roots.
 
         Ticks whose data a later success has replaced stay fresh. They are returned too, because of their readers.
         """
         if not roots:
             return []
-        self._has_marked = True
+        self._has_made_stale = True
         after_ms = max(span.after_ms, await self._superseded_ms(span.key))
         newly_stale = Ranges()
         for root in roots:

@@ -28,7 +28,8 @@ def looks_back(table: Table, key: str, result: TickResult, *, was_stale: bool) -
     if table.rows.records[key].states.at(result.tick_ms) is TickState.MARKED_FAILED:
         return False
 
-    finished_runs = filter(None, map(table.rows.finished.get, table.awaiting.runs_of(*job_of(key), result.tick_ms)))
+    run_ids = table.awaiting.runs_of(*job_of(key), result.tick_ms)
+    finished_runs = [table.rows.finished[run_id] for run_id in run_ids if run_id in table.rows.finished]
     earlier_runs = [row for row in finished_runs if row.finished_at_ms < result.at_ms]
     if earlier_runs:
         return not any(map(_has_looked_back, earlier_runs))
@@ -49,7 +50,7 @@ def ticks_to_reload(table: Table, key: str, timeline: Timeline, tick_ms: int) ->
     record = table.rows.records[key]
     found = []
     for earlier_ms in ticks_before(timeline, tick_ms, table.rows.schedules[key].terms.lookback_ms):
-        if record.dismissed.at(earlier_ms) is not TickState.NONE:
+        if record.dismissed.covers(earlier_ms):
             continue
         run = finished_run(table, job_of(key), earlier_ms)
         if run is None or run.finished_at_ms < tick_ms:  # a run that the table has dropped counts as old

@@ -37,7 +37,7 @@ RETRY_S: Final = 10.0
 CATCH_UP_S: Final = 10.0  # how long a request waits
 
 
-class _Passed(NamedTuple):
+class _WithoutEffect(NamedTuple):
     """The number of a result up to which all are examined and had no effect. It holds only for this table object."""
 
     table: ref[Table]
@@ -50,7 +50,7 @@ class StaleTicks:
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
-        self._passed: _Passed | None = None
+        self._without_effect: _WithoutEffect | None = None
         self._examining = asyncio.Lock()
         self._failed = False
 
@@ -65,7 +65,11 @@ class StaleTicks:
         return True
 
     async def below(self, root: str, after_ms: int, through_ms: int) -> dict[str, list[Times]]:
-        """Return by job the ticks that are stale because of a span of the job `root`. Raises Refusal, BlobError."""
+        """Return by job the ticks that are stale because of a span of the job `root`. Raises Refusal, BlobError.
+
+        A tick record says which job has made a tick stale, but not which of that job's ticks. So if the loads of 3 and
+        4 March have changed, only a walk down from 3 March shows which stale reports belong to that day.
+        """
         table = self._context.replica.table
         links = TickLinks(table, self._catalog.readers().of_job)
         found: dict[str, Ranges] = {}
@@ -89,8 +93,8 @@ class StaleTicks:
         # Only a lookback can have outdated its own ticks. With `depends_on_past`, the walk visits these anyway.
         elif not past.is_needed(table, root):
             await collect(starts[0])
-        await links.walk(starts, lambda _key, _after_ms: True, collect, Cause.CHANGED)
-        return {key: list(parts(ticks)) for key, ticks in found.items() if ticks.ends}
+        await links.walk(starts, matters_after=lambda _key, _after_ms: True, visit=collect, cause=Cause.CHANGED)
+        return {key: list(parts(ticks)) for key, ticks in found.items() if not ticks.is_empty}
 
     async def run_forever(self) -> None:
         """Examine the results of ticks while this agent leads. Ends when cancelled."""
@@ -130,9 +134,10 @@ class StaleTicks:
     def _last_examined(self) -> int:
         """Return the number of the last result that has left the queue, or that this agent found to have no effect."""
         table = self._context.replica.table
-        if self._passed is None or self._passed.table() is not table:  # a snapshot can replace the table
+        known = self._without_effect
+        if known is None or known.table() is not table:  # a weak reference; a snapshot can replace the table
             return examined(table)
-        return max(self._passed.through, examined(table))
+        return max(known.through, examined(table))
 
     async def _catch_up(self) -> None:
         """Examine all results that are queued at the time of the call. Raises Refusal, BlobError."""
@@ -158,17 +163,17 @@ class StaleTicks:
         oldest = table.rows.results.get(after + 1)
         if oldest is None:  # another agent was faster
             return
-        # Stale ticks were touched (`matters`) while a job was applied. The next pass reads the new jobs.
-        if examination.matters and table.job_changes != job_changes_before:
+        # A job was applied meanwhile, so the edits may be wrong. The next pass reads the new jobs.
+        if examination.has_touched_stale_ticks and table.job_changes != job_changes_before:
             return
 
         is_queue_long = through - after >= KEPT_MAX
         is_queue_old = oldest.at_ms < table.rows.time_ms - KEPT_MS
         trims_queue = (is_queue_long or is_queue_old) and replica.leads
-        if examination.matters or trims_queue:
+        if examination.has_touched_stale_ticks or trims_queue:
             await self._propose(after, through, edits)
         else:
-            self._passed = _Passed(ref(table), through)  # only this agent remembers how far it has come
+            self._without_effect = _WithoutEffect(ref(table), through)  # only this agent remembers that
 
     async def _propose(self, after: int, through: int, edits: Sequence[StaleEdit]) -> None:
         """Store the edits that follow from the results numbered `after + 1` to `through`, and dequeue these results.

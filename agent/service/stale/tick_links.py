@@ -145,7 +145,10 @@ class TickLinks:
         return ["/".join(job) for job in below]
 
     async def _later_ticks(self, changed: JobSpan) -> list[Times]:
-        """Return the ticks of the same job after the first changed one and up to now, as one span or none."""
+        """Return the ticks that build on some changed ticks of their own job, as one span or none.
+
+        With `depends_on_past`, a change of 3 March concerns all ticks from 4 March until now.
+        """
         job = await self.job(changed.key)
         if job is None:
             return []

@@ -33,14 +33,14 @@ def test_ticks_that_succeed_in_order_concern_nothing_and_no_job_is_read(d: Jobs)
         d.now_ms = at(hour)
         for name in d.sizes:
             d.ran(name, hour, origin=Origin.SCHEDULE)
-        assert (d.examine().matters, d.stale(), d.reads) == (False, {}, 0)
+        assert (d.examine().has_touched_stale_ticks, d.stale(), d.reads) == (False, {}, 0)
 
 
 def test_ticks_that_build_on_their_past_read_no_job_in_order_and_become_stale_as_one_range(d: Jobs) -> None:
     d.add("cum", past=True)
     for hour in range(1, 7):
         d.ran("cum", hour)
-    assert (d.examine().matters, d.reads) == (False, 0)
+    assert (d.examine().has_touched_stale_ticks, d.reads) == (False, 0)
     d.prompt = False
     d.ran("cum", 2)
     assert len(d.examine().edits) == 1
