@@ -1,4 +1,4 @@
-"""Which ticks have read the rows that a dbt job has corrected since (docs/design/dbt.md)."""
+"""Which ticks have read the rows that a dbt job has corrected since (docs/design/reads.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the start and the end of a dbt attempt mean for the ledger of its job (docs/design/dbt.md)."""
+"""What the start and the end of a dbt attempt mean for the ledger of its job (docs/design/reads.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The rules of the ledger: what incremental dbt models lack, and what a build mends (docs/design/dbt.md).
+"""The rules of the ledger: what incremental dbt models lack, and what a build mends (docs/design/reads.md).
 
 They are pure. `ledger_sources.py` finds the changes above a job, and the worker stores the result.
 """

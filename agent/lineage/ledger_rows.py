@@ -1,4 +1,4 @@
-"""The stored form of a dbt job's ledger (docs/design/dbt.md). New fields come last, and have a default."""
+"""The stored form of a dbt job's ledger (docs/design/reads.md). New fields come last, and have a default."""
 
 from __future__ import annotations
 

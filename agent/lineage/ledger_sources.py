@@ -1,4 +1,4 @@
-"""What has changed above a dbt job since its ledger was stored, and which loads are late (docs/design/dbt.md)."""
+"""What has changed above a dbt job since its ledger was stored, and which loads are late (docs/design/reads.md)."""
 
 from __future__ import annotations
 

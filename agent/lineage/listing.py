@@ -1,4 +1,4 @@
-"""The listing of a dbt job as a graph of tables (docs/design/dbt.md)."""
+"""The listing of a dbt job as a graph of tables (docs/design/reads.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which models of a dbt job are out of date now, and what mends each (docs/design/dbt.md)."""
+"""Which models of a dbt job are out of date now, and what mends each (docs/design/reads.md)."""
 
 from __future__ import annotations
 
