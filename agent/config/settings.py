@@ -150,7 +150,7 @@ class AgentConfig:
         example="10.0.0.1:9101,10.0.0.2:9101,10.0.0.3:9101",
     )
     bootstrap_expect: int = _setting(
-        0, kinds.NUMBER, "How many of the --join agents found the cluster. 0: only join an existing one."
+        0, kinds.NUMBER, "Number of --join agents that create a new cluster. 0: only join an existing one."
     )
     ephemeral: bool = _setting(
         False,
@@ -158,7 +158,9 @@ class AgentConfig:
         "Never vote, keep no data, and leave the cluster on SIGTERM, for autoscalers: docs/cluster.md.",
     )
     drain_time_s: float = _setting(
-        300.0, kinds.TIME, "How long an ephemeral agent waits for its attempts after SIGTERM. The rest then moves."
+        300.0,
+        kinds.TIME,
+        "How long an ephemeral agent waits for its attempts after SIGTERM. Unfinished ones then move.",
     )
     cluster_key: str = _setting(
         "",
@@ -174,7 +176,7 @@ class AgentConfig:
     election_time_s: float = _setting(
         election_time.DEFAULT_S,
         kinds.TIME,
-        "Silence of the leader after which another is elected, the same on all agents: docs/cluster.md.",
+        "How long the leader can be silent before an election, the same on all agents: docs/cluster.md.",
     )
     labels: tuple[tuple[str, str], ...] = _setting(
         (), kinds.PAIRS, "Labels of this agent. Jobs can require them.", example="gpu=yes,zone=eu"
@@ -213,7 +215,9 @@ class AgentConfig:
         example="/var/cache/prime-python",
     )
     python_cache_max_bytes: int = _setting(
-        5 * 1024**3, kinds.SIZE, "Maximum size of that cache. Beyond it the environments used longest ago are deleted."
+        5 * 1024**3,
+        kinds.SIZE,
+        "Maximum size of the Python cache. Beyond it the least recently used environments are deleted.",
     )
     keep_dir: str = _setting(
         "",

@@ -8,14 +8,18 @@ import subprocess
 import sys
 from pathlib import Path
 
+import click
 import pytest
 
 from agent.api.metric_definitions import MEASURES
+from agent.cli.main import cli
+from agent.config.sources import BY_KEY
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.template import render
 from agent.jobspec.template.functions import FUNCTIONS
 from tests import reference
-from tests.reference import client_types, messages, monitoring
+from tests.reference import client_types, messages
+from tests.reference.cli import walk
 
 ROOT = Path(__file__).parents[2]
 JOBS = (ROOT / "docs" / "jobs.md").read_text()
@@ -83,10 +87,21 @@ def stop(agent: "an agent"):
     ]
 
 
-def test_every_alert_has_its_runbook() -> None:
-    runbooks = re.findall(r"runbook: docs/reference/metrics.md#(\w+)", monitoring.ALERTS.read_text())
-    text = (ROOT / "docs" / "reference" / "metrics.md").read_text().lower()
-    assert [f"### {one}" for one in runbooks] == re.findall(r"### prime\w+", text)
+def test_every_option_is_named_in_the_section_of_its_command() -> None:
+    page = (ROOT / "docs" / "reference" / "cli.md").read_text()
+    sections = dict(re.findall(r"^#+ (prime [a-z -]+)\n(.*?)(?=^#)", page, re.MULTILINE | re.DOTALL))
+    sections["prime agent start"] += " ".join(f"--{key}" for key in BY_KEY)
+    everywhere = {flag for option in cli.params for flag in option.opts}
+
+    _root, *commands = walk(cli, click.Context(cli, info_name="prime"))
+    for command, context in commands:
+        section = sections[context.command_path.replace(" [JOB]...", "")]
+        if other := re.search(r"Same as \[`(.+)`\]", section):
+            section = sections[other[1]]
+        named = everywhere | set(re.findall(r"-[\w-]+", section))
+        for option in command.params:
+            if isinstance(option, click.Option) and not option.hidden:
+                assert named.intersection(option.opts), f"{context.command_path} {option.opts}"
 
 
 def test_every_code_of_a_refusal_is_told_of() -> None:

@@ -26,7 +26,7 @@ DOCUMENTS: Final[Mapping[str, Mapping[str, Part]]] = {
     "docs/reference/cli.md": {"commands": cli.commands},
     "docs/reference/python-api.md": {"names": python_api.names},
     "docs/reference/job.md": {
-        "keys": keys.tables("job"),
+        "keys": keys.job_tables,
         "project": keys.table("project"),
         "presets": keys.table("presets"),
     },

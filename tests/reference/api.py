@@ -17,56 +17,141 @@ from agent.service.context import STATUS
 AGENT: Final = Path(__file__).parents[2] / "agent"
 BETWEEN_AGENTS: Final = {"cluster", "leases"}  # refusals there go to other agents, not to clients
 _HOLE: Final = "…"
-_TOLD: Final = {  # for codes with several messages, or with messages that this module cannot find
-    "unknown_model": "the job has no such dbt model",
+_SUBJECTS: Final = {
+    "Runs and pipelines": {"runs", "pipelines", "requests", "webhook", "imported", "approvals"},
+    "Problems, repairs and replays": {"problems", "days", "repairs", "repair-plans", "replays", "replay-plans"},
+    "Jobs and schedules": {"jobs", "schedules", "plan", "unchanged", "graph"},
+    "Tables": {"table", "tables", "model-graph"},
+    "Projects": {"projects", "tests"},
+    "Access": {"access", "me", "tokens", "login", "logout", "sessions"},
+    "Cluster": {"cluster", "healthz", "readyz", "metrics"},
+}
+_OTHER: Final = "Other routes"
+_MEANINGS: Final = {  # for codes whose messages differ, have variable parts, or cannot be found by this module
+    "address_taken": "another agent already uses this address",
+    "admin_token_needed": "sign-on needs an admin token that never expires",
+    "after_end": "the period ends after the job's `end_date`",
+    "agent_away": "the agent does not respond, so the state of its archive is unknown",
+    "agent_responds": "the agent responds, so its work may still run",
     "agent_stopped": "the agent is stopping; use another one",
+    "ambiguous_event": "several notifications match this short id",
+    "ambiguous_job": "several projects have a job of this name",
+    "ambiguous_pipeline": "several pipelines match this short id",
+    "ambiguous_replay": "several replays match this short id",
+    "ambiguous_run": "several runs match this short id",
+    "ambiguous_table": "several tables have this name",
+    "apply_again": "the DAG was applied by an earlier release",
     "archive_damaged": "the archived output is damaged",
     "archive_unreachable": "the output may be archived, but the archive is not available",
+    "bad_body": "the body cannot be read",
+    "bad_json": "the body is not valid JSON",
+    "bad_proof": "the code or JWT of a sign-in is not valid",
+    "bad_request": "the request is not valid HTTP",
+    "bad_token": "the token is unknown or deleted",
+    "before_start": "the period begins before the job's `start_date`",
     "blob_missing": "no agent that responds has the stored data",
-    "bad_proof": "the code or JWT of a sign-in is not valid; the message names the failed check",
-    "bad_json": "the body is not valid JSON; the message has line and column",
+    "body_timeout": "the body did not arrive in time",
+    "causes_unread": "the agent is still reading the causes of failed runs",
+    "content_encoding": "the body has an encoding other than gzip or deflate",
+    "draining": "the agent is being drained",
+    "event_superseded": "the run has succeeded since, and the notification would open its alert again",
+    "external": "the run was imported from another scheduler",
     "feature_level": "some agents run a release that does not support this yet; upgrade them",
-    "bad_token": "unknown or deleted token; create one with `prime token new`",
+    "files_missing": "the agent lacks some files; repeat the request with them in `archives`",
     "forbidden": "the capability belongs to another attempt, or to none that runs",
+    "foreign_host": "a request without a token must have a loopback name as `Host`",
     "gone": "the stored data of the run is no longer available",
+    "history_incomplete": "the agent is still copying finished runs; use another one",
+    "in_future": "the period ends in the future",
+    "in_pipeline": "the run cannot be replaced, because other runs of its pipeline depend on it",
+    "incomplete_input": "a job reads several ticks of an upstream job, but a pipeline runs only one",
     "internal": "internal error; the agent's log has the cause under the request id",
-    "invalid": "a parameter or field is missing, unknown or of the wrong type; the message names it",
-    "invalid_name": "the name has characters that are not allowed, or too many; the message has the rules",
+    "invalid": "a parameter or field is missing, unknown or of the wrong type",
+    "invalid_files": "an archive of files is invalid",
+    "invalid_name": "the name is too long, or has characters that are not allowed",
     "invalid_path": "invalid path of an asset or file",
+    "job_elsewhere": "another namespace of the project has a job of this name",
+    "jobs_changed": "a job in `unchanged`, or its project, has changed; send its files in `specs`",
     "joining": "the agent has not joined a cluster yet",
+    "lease_too_short": "a lease of this length could end during an election",
     "logs": "the output cannot be read from the agent's disk",
+    "media_type": "the `Content-Type` is not `application/json`",
+    "missing_dependency": "an upstream job is not applied",
+    "never_captured": "the attempt never started, so it has no output",
     "no_grants": "no binding of the access file matches the claims of this person or CI job",
-    "no_schedule": "the job has no `schedule.interval`, so it has no ticks; run it with `job run --at TIME`",
+    "no_leader": "too few agents can reach each other; nothing was changed",
+    "no_models": "the job has no dbt models",
+    "no_pipeline": "the run belongs to no pipeline and no tick, so it has no downstream runs",
+    "no_previous_run": "there is no earlier run to compare with",
+    "no_schedule": "the job has no schedule, and so no ticks",
+    "no_sql": "no compiled SQL is stored for the model or test",
+    "no_state": "the job declares no `state`",
+    "no_ticks": "the job has no tick in this period",
+    "no_value": "the instance has no successful attempt, and so no value",
+    "no_vote": "the agent is not a voter, so it cannot become the leader",
+    "not_allowed": "the caller lacks the right to do this",
+    "not_applied_yet": "the agent has not reached the requested log index yet",
     "not_stored": "the run of a tick could not be stored; the leader tries again",
-    "no_ticks": "the job has no tick in this period; `job next` shows the next ones",
-    "output_away": "the output is on an agent that is lost; it is available again when the agent returns",
+    "nothing_to_retry": "everything has already succeeded",
     "outcome_unknown": "the request may or may not have been carried out; repeat it with the same key",
+    "outdated": "the job has a new `revision`, so the run's results cannot be kept",
+    "output_away": "the output is on an agent that is lost; it is available again when the agent returns",
+    "output_lost": "the agent that ran the attempt has lost its output",
+    "output_removed": "retention has deleted the output",
     "overloaded": "the agent is busy with other requests; try again",
     "params_invalid": "parameters are missing, unknown or of the wrong type; `problems` lists all errors",
+    "plan_changed": "a change of the job has changed the plan of the replay",
     "provider_unavailable": "the provider of sign-on cannot be reached or used; existing sign-ins still work",
+    "run_not_final": "the run has not ended",
+    "saved_cluster_runs": "the cluster of the snapshot may still run",
     "spec_invalid": "the submitted files have errors; `problems` lists all, with file, line, column and key",
+    "still_outdated": "the dbt models would stay out of date after the dismissal",
     "store_failed": "the agent's disk cannot be read or written",
     "tables_differ": "no majority of agents has the same run table, so nothing is accepted",
+    "token_expired": "the token has expired",
     "token_wanted": "this needs a token: send `Authorization: Bearer TOKEN`",
-    "too_large": "the body or the request exceeds a limit; the message has the limit",
+    "too_large": "the request exceeds a size limit",
+    "too_many_agents": "an agent's limit of open files allows no more agents",
     "too_many_connections": "the agent has reached its limit of connections; try again in a moment",
+    "too_many_followers": "too many streams or long polls are open",
+    "too_many_runs": "the period has more runs than a list can search",
+    "too_many_ticks": "the period has too many ticks",
+    "unavailable": "stored data cannot be read now, or no other agent has the key for a new secret",
+    "unknown_attempt": "the attempt does not exist, or is no longer kept",
+    "unknown_file": "the job has no such file",
+    "unknown_model": "the job has no such dbt model",
+    "unknown_problem": "no such open problem",
+    "unknown_repair": "no such repair",
+    "unknown_request": "the caller has requested no run with this key, or the key has expired",
     "unreachable": "another agent that is needed for the response cannot be reached",
+    "workspace_lost": "the files of the run's workspace are not available",
 }
 
 
 def routes(_now: str) -> str:
-    """Return a row for each operation."""
-    rows = ["| route | role | scope | purpose |", "|---|---|---|---|"]
-    for path, operations in document(ROUTES, "")["paths"].items():
+    """Return a table for each subject, with a row for each operation."""
+    rows: dict[str, list[str]] = defaultdict(list)
+    for path, operations in sorted(document(ROUTES, "")["paths"].items()):
         for method, operation in operations.items():
             role = operation["x-role"] or ""
-            scope = operation["x-scope"] if role else ""
-            rows.append(f"| `{method.upper()} {path}` | {role} | {scope} | {operation['summary']} |")
-    return "\n".join(rows)
+            rows[_subject(path)].append(f"| `{method.upper()} {path}` | {role} | {operation['summary']} |")
+
+    lines: list[str] = []
+    for subject in [*_SUBJECTS, _OTHER]:
+        lines += [f"### {subject}", "", "| route | role | purpose |", "|---|---|---|", *rows[subject], ""]
+    return "\n".join(lines)
+
+
+def _subject(path: str) -> str:
+    """Return the first subject that has one of the words of a path."""
+    for subject, words in _SUBJECTS.items():
+        if words.intersection(path.split("/")):
+            return subject
+    return _OTHER
 
 
 def codes(_now: str) -> str:
-    """Return a row for each error code with its longest message. `…` marks variable parts."""
+    """Return a row for each error code with its meaning: by default its longest message, without the advice."""
     found: dict[str, set[int]] = defaultdict(set)
     told: dict[str, str] = {}
     for code in REFUSALS:
@@ -76,8 +161,13 @@ def codes(_now: str) -> str:
             for code, status, text in _refusals(ast.parse(path.read_text())):
                 found[code].add(status)
                 told[code] = max(told.get(code, ""), text, key=lambda one: len(one.replace(_HOLE, "")))
-    told |= REFUSALS | _TOLD
-    rows = (f"| `{code}` | {', '.join(map(str, sorted(found[code])))} | {told[code]} |" for code in sorted(found))
+    told |= REFUSALS
+
+    rows = []
+    for code in sorted(found):
+        cause, _, _advice = told.get(code, "").partition("; ")
+        statuses = ", ".join(map(str, sorted(found[code])))
+        rows.append(f"| `{code}` | {statuses} | {_MEANINGS.get(code, cause)} |")
     return "\n".join(["| code | status | meaning |", "|---|---|---|", *rows])
 
 

@@ -14,9 +14,10 @@ ALERTS: Final = Path(__file__).parents[2] / "deploy" / "prometheus" / "alerts.ya
 
 
 def alerts(_now: str) -> str:
-    """A section for each rule."""
+    """Return a row for each alert. Its expression and its remedy stay in the file."""
     (group,) = yaml.safe_load(ALERTS.read_text())["groups"]
-    return "\n".join(_alert(rule) for rule in group["rules"])
+    rows = [_alert(rule) for rule in group["rules"]]
+    return "\n".join(["| alert | summary |", "|---|---|", *rows])
 
 
 def metrics(_now: str) -> str:
@@ -32,8 +33,9 @@ def metrics(_now: str) -> str:
 
 
 def _alert(rule: dict[str, Any]) -> str:
-    told = rule["annotations"]
-    summary = re.sub(r"\{\{.*?\}\}", "…", told["summary"])
-    after = f"      # for {rule['for']}" if "for" in rule else ""
-    severity = rule["labels"]["severity"]
-    return f"### {rule['alert']}\n\n{summary} ({severity}). {told['description']}\n\n    {rule['expr']}{after}\n"
+    summary = rule["annotations"]["summary"].replace("{{ $labels.instance }}", "AGENT")
+    summary = re.sub(r"\{\{ \$labels\.(\w+) \}\}", lambda label: label[1].upper(), summary)
+    summary = re.sub(r"\{\{[^}]*humanizeDuration \}\}", "TIME", summary)
+    summary = re.sub(r"\{\{.*?\}\}", "N", summary)
+    mark = " (critical)" if rule["labels"]["severity"] == "critical" else ""
+    return f"| `{rule['alert']}`{mark} | {summary} |"
