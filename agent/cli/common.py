@@ -77,7 +77,7 @@ def _format_option(forms: Sequence[str], text: str) -> Callable[[F], F]:
 
 def reason_option(command: F) -> F:
     """Add `--reason TEXT`."""
-    return click.option("--reason", default="", help="Why. It is kept in the audit log.", metavar="TEXT")(command)
+    return click.option("--reason", default="", help="Reason, for the audit log.", metavar="TEXT")(command)
 
 
 def with_reason(body: T, reason: str) -> T:

@@ -37,7 +37,7 @@ def shared_options() -> list[click.Parameter]:
     return [
         SharedOption("--host", help="URL of an agent, or several separated by commas.", metavar="URL[,URL...]"),
         SharedOption("--context", help="Cluster to use; see `prime context`.", metavar="NAME"),
-        SharedOption("--environment", help="Cluster to use: that of a name in environments.yaml.", metavar="NAME"),
+        SharedOption("--environment", help="Use the cluster of this entry of environments.yaml.", metavar="NAME"),
         SharedOption("--ca", help="CA certificate file (PEM). Default: the system's CAs.", metavar="FILE"),
     ]
 

@@ -63,7 +63,9 @@ def _effective(kind: str, paths: Iterable[str]) -> Iterator[str]:
         yield "\n".join([_HEAD, *rows])
     for (block, other_block), names in shared.items():
         place = f"in `{other_block}`" if other_block else "at the top"
-        yield f"In `{block}`, these keys work as {place}: {', '.join(dict.fromkeys(names))}."
+        distinct = list(dict.fromkeys(names))
+        subject = "this key works" if len(distinct) == 1 else "these keys work"
+        yield f"In `{block}`, {subject} as {place}: {', '.join(distinct)}."
 
 
 def _shared_key(path: str, other_path: str) -> tuple[str, str, str]:

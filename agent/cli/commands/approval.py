@@ -31,7 +31,7 @@ LIMIT_MAX = 5000  # of the route
 SHOWN = 200  # characters of a question in the list
 
 runs_argument = click.argument("runs", nargs=-1, required=True, metavar="RUN...", shell_complete=runs_and_jobs)
-instance_option = click.option("--instance", shell_complete=instances, help="Its question, if several are open.")
+instance_option = click.option("--instance", shell_complete=instances, help="The instance that asks, if several do.")
 
 
 @click.group(cls=LazyGroup)
@@ -42,7 +42,7 @@ def approval() -> None:
 @approval.command("list")
 @click.option("-p", "--project", help="Only those of this project.")
 @click.option(
-    "-L", "--limit", default=1000, show_default=True, type=click.IntRange(1, LIMIT_MAX), help="At most so many."
+    "-L", "--limit", default=1000, show_default=True, type=click.IntRange(1, LIMIT_MAX), help="Questions, at most."
 )
 @list_format_option
 @online

@@ -107,7 +107,7 @@ def add(name: str, hosts: str, token_file: str | None, ca_file: str | None, *, r
 @context.command()
 @click.argument("name", shell_complete=lambda _ctx, _param, typed: _names(typed))
 def remove(name: str) -> None:
-    """Remove a context with its token. If it was the current one, `default` is."""
+    """Remove a context with its token. If it was the current one, `default` takes its place."""
     from agent.cli.connection.context_file import DEFAULT
 
     def change(contexts: Contexts) -> None:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 @click.argument("job", shell_complete=applied_jobs)
 @click.option("--at", help="Tick of the run: its scheduled time, RFC 3339.", metavar="TIME")
 @day_option
-@click.option("--state", required=True, type=click.Choice(IMPORTED_STATES))
+@click.option("--state", required=True, type=click.Choice(IMPORTED_STATES), help="Result of the run.")
 @project_option
 @format_option
 @online

@@ -75,7 +75,7 @@ def set_pool(client: api.Client, name: str, slots: int, reason: str, project: st
 @project_option
 @online
 def reset_pool(client: api.Client, name: str, project: str | None) -> None:
-    """Let the slots in optimus.yaml apply again."""
+    """Reset the slots of a pool to the number in optimus.yaml."""
     show_applied(client.delete(_url(project, name)))
     click.echo(f"{name} has the slots of the project's config")
 

@@ -41,7 +41,7 @@ ASSUME_STOPPED = click.option(
 @DATA_DIR
 @click.option("--secret-key", type=click.Path(path_type=Path), help="Key file for secrets, if outside the directory.")
 def init(data_dir: Path, secret_key: Path | None) -> None:
-    """Found a cluster of one agent by hand, before the agent starts. The other agents of its --join list join it.
+    """Create a cluster of one agent by hand, before the agent starts. The other agents of its --join list join it.
 
     Agents with --join but without --bootstrap-expect wait until an operator founds the cluster. Do this once, for one
     of them: stop it, run this command, and start it again as before.

@@ -227,7 +227,7 @@ def enable(client: api.Client, names: tuple[str, ...], every: bool, namespace: s
 
 @click.command(cls=Command)
 @click.argument("names", metavar="[JOB]...", nargs=-1, shell_complete=applied_jobs)
-@click.option("--reason", required=True, help="Why, for those who wonder later.", metavar="TEXT")
+@click.option("--reason", required=True, help="Why the schedules are stopped.", metavar="TEXT")
 @click.option("--external", is_flag=True, help="Another scheduler runs the jobs from now on.")
 @click.option("--all", "every", is_flag=True, help="All jobs of the project, or of --namespace.")
 @click.option("--namespace", help="With --all: only jobs of this namespace.")

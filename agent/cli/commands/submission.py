@@ -37,7 +37,7 @@ config_option = click.option(
 
 def data_options(command: F) -> F:
     """Add the options that replace the data interval and the assets of one run."""
-    start = "Begin of the data window: a time, or a date in its time zone. Needs --to."
+    start = "Start of the data window: a time, or a date in its time zone. Needs --to."
     for option in (
         click.option("--asset", multiple=True, help="Replace an asset. Can be repeated.", metavar="PATH=FILE"),
         click.option("--to", "until", help="End of the data window, exclusive.", metavar="TIME"),
