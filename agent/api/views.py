@@ -329,6 +329,7 @@ def gate_explanation(row: GateExplanation, days: JobWindows) -> r.GateExplanatio
         since=moment(row.since_ms),
         until=maybe(row.until_ms),
         count=row.count,
+        command=row.command,
         awaited=[
             r.AwaitedView(
                 job=each.job,

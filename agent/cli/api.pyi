@@ -564,6 +564,7 @@ class GateExplanationView(TypedDict, closed=True):
     why: str
     count: int
     awaited: list[AwaitedView]
+    command: str
 
 class GateView(TypedDict, closed=True):
     kind: str
@@ -1286,6 +1287,8 @@ class ProblemGroupView(TypedDict, closed=True):
     counted_ticks: int
     command_advice: list[str]
     first_command: str
+    command_project: str | None
+    names_ticks: bool
 
 class ProblemModelView(TypedDict, closed=True):
     id: str
@@ -1464,6 +1467,7 @@ class RepairedTickView(TypedDict, closed=True):
     data_from: str | None
     data_to: str | None
     data: DataDays | None
+    covers_all_days: bool
 
 class ReplayAnswer(TypedDict, closed=True):
     replay: ReplayView
@@ -1598,6 +1602,8 @@ class RootCauseView(TypedDict, closed=True):
     hook: str
     step: str
     advice: list[str]
+    first_command: str
+    names_ticks: bool
 
 class RunAnswer(TypedDict, closed=True):
     run: RunView
@@ -1781,6 +1787,7 @@ class StaleGroupView(TypedDict, closed=True):
     tables: list[str]
     table_count: int
     first_command: str
+    command_project: str | None
 
 class StartedRepairAnswer(TypedDict, closed=True):
     plan: RepairPlanView

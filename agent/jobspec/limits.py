@@ -47,22 +47,22 @@ def leaves_folder(path: str) -> bool:
     return path.startswith("/") or ".." in parts or not parts or "\0" in path
 
 
-def asset_problems(paths: Collection[str]) -> Iterator[str]:
+def asset_problems(paths: Collection[str], noun: str = "asset") -> Iterator[str]:
     """Yield a message for each reason why these assets cannot be together in an attempt's folder."""
     files: dict[tuple[str, ...], str] = {}
     for path in sorted(paths):
         message = _path_problem(path)
         if message is not None:
-            yield f"the asset {shorten(path)} {message}"
+            yield f"the {noun} {shorten(path)} {message}"
             continue
         parts = _parts(path)
         if parts in files:
-            yield f"the assets {shorten(files[parts])} and {shorten(path)} are the same file; keep one"
+            yield f"the {noun}s {shorten(files[parts])} and {shorten(path)} are the same file; keep one"
         files[parts] = path
     for parts, path in files.items():
         for length in range(1, len(parts)):
             if (above := files.get(parts[:length])) is not None:
-                yield f"the asset {shorten(path)} needs a folder where {shorten(above)} is a file; rename one"
+                yield f"the {noun} {shorten(path)} needs a folder where {shorten(above)} is a file; rename one"
 
 
 def _path_problem(path: str) -> str | None:

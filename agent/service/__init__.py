@@ -120,7 +120,7 @@ class Service:
         self.outdated_models = OutdatedModels(context, self.catalog, self.problems, of_tables.ledgers)
         self.outlooks = Outlooks(self.problems)
         self.alert_causes = AlertCauses(
-            self.queries, self.problems.endings, self.outlooks, self.data_days, of_tables.failed
+            context, self.queries, self.problems.endings, self.outlooks, self.data_days, of_tables.failed
         )
         self.doubts = Doubts(context, self.catalog, of_tables.runs)
         self.problem_alerts = ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts, self.doubts)

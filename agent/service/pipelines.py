@@ -353,7 +353,7 @@ class Pipelines:
         It stops at the runs of which the caller is no operator, and names their jobs.
         """
         run = await self._queries.run(run_id)
-        refuse_unfinished(run)
+        await refuse_unfinished(self._context, run)
         whole = await self._whole(run.pipeline, Reach.of(caller.rights))
         current = whole.within(Reach.of(caller.rights, Role.OPERATOR))
         selected = [

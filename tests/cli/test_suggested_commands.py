@@ -78,11 +78,12 @@ class Shop:
         assert found is not None, text
         (self.folder / "written").write_text("")
         words = shlex.split(found[1])
+        asks = words[0] == "repair" or (words[0] == "backfill" and "--day" in words)
         done = prime(
             "--host",
             self.url,
             *words,
-            *(["--yes"] if words[0] == "repair" or "--again" in words else []),
+            *(["--yes"] if asks else []),
             folder=Path("/"),
         )
         assert done.code == 0, (found[0], done)
@@ -211,6 +212,34 @@ def refusal_of_a_replaced_run(shop: Shop) -> None:
     shop.replay("load", 2, broken=True)
     assert shop.typed(shop.ask("run", "retry", old), "problems") == set()
     assert shop.typed(shop.printed, "repair") == BOTH
+
+
+@case
+def refusal_of_an_imported_run(shop: Shop) -> None:
+    shop.apply("load")
+    shop.replay("load", 3)
+    assert shop.ask("run", "import", "load", "--at", tick(2), "--state", "failed").code == 0
+    assert shop.typed(shop.ask("run", "retry", shop.run("load", 2)), "backfill") == {"load 2"}
+
+
+@case
+def refusal_of_a_waiting_run(shop: Shop) -> None:
+    shop.apply("load")
+    shop.apply("sums", "load")
+    assert shop.ask("replay", "create", "sums", tick(2)).code == 0
+    (run,) = until(lambda: shop.ask("run", "list", "-o", "json").json()["runs"], "the reader waits")
+    assert "/sums@2024-01-01`" in shop.ask("run", "retry", run["id"]).err
+    assert shop.typed(shop.ask("run", "explain", run["id"]), "backfill") == BOTH
+
+
+@case
+def run_that_waits_for_a_day_without_a_run(shop: Shop) -> None:
+    shop.apply("load")
+    shop.apply("sums", "load")
+    shop.replay("load", 3)
+    started = shop.ask("job", "run", "sums", "--at", tick(2), "--check-dependencies", "-o", "json")
+    explained = shop.ask("run", "explain", started.json()["run"]["id"])
+    assert shop.typed(explained, "backfill") == BOTH
 
 
 @case

@@ -85,6 +85,7 @@ def _repaired(plan: RepairPlan, tick: PlannedTick) -> r.RepairedTickView:
         keeps=list(tick.keeps),
         changed=tick.job_changed,
         why=tick.why,
+        covers_all_days=tick.covers_all_days,
         ends_stale=tick.ends_stale,
         relies_on=tick.relies_on and "/".join(tick.relies_on),
         **_days(plan, tick),

@@ -115,6 +115,7 @@ class RepairedTickView(View, frozen=True):
       fails, this tick gets no run. Null if there is none.
     - `data_from`, `data_to`: the first and the last day of its data, null if unknown. Without a window they are the
       day of the tick, and `data` is null.
+    - `covers_all_days`: its job rebuilds all its data, and this one run serves all days of the plan.
     """
 
     project: str
@@ -131,6 +132,7 @@ class RepairedTickView(View, frozen=True):
     data_from: date | None
     data_to: date | None
     data: DataDays | None = None
+    covers_all_days: bool = False
 
 
 class LeftOutTickView(View, frozen=True):

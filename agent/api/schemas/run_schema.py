@@ -481,11 +481,13 @@ class GateExplanationView(GateView, frozen=True):
 
     - `count`: how many runs or ticks it waits for.
     - `awaited`: at most 1000 of them. Those that have not succeeded come first.
+    - `command`: runs the awaited ticks that have no run yet, once they are due. "" if there are none.
     """
 
     why: str
     count: int
     awaited: list[AwaitedView]
+    command: str = ""
 
 
 class ExplainAnswer(View, frozen=True):

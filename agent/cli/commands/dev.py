@@ -348,6 +348,9 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     subject = f"agent {agents[0]['id']} is ready at {urls[0]}" if len(urls) == 1 else f"{len(urls)} agents are ready"
     then = "running tasks end too" if config.plain else "runs continue"
     click.echo(f"{subject}; Ctrl-C stops {'it; its' if len(urls) == 1 else 'them; their'} {then}")
+    if applier.option:
+        variable = f"PRIME_CONTEXT={context}" if context else f"PRIME_HOST={urls[0]}"
+        click.echo(f"to send your commands here, type this in their terminal: export {variable}")
     if len(urls) > 1:
         for agent in sorted(agents, key=lambda agent: agent["http"]):
             click.echo(f"  {agent['http']}  {agent['id']}  {agent['role']}")

@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
 ROWS_MAX: Final = 100  # of each table; beyond that, a row has all ticks of a job with one reason
 _CAUSES: Final = {
-    "late": "a day is loaded late",
+    "late": "its source is loaded late or again",
     "changed": "its SQL has changed, or that of a model above",
     "revision": "the job has a new revision",
-    "interrupted": "a build from nothing was interrupted",
+    "interrupted": "its first build or its refresh did not finish",
 }
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(T[\d:.]+Z| \d\d:\d\d)?")
 
@@ -60,7 +60,7 @@ def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     if plan.get("done_total"):
         formatting.note(f"loaded already: {count(plan['done_total'], 'run')}; --again repeats them")
     if plan["under_way_total"]:
-        formatting.note(f"not missing, and under way without a {kind}: {count(plan['under_way_total'], 'run')}")
+        formatting.note(f"already under way, and not part of this {kind}: {count(plan['under_way_total'], 'run')}")
     show_applied(plan)
 
 
@@ -152,4 +152,6 @@ def _row(group: Sequence[_Line]) -> tuple[object, ...]:
     text = first.text
     if any(line.text != text for line in group):
         text += " (likewise for the others)"
+    if len(group) == 1 and first.tick.get("covers_all_days"):
+        return first.job, 1, "all days", None, text
     return first.job, len(group), first.days[0], group[-1].days[-1], text

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 import click
@@ -17,30 +17,30 @@ if TYPE_CHECKING:
 
 _NAMES_MAX: Final = 50
 _CAUSES: Final = {
-    "late": "may lack late rows",
+    "late": "a source was loaded late or again",
     "changed": "its SQL, or that of a model above, has changed",
     "revision": "built before the job's new revision",
     "interrupted": "a first build or a refresh did not finish",
 }
 
 
-def lines_of(response: api.ProblemsAnswer) -> Iterator[str]:
-    """Yield a paragraph for each command that mends some models."""
+def lines_of(response: api.ProblemsAnswer, effects: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    """Yield a paragraph for each command that mends some models. effects: lines on what waits for each command."""
     models = response.get("outdated_models", [])  # older agents do not send them
     by_command: dict[str, list[api.OutdatedModelView]] = {}
     for model in models:
         by_command.setdefault(model["command"], []).append(model)
-    for group in by_command.values():
+    for command, group in by_command.items():
         yield ""
-        yield from _paragraph(group)
+        yield from _paragraph(group, effects.get(command, ()))
     if more := response.get("outdated_model_count", 0) - len(models):
         yield f"\n{count(more, 'more model')} out of date; `prime table list --problems` lists all"
 
 
-def _paragraph(models: Sequence[api.OutdatedModelView]) -> Iterator[str]:
+def _paragraph(models: Sequence[api.OutdatedModelView], effects: Sequence[str]) -> Iterator[str]:
     first = models[0]
     state = formatting.coloured("out of date", "yellow")
-    yield f"{count(len(models), 'incremental model')} of {first['job']} {state}"
+    yield f"{count(len(models), 'incremental model')} {state} in the job {first['job']}"
     by_cause: dict[str, list[str]] = {}
     for model in models:
         by_cause.setdefault(_why(model), []).append(model["id"])
@@ -49,9 +49,12 @@ def _paragraph(models: Sequence[api.OutdatedModelView]) -> Iterator[str]:
     readers = {key.removeprefix(f"{first['project']}/") for model in models for key in model["readers"]}
     if readers:
         yield f"  readers   {listed(sorted(readers))}"
+    yield from effects
     if first["refreshable"]:
         yield f"  repair    {completed(first['command'])}"
         yield "  note      a refresh loses the rows that the sources no longer have; the plan names the models first"
+        if effects:
+            yield "  note      afterwards, `prime problems` shows whether anything is left to repair"
     else:
         yield f"  dismiss   {completed(formatting.cell(first['command']))}"
         yield "  note      prime never refreshes a model that has `full_refresh: false`, or that several steps build"
@@ -61,10 +64,10 @@ def _paragraph(models: Sequence[api.OutdatedModelView]) -> Iterator[str]:
 def _why(model: api.OutdatedModelView) -> str:
     text = _CAUSES.get(model["cause"], model["cause"])
     if model["first"] is None:
-        return f"{text} (all days)"
+        return text
     if model["first"] == model["last"]:
-        return f"{text} of {model['first']}"
-    return f"{text} of {model['first']}..{model['last']}"
+        return f"{text}, so rows of {model['first']} may be missing or wrong"
+    return f"{text}, so some rows between {model['first']} and {model['last']} may be missing or wrong"
 
 
 def _names(ids: Sequence[str]) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
-from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 import click
@@ -224,17 +223,11 @@ def show_gates(gates: list[api.GateExplanationView]) -> None:
         click.echo("")
         ticks = [(one["job"], one["scheduled_at"], one["state"], one["run"], formatting.day(one)) for one in open_]
         formatting.table(["JOB", "TICK", "STATE", "RUN", "DATA"], ticks)
-    missing: dict[str, list[str]] = {}
-    for awaited in open_:
-        if awaited["state"] == "missing" and awaited["scheduled_at"]:
-            missing.setdefault(awaited["job"], []).append(awaited["scheduled_at"])
-    for job, times in missing.items():
-        project, _slash, name = job.partition("/")
-        times.sort(key=datetime.fromisoformat)
-        between = " ".join(dict.fromkeys((times[0], times[-1])))
-        run = f"prime replay create --project {project} {name} {between}"
-        report = "`prime run import`"
-        formatting.note(f"to run the missing ticks of {name}: {run}; if another scheduler runs them, use {report}")
+    for gate in gates:
+        if command := gate.get("command"):  # older agents do not send it
+            job = gate["awaited"][0]["job"]
+            elsewhere = "If another scheduler runs it, use `prime run import`"
+            formatting.note(f"{job} has not run yet; `{command}` runs what is due. {elsewhere}")
 
 
 def get(client: api.Client, pipeline: str) -> None:

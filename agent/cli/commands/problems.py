@@ -118,15 +118,11 @@ def _show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     entries = [entry for group in response["problems"] for entry in (*group["roots"], *group["blocks"])]
     entries += [entry for group in response["stale"] for entry in group["ticks"]]
     names = _Names(with_project=len({entry["project"] for entry in entries}) > 1)
-    for problem in response["problems"]:
-        lines += ["", *_problem(problem, names)]
-    for stale in response["stale"]:
-        lines += ["", *_stale(stale, names, response["problems"])]
+    lines += _groups_and_models(response, names, whole=whole)
     events = response.get("failed_events", [])  # older agents do not send them
     ending = response.get("ending_schedules", [])
     projects = {one["project"] for one in entries} | {one["project"] for one in events}
     projects |= {one["project"] for one in ending}
-    lines += outdated_models.lines_of(response)
     doubts = response.get("doubtful_ticks", [])
     projects |= {doubt["project"] for doubt in doubts}
     callbacks = response.get("failed_callbacks", [])
@@ -156,6 +152,28 @@ def _show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     if response["unread"]:
         formatting.note(f"\nthe causes of {count(response['unread'], 'run')} are still being read; ask again soon")
     show_applied(response)
+
+
+def _groups_and_models(response: api.ProblemsAnswer, names: _Names, *, whole: bool) -> Iterator[str]:
+    """Yield a paragraph for each cause. Days that only wait for the refresh of dbt models stand with these models."""
+    models = [] if whole else response.get("outdated_models", [])  # older agents do not send them
+    effects: dict[str, list[str]] = {model["command"]: [] for model in models if model["refreshable"]}
+    for problem in response["problems"]:
+        only_waits = problem["kind"] == "blocked" and not problem["deadlines"]
+        if only_waits and problem.get("first_command") in effects:
+            jobs = names.some([*problem["roots"], *problem["blocks"]], problem["root_jobs"] + problem["blocked_jobs"])
+            line = _line("blocks", f"{jobs} ({_period(problem)}); id {problem['id']}")
+            effects[problem["first_command"]].append(line)
+        else:
+            yield from ("", *_problem(problem, names))
+    for stale in response["stale"]:
+        if not stale.get("revision") and stale.get("first_command") in effects:
+            jobs = names.some(stale["ticks"], stale["stale_jobs"])
+            line = _line("stale", f"{jobs} ({_stale_period(stale)}); id {stale['id']}")
+            effects[stale["first_command"]].append(line)
+        else:
+            yield from ("", *_stale(stale, names, response["problems"]))
+    yield from outdated_models.lines_of(response, effects)
 
 
 class _Names:
@@ -209,6 +227,9 @@ def _summary(response: api.ProblemsAnswer) -> str:
         entries = [entry for group in response["stale"] for entry in group["ticks"]]
         unit = _unit(entries, response["stale_ticks"])
         stale = f"; {count(response['stale_ticks'], f'stale {unit}')}"
+        stale_jobs = {(entry["project"], entry["job"]) for entry in entries}
+        if unit == "day" and len(stale_jobs) > 1:  # the number is a sum over these jobs
+            stale += f" in {len(stale_jobs)} jobs"
     events = f"; {count(response['failed_event_count'], 'failed event')}" if response.get("failed_event_count") else ""
     events += f"; {count(ending, 'ending schedule')}" if (ending := response.get("ending_schedule_count")) else ""
     if outdated := response.get("outdated_model_count"):
@@ -259,18 +280,25 @@ def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
         yield _line("id", problem["id"])
 
 
+def _stale_period(stale: api.StaleGroupView) -> str:
+    """Return the first and the last stale day. Jobs without a window have only a number of runs."""
+    data = stale.get("data")
+    return data["label"] if data else count(stale["stale_ticks"], "run")
+
+
 def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.ProblemGroupView]) -> Iterator[str]:
-    unit = _unit(stale["ticks"], stale["stale_ticks"])
-    ticks = f"{count(stale['stale_ticks'], unit)} {formatting.coloured('stale', 'yellow')}"
     if stale.get("revision"):
-        yield f"{ticks}: written before revision {stale['revision']} of {names.one(stale)}"
+        why = f"written before revision {stale['revision']} of {names.one(stale)}"
     elif stale.get("lookback"):
-        yield f"{ticks}: {names.one(stale)} loads these days again (lookback)"
+        why = f"{names.one(stale)} loads these days again (lookback)"
     else:
-        yield f"{ticks}: made from data of {names.one(stale)} that has since changed or was marked as failed"
-    yield _line("jobs", names.some(stale["ticks"], stale["stale_jobs"]))
-    if data := stale.get("data"):
-        yield _line("data", data["label"])
+        why = f"the input from {names.one(stale)} has changed since, or was marked as failed"
+    alone = stale["stale_jobs"] == 1
+    jobs = names.some(stale["ticks"], stale["stale_jobs"])
+    subject = jobs if alone else count(stale["stale_jobs"], "job")
+    yield headline(f"{subject} ({_stale_period(stale)})", "stale", why)
+    if not alone:
+        yield _line("jobs", jobs)
     yield from _tables(stale, "" if names.with_project else stale["project"])
     yield from _repair(stale)
     yield from (_line("note", text) for text in stale.get("advice", ()))  # older agents do not send it
@@ -398,6 +426,9 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
         formatting.sentence(f"root cause: {headline(subject, ticks['kind'], _why(root))}{output}{closed}")
     if outlook["root_count"] > len(outlook["roots"]):
         formatting.advice(f"and {count(outlook['root_count'] - len(outlook['roots']), 'more job')}: `prime problems`")
+    first_commands = (root.get("first_command") for root in outlook["roots"])  # older agents do not send it
+    for command in dict.fromkeys(filter(None, first_commands)):
+        formatting.advice(f"first: {formatting.cell(command)}")
     for command in dict.fromkeys(root["command"] for root in outlook["roots"] if root["command"]):
         formatting.advice(f"repair: {command}")
     for text in dict.fromkeys(text for root in outlook["roots"] for text in root.get("advice", ())):

@@ -267,7 +267,7 @@ def _counted(progress: Progress) -> str:
 @format_option
 @online
 def show(client: api.Client, replay_id: str) -> None:
-    """Show its progress, what it waits for, and its notifications."""
+    """Show the progress of a backfill, repair or replay, what it waits for, and its notifications."""
     response = client.get(("replays", replay_id))
     formatting.output(response, lambda _: _show(response["replay"]))
     if not formatting.wants_document():
@@ -279,7 +279,7 @@ def show(client: api.Client, replay_id: str) -> None:
 @format_option
 @online
 def wait_for(client: api.Client, replay_id: str) -> None:
-    """Wait for its end. The exit code is its result."""
+    """Wait for the end of a backfill, repair or replay. The exit code is its result."""
     _after(client, client.get(("replays", replay_id)), wait=True)
 
 
@@ -291,7 +291,7 @@ def wait_for(client: api.Client, replay_id: str) -> None:
 @format_option
 @online
 def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool, reason: str) -> None:  # noqa: FBT001
-    """Cancel it: create no more runs, and cancel the unfinished ones."""
+    """Cancel a backfill, repair or replay, with its unfinished runs."""
     body: api.CancelReplayBody = {"assume_stopped": assume_stopped}
     response = client.post(("replays", replay_id, "cancel"), with_reason(body, reason))
     if wait:
@@ -311,7 +311,7 @@ def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool,
 @format_option
 @online
 def resume(client: api.Client, replay_id: str, reason: str, *, failed: bool, latest: bool, wait: bool) -> None:
-    """Resume it after its end: start its remaining and cancelled runs.
+    """Resume an ended backfill, repair or replay: start its remaining and cancelled runs.
 
     If its jobs have changed since it began, the command says so. In a terminal it asks which version to use.
     """

@@ -80,7 +80,11 @@ def skipped_job_notes(responses: Sequence[api.JobsAppliedView], selection: Selec
     """Return a note that names the stored jobs, if others were skipped as unchanged."""
     skipped = {job["name"] for job in selection.unchanged.values()}
     stored = [name for response in responses for name in response["jobs"] if name not in skipped]
-    return [f"skipped {count(len(skipped), 'unchanged job')}; stored {listed(stored) or 'none'}"] if skipped else []
+    if not skipped:
+        return []
+    if not stored:
+        return ["no job has changed since the last apply"]
+    return [f"updated {listed(stored)}; {count(len(skipped), 'job')} unchanged"]
 
 
 def _post(

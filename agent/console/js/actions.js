@@ -210,7 +210,7 @@ function open(action, run, result) {
           : `Starts a new run of all instances: ${listed(all, NAMED)}.`;
       return [
         el("p", {}, wantsApplied(form) ? anew : effectOf(plan, run)),
-        bad && el("p", {}, "The ticks that have read its data become stale."),
+        bad && el("p", {}, "The runs that have read its data become stale."),
         unapproved && el("p", {}, el("b", {}, "A mark is no approval: the step does not run. A retry asks again.")),
         spec && toldSpec(spec, wantsApplied(form)),
       ];

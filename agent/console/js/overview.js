@@ -26,7 +26,7 @@ import {
   missingUnit,
   problemLines,
   readProblems,
-  staleUnit,
+  staleTitle,
   staleLines,
   withOutput,
 } from "./problems.js";
@@ -252,7 +252,7 @@ const stale = (problems, more) =>
     el(
       "div",
       { class: "head" },
-      el("h2", { id: "stale-title" }, count(problems.stale_ticks, `stale ${staleUnit(problems)}`)),
+      el("h2", { id: "stale-title" }, staleTitle(problems)),
       el("span", { class: "quiet" }, "They have succeeded, and block nothing"),
     ),
     el("ul", { class: "attention" }, staleLines(problems)),

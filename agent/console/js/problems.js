@@ -16,7 +16,7 @@ import {
   withCode,
   withCommands,
 } from "./format.js";
-import { reopens, repair } from "./repair.js";
+import { repair } from "./repair.js";
 import { done, splitBar } from "./replay-grid.js";
 import { guarded, lacks, lacksAll, may } from "./rights.js";
 import { session } from "./session.js";
@@ -76,9 +76,16 @@ export function missingUnit({ problems, open_ticks }) {
   return unitOf(all, open_ticks);
 }
 /** The same for stale ticks. @param {Answer} answer */
-export function staleUnit({ stale, stale_ticks }) {
+function staleUnit({ stale, stale_ticks }) {
   const all = stale.flatMap((one) => one.ticks);
   return unitOf(all, stale_ticks);
+}
+/** The heading of the stale ticks. It names their jobs if the days are a sum over several. @param {Answer} answer */
+export function staleTitle(answer) {
+  const unit = staleUnit(answer);
+  const jobs = new Set(answer.stale.flatMap((one) => one.ticks).map((one) => `${one.project}/${one.job}`));
+  const total = count(answer.stale_ticks, `stale ${unit}`);
+  return unit === "day" && jobs.size > 1 ? `${total} in ${jobs.size} jobs` : total;
 }
 /**
  * An entry's share of the number in the heading, and how many of its ticks count for another entry or project.
@@ -188,13 +195,13 @@ const actions = (id, name, list, mend, roots, blocked = []) =>
   );
 
 /** What repairs a group. Like its command, it keeps to the chosen project if the trouble begins there. */
-const selection = (/** @type {{id: string, command: string}} */ one, /** @type {Problems} */ answer) => ({
+const selection = (/** @type {Group | Schemas["StaleGroupView"]} */ one, /** @type {Problems} */ answer) => ({
   problems: [one.id],
-  project: /^prime repair .*--project /.test(one.command) ? answer.project : undefined,
+  project: one.command_project ? answer.project : undefined,
 });
 
 /** The problems whose closed roots a repair can run. @param {Group[]} all */
-export const closedIds = (all) => all.filter(reopens).map((one) => one.id);
+export const closedIds = (all) => all.filter((one) => one.names_ticks).map((one) => one.id);
 
 /** The entries of a list of problems. @param {Problems} answer */
 export const problemLines = (answer) =>
@@ -203,7 +210,7 @@ export const problemLines = (answer) =>
     const under = one.replay ? answer.repairs.get(one.replay) : null;
     const foreign = !may("viewer", one.roots[0]);
     const total = one.root_ticks + one.blocked_ticks;
-    const repairable = one.repairable || reopens(one);
+    const repairable = one.repairable || one.names_ticks;
     const mend = (/** @type {string} */ title) => repair(title, selection(one, answer), closedIds([one]));
     return el(
       "li",

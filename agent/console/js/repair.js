@@ -38,6 +38,8 @@ function rangeOf(ticks) {
 }
 /** The data of some ticks of a job, or else their times. @param {Tick[]} ticks */
 function spanOf(ticks) {
+  const [first] = ticks;
+  if (ticks.length === 1 && "covers_all_days" in first && first.covers_all_days) return "all days";
   const ends = ticks.flatMap((tick) => tick.data?.label.split("..") ?? []).sort();
   return period({
     ...rangeOf(ticks),
@@ -69,8 +71,6 @@ function optionsOf(tick) {
 }
 const CLOSED = "closed"; // the option for closed roots and dismissed inputs, which a plan has only if they are named
 
-/** Whether a repair may need closed ticks of a problem. @param {{command: string}} one a problem or a root cause */
-export const reopens = ({ command }) => /^prime (repair( .*)? --(tick|include)|replay|backfill) /.test(command);
 /**
  * Return the closed roots and dismissed inputs of a problem that the user may run.
  * @param {string} problem @returns {Promise<LeftOut[]>}
@@ -314,7 +314,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
           el(
             "p",
             { class: "quiet" },
-            `Not missing, and under way without a ${kind.toLowerCase()}: ${count(plan.under_way_total, "run")}.`,
+            `Already under way, and not part of this ${kind.toLowerCase()}: ${count(plan.under_way_total, "run")}.`,
           ),
         ended.length > 0 &&
           el("p", {}, `Ends the waiting runs of ${named(ended)} as upstream failed, so that they do not begin.`),

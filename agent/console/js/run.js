@@ -25,7 +25,7 @@ import { decides, has, hasLog, isApproval, labels, urgentItems, withItems } from
 import { asText } from "./json.js";
 import { ALL, lastLine, lastOutput, logView } from "./log.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
-import { reopens, repair } from "./repair.js";
+import { repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
 import { asks, attemptState, badge, fullName, jobName, jobPath, originOf, runPath, word } from "./states.js";
@@ -390,7 +390,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
   const roots = outlook?.roots.filter((root) => root.problem && may("viewer", root.ticks)) ?? []; // others' are theirs
   const problems = [...new Set(roots.map((root) => root.problem))];
   const missing = lacksAll(roots.map((root) => root.ticks));
-  const closedRoots = [...new Set(roots.filter(reopens).flatMap((root) => root.problem ?? []))];
+  const closedRoots = [...new Set(roots.filter((root) => root.names_ticks).flatMap((root) => root.problem ?? []))];
   const stale = isStale(outlook);
   const click = () => repair(`Repair ${fullName(run)}`, { problems, stale }, closedRoots);
   const mend = problems.length > 0 && el("button", guarded(missing, { type: "button", on: { click } }), "Repair");

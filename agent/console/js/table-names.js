@@ -16,7 +16,7 @@ export const STATES = {
 };
 /** Why a dbt model is out of date. @type {Record<string, string>} */
 export const CAUSES = {
-  late: "rows were loaded late, and it may lack them",
+  late: "its source was loaded late or again",
   changed: "its SQL, or that of a model above, has changed",
   revision: "its job has a new revision",
   interrupted: "its first build or its refresh did not finish",

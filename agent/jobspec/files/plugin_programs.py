@@ -42,7 +42,7 @@ def read_programs(reader: Reader, name: str, appended: str) -> dict[str, str]:
     except (msgspec.DecodeError, UnicodeError) as error:
         reader.problem(KEY, f"expected a JSON object of paths and texts after the line `{SEPARATOR.strip()}`: {error}")
         return {}
-    wrong = [message.replace("asset", "program", 1) for message in asset_problems(paths)]
+    wrong = list(asset_problems(paths, noun="program"))
     missing = [f"there is no file plugins/{name}/{shorten(path)}" for path in paths if path not in contents]
     programs = {path: contents[path] for path in paths if path in contents}
     for message in wrong or missing:

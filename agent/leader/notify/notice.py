@@ -13,7 +13,7 @@ import msgspec
 from agent.jobspec.data_windows import DataDays
 from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
 from agent.runtable.rows.notification_rows import PROBLEM_GONE, Event, EventKind, ProblemFacts
-from agent.runtable.views.explain_gates import replay_command
+from agent.runtable.views.tick_names import replay_command
 from agent.util.text import NAMES_MAX
 from agent.util.timestamps import timestamp
 

@@ -31,7 +31,7 @@ from agent.runtable.views.explain_gates import gate_sentence, why_dag_paused
 from agent.runtable.views.explain_kept import why_no_folder
 from agent.runtable.views.explain_limits import why_held, why_no_room
 from agent.runtable.views.explain_past import why_behind
-from agent.runtable.views.tick_names import TickName, by_time
+from agent.runtable.views.tick_names import BY_TIME, TickWords
 from agent.util.pod_templates import named_by
 from agent.util.text import listed
 from agent.util.timestamps import timestamp
@@ -97,7 +97,7 @@ def explain(
     run: Run,
     unproven: Mapping[tuple[str, int], Unproven] = _NONE,
     silent: Mapping[str, Silence] = _NONE_SILENT,
-    day_of: TickName = by_time,
+    words: TickWords = BY_TIME,
 ) -> list[Explanation]:
     """Explain each instance of the run, in order. For a final one, explain its result.
 
@@ -105,7 +105,7 @@ def explain(
         unproven: the attempts whose end cannot be proven, by (instance, number).
         silent: the agents that do not respond to the leader and are not lost yet.
     """
-    return [_explanation(table, run, i, unproven, silent, day_of) for i in run.instances]
+    return [_explanation(table, run, i, unproven, silent, words) for i in run.instances]
 
 
 def _explanation(
@@ -114,16 +114,16 @@ def _explanation(
     instance: Instance,
     unproven: Mapping[tuple[str, int], Unproven],
     silent: Mapping[str, Silence],
-    day_of: TickName,
+    words: TickWords,
 ) -> Explanation:
     name = instance.plan.name
     attempt = instance.open_attempt
     if table.rows.pause is not None and not instance.final:
-        why = f"{why_paused(table.rows.pause)}; after that: {_why(table, run, instance, silent, day_of)}"
+        why = f"{why_paused(table.rows.pause)}; after that: {_why(table, run, instance, silent, words)}"
         return Explanation(name, instance.state, why, instance.since_ms, None)
     unproven_end = unproven.get((name, attempt.number)) if attempt is not None else None
     if attempt is None or unproven_end is None:
-        why = _why(table, run, instance, silent, day_of)
+        why = _why(table, run, instance, silent, words)
         until_ms = _until_ms(run, instance)
         if attempt is not None and (silence := silent.get(attempt.agent)) is not None:
             why += (
@@ -180,16 +180,16 @@ def _operator_command(run: Run, instance: Instance, reason: Reason) -> Audit | N
     return max(entries, key=lambda entry: entry.at_ms, default=None)
 
 
-def _why(table: Table, run: Run, instance: Instance, silent: Container[str], day_of: TickName) -> str:
+def _why(table: Table, run: Run, instance: Instance, silent: Container[str], words: TickWords) -> str:
     if instance.final:
-        return _why_final(run, instance, day_of)
+        return _why_final(run, instance, words)
     if instance.runs_items:
         found = run.items_of(instance)
         return f"{sum(item.final for item in found)} of its {len(found)} items have ended"
-    return _why_open(table, run, instance, silent, day_of)
+    return _why_open(table, run, instance, silent, words)
 
 
-def _why_open(table: Table, run: Run, instance: Instance, silent: Container[str], day_of: TickName) -> str:
+def _why_open(table: Table, run: Run, instance: Instance, silent: Container[str], words: TickWords) -> str:
     attempt = instance.open_attempt
     if instance.state is InstanceState.UNKNOWN:
         assert attempt is not None
@@ -200,7 +200,7 @@ def _why_open(table: Table, run: Run, instance: Instance, silent: Container[str]
             "it is killed after its grace period"
         )
     if instance.state is InstanceState.PENDING:
-        return why_held(table, run) if run.held else _why_pending(table, run, instance, day_of)
+        return why_held(table, run) if run.held else _why_pending(table, run, instance, words)
     if instance.state is InstanceState.UP_FOR_RETRY:
         return _why_retried(instance)
     if instance.state is InstanceState.RUNNING:
@@ -281,12 +281,12 @@ def _tries(instance: Instance) -> str:
     return f"there {'was' if count == 1 else 'were'} {count} attempt{'' if count == 1 else 's'}"
 
 
-def _why_final(run: Run, instance: Instance, day_of: TickName) -> str:
+def _why_final(run: Run, instance: Instance, words: TickWords) -> str:
     if instance.dropped:
         return items.DROPPED
     shut_by = run.shut_by
     if shut_by is not None and not instance.attempts and not instance.reason:
-        return f"not started: {gate_sentence(shut_by, day_of)}"
+        return f"not started: {gate_sentence(shut_by, words.day)}"
     if instance.state is InstanceState.UPSTREAM_FAILED and not instance.message:
         return f"not started: {_by_rule(run, instance)}"
     if instance.state is InstanceState.SKIPPED and not instance.message:
@@ -343,7 +343,7 @@ def _what_goes_first(table: Table, run: Run) -> str:
     return "first runs older ticks of the job" if is_awaited else "is running an older tick of the job"
 
 
-def _why_pending(table: Table, run: Run, instance: Instance, day_of: TickName) -> str:
+def _why_pending(table: Table, run: Run, instance: Instance, words: TickWords) -> str:
     task = run.instance(instance.plan.item_of)
     if task is not None:
         limit = f"which runs at most {task.plan.at_once} of its items at once"
@@ -351,7 +351,7 @@ def _why_pending(table: Table, run: Run, instance: Instance, day_of: TickName) -
         return f"waits for {task.plan.name}, {limit if task.runs_items else f'which is {task.state}'}"
     if run.behind:
         is_paused = run.gates[0].plan.kind is GateKind.ENABLED
-        return f"waits: {why_dag_paused(table, run.project, run.job)}" if is_paused else why_behind(table, run, day_of)
+        return f"waits: {why_dag_paused(table, run.project, run.job)}" if is_paused else why_behind(table, run, words)
     if run.claimed:
         what = "replaces this run by one with the job as it is applied now"
         what = what if will_be_replaced(table, run) else _what_goes_first(table, run)

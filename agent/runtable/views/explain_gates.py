@@ -18,7 +18,7 @@ from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, counted_tick
 from agent.runtable.ticks.tick_runs import ENDED_AS, run_state
 from agent.runtable.views.explain_past import TICK_BEFORE, describe_past, why_behind
 from agent.runtable.views.run_progress import ASKING
-from agent.runtable.views.tick_names import TickName, by_time
+from agent.runtable.views.tick_names import BY_TIME, TickName, TickWords, by_time
 from agent.util.timestamps import timestamp
 
 AWAITED_MAX: Final = 1000  # shown per gate, those that keep it closed first (P12)
@@ -63,6 +63,7 @@ class GateExplanation:
     Attributes:
         until_ms: None = it no longer waits, or waits as long as the awaited run takes.
         count: how many runs or ticks it waits for. `awaited` holds the first of them.
+        command: runs the ticks that it waits for and that have no run yet; "" = there are none.
     """
 
     kind: str
@@ -73,44 +74,54 @@ class GateExplanation:
     until_ms: int | None
     count: int
     awaited: tuple[Awaited, ...]
+    command: str = ""
 
 
 def explain_gates(
-    table: Table, run: Run, final_states: Mapping[str, str] = _NONE, day_of: TickName = by_time
+    table: Table, run: Run, final_states: Mapping[str, str] = _NONE, words: TickWords = BY_TIME
 ) -> list[GateExplanation]:
     """Explain each gate of the run, in order, with the current state of what it waits for.
 
     Args:
         final_states: the final states of runs that the table has forgotten, by id.
     """
-    return [_explanation(table, run, gate, final_states, day_of) for gate in run.gates]
+    return [_explanation(table, run, gate, final_states, words) for gate in run.gates]
 
 
 def _explanation(
-    table: Table, run: Run, gate: Gate, final_states: Mapping[str, str], day_of: TickName
+    table: Table, run: Run, gate: Gate, final_states: Mapping[str, str], words: TickWords
 ) -> GateExplanation:
     if gate.plan.kind is GateKind.PAST:
-        return _past(table, run, gate, day_of)
+        return _past(table, run, gate, words)
     if gate.plan.kind is GateKind.ENABLED:
         why = f"waits: {why_dag_paused(table, run.project, run.job)}" if gate.waits else _ended(gate)
         return GateExplanation(
-            gate.plan.kind, what_of(gate, day_of), gate.state, why, gate.since_ms, gate.due_ms, 0, ()
+            gate.plan.kind, what_of(gate, words.day), gate.state, why, gate.since_ms, gate.due_ms, 0, ()
         )
     if run.behind:
         why = f"not reached yet: the run first waits for {what_of(run.gates[0])}"
-        return GateExplanation(gate.plan.kind, what_of(gate, day_of), gate.state, why, gate.since_ms, None, 0, ())
+        return GateExplanation(gate.plan.kind, what_of(gate, words.day), gate.state, why, gate.since_ms, None, 0, ())
     awaited = _awaited(table, gate, final_states)
     awaited.sort(key=lambda run: run.state in _GOOD or is_met(gate.plan, run.state))
     return GateExplanation(
         gate.plan.kind,
-        what_of(gate, day_of),
+        what_of(gate, words.day),
         gate.state,
-        _why(gate, awaited),
+        _why(gate, awaited, words),
         gate.since_ms,
         gate.due_ms,
         len(awaited),
         tuple(awaited[:AWAITED_MAX]),
+        _command_for_missing(gate, awaited, words),
     )
+
+
+def _command_for_missing(gate: Gate, awaited: list[Awaited], words: TickWords) -> str:
+    """Return the command that runs the awaited ticks which have no run yet, or "" if the gate waits for none."""
+    missing = [run.scheduled_at_ms or 0 for run in awaited if run.state is NoRun.MISSING]
+    if not gate.waits or not missing:
+        return ""
+    return words.command(awaited[0].job, min(missing), max(missing))
 
 
 def why_dag_paused(table: Table, project: str, job: str) -> str:
@@ -122,13 +133,14 @@ def why_dag_paused(table: Table, project: str, job: str) -> str:
     return f"the DAG {job} is paused ({why}), until `prime job enable {job} --project {project}`"
 
 
-def _past(table: Table, run: Run, gate: Gate, day_of: TickName) -> GateExplanation:
+def _past(table: Table, run: Run, gate: Gate, words: TickWords) -> GateExplanation:
     """Explain the gate of a run that depends on its past."""
     before = past_of(table, run)
     if gate.waits:
-        why = why_behind(table, run, day_of)
+        why = why_behind(table, run, words)
     else:
-        why = f"{_ended(gate)}; {describe_past(table, run, before, day_of)}"
+        past = describe_past(table, run, before, words)
+        why = f"{_ended(gate)}; {past}"
     awaited: tuple[Awaited, ...] = ()
     if before is not None:
         state = before.row.state if before.row is not None else ENDED_AS.get(before.state, before.state)
@@ -136,7 +148,7 @@ def _past(table: Table, run: Run, gate: Gate, day_of: TickName) -> GateExplanati
             Awaited(f"{run.project}/{run.job}", before.run_id, before.tick_ms, state, before.run_id in table.asking),
         )
     return GateExplanation(
-        gate.plan.kind, what_of(gate, day_of), gate.state, why, gate.since_ms, gate.due_ms, len(awaited), awaited
+        gate.plan.kind, what_of(gate, words.day), gate.state, why, gate.since_ms, gate.due_ms, len(awaited), awaited
     )
 
 
@@ -184,23 +196,23 @@ def gate_sentence(gate: Gate, day_of: TickName = by_time) -> str:
     return f"{what_of(gate, day_of)} failed"
 
 
-def _why(gate: Gate, awaited: list[Awaited]) -> str:
+def _why(gate: Gate, awaited: list[Awaited], words: TickWords) -> str:
     rule = "" if gate.plan.rule is TriggerRule.ALL_SUCCESS else f" (trigger rule {gate.plan.rule})"
     if gate.plan.kind is GateKind.HTTP:
         return _why_http(gate) + rule
-    progress = "its ticks are dismissed" if gate.plan.on_source and not awaited else _progress(gate, awaited)
+    progress = "its ticks are dismissed" if gate.plan.on_source and not awaited else _progress(gate, awaited, words)
     if not gate.waits:
         return f"{_ended(gate)}; {progress}{rule}"
     repeatable = gate.plan.on_failure is OnFailure.WAIT and (
         gate.plan.replay or any(run.state in _BAD for run in awaited)
     )
-    after = "; a failed run can still be repeated, as `prime repair` does with missing ticks" if repeatable else ""
+    after = "; a failed run can still be repeated with `prime repair`" if repeatable else ""
     if after and gate.plan.replay:
         after += f", unless replay {gate.plan.replay} has created it"
     return f"waits: {progress}{rule}" + (after if gate.plan.kind is GateKind.TICKS else "")
 
 
-def _progress(gate: Gate, awaited: list[Awaited]) -> str:
+def _progress(gate: Gate, awaited: list[Awaited], words: TickWords) -> str:
     """Return how far the awaited runs are, and the command that creates those which the schedule does not."""
     if len(awaited) == 1:
         state = ASKING if awaited[0].asking else awaited[0].state
@@ -219,20 +231,12 @@ def _progress(gate: Gate, awaited: list[Awaited]) -> str:
     lacking = (run for run in awaited if _is_lacking(gate, run))
     missed = [run.scheduled_at_ms or 0 for run in lacking]
     if missed:
-        progress += f"; `{replay_command(awaited[0].job, min(missed), max(missed))}` runs what was missed"
-        progress += ", as `prime repair` does with missing ticks"
+        progress += f"; `{words.command(awaited[0].job, min(missed), max(missed))}` runs what was missed"
     return progress
 
 
 def _is_lacking(gate: Gate, run: Awaited) -> bool:
     return isinstance(run.state, NoRun) and run.state in _NEVER_GIVEN and not is_met(gate.plan, run.state)
-
-
-def replay_command(job: str, first_ms: int, last_ms: int) -> str:
-    """Return the command that runs a job for the ticks between two of them. job: `project/name`."""
-    project, _slash, name = job.partition("/")
-    between = " ".join(map(timestamp, dict.fromkeys((first_ms, last_ms))))
-    return f"prime replay create --project {project} {name} {between}"
 
 
 def _why_http(gate: Gate) -> str:

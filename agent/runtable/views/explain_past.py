@@ -9,7 +9,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.past import Before, past_of, tick_before
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import ENDED_AS
-from agent.runtable.views.tick_names import TickName, by_time
+from agent.runtable.views.tick_names import BY_TIME, TickWords
 from agent.util.timestamps import timestamp
 
 TICK_BEFORE: Final = "the run of the tick before"
@@ -23,7 +23,7 @@ _WITHOUT_RUN: Final = {
 }
 
 
-def why_behind(table: Table, run: Run, day_of: TickName = by_time) -> str:
+def why_behind(table: Table, run: Run, words: TickWords = BY_TIME) -> str:
     """Explain a run that waits for its past."""
     before = past_of(table, run)
     between = 0
@@ -31,16 +31,16 @@ def why_behind(table: Table, run: Run, day_of: TickName = by_time) -> str:
         before = past_of(table, before.row)
         between = between + 1
     others = f", as {between} earlier run{'s do' if between > 1 else ' does'}" if between else ""
-    return f"waits for its past{others} (behavior.depends_on_past): {describe_past(table, run, before, day_of)}"
+    return f"waits for its past{others} (behavior.depends_on_past): {describe_past(table, run, before, words)}"
 
 
-def describe_past(table: Table, run: Run, before: Before | None, day_of: TickName = by_time) -> str:
+def describe_past(table: Table, run: Run, before: Before | None, words: TickWords = BY_TIME) -> str:
     """Describe a tick before a run, and what to do if it keeps later runs from starting."""
     if before is None:
         return "there is no earlier run"
     at = timestamp(before.tick_ms)
     key = f"{run.project}/{run.job}"
-    day = day_of(key, before.tick_ms)
+    day = words.day(key, before.tick_ms)
     subject = day or f"the tick {at}"
     if before.row is not None:
         subject = f"run {before.run_id} of {day or at}"
@@ -54,10 +54,10 @@ def describe_past(table: Table, run: Run, before: Before | None, day_of: TickNam
     without = f"To go on without it: `prime run import {job} --at {at} --state success`"
     if before.row is None:
         what = _WITHOUT_RUN.get(before.state) or f"ended as {ENDED_AS.get(before.state, before.state)}"
-        ways = f"`prime replay create {job} {at}` runs it, as does `prime repair` if it is missing"
-        return f"{subject} {what}. {ways}. {without}"
+        command = words.command(key, before.tick_ms, before.tick_ms)
+        return f"{subject} {what}. `{command}` runs it. {without}"
     first_id, first = _first_cause(table, before.run_id, before.row)
-    first_tick = day_of(key, first.scheduled_at_ms) or timestamp(first.scheduled_at_ms)
+    first_tick = words.day(key, first.scheduled_at_ms) or timestamp(first.scheduled_at_ms)
     return (
         f"run {first_id} of {first_tick} ended as {first.state}. `prime run retry {first_id}` "
         f"repeats it, and later runs follow. `prime repair {job}` uses the job as it is applied now. {without}"

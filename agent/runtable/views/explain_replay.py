@@ -72,9 +72,8 @@ def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> Repl
             return ReplayExplanation(why, ended_ms)
         failed = sum(part.count(*RUN_UNSUCCESSFUL) for part in parts)
         blocked = sum(part.blocked for part in parts)
-        unrun = "could not start, because an input is missing or a later day ran first"
-        told = (failed, "of its runs did not succeed"), (blocked, unrun)
-        why = f"{', and '.join(f'{number} {what}' for number, what in told if number)}; see `prime problems`"
+        told = (failed, "of its runs did not succeed"), (blocked, "did not start")
+        why = f"{', and '.join(f'{number} {what}' for number, what in told if number)}; `prime problems` shows why"
         why += _rest_of_backfill(parts[0]) if blocked else ""
         return ReplayExplanation(why if failed or blocked else "the planned work is finished", ended_ms)
     runs = [run for part in parts for run in unfinished(table, part)]
@@ -90,7 +89,7 @@ def _rest_of_backfill(replay: Replay) -> str:
     days = terms_of(replay).backfill
     if days is None:
         return ""
-    return f", remove the cause, and load the rest with `prime repair{' --stale' if days.again else ''}`"
+    return f". Remove the cause, and load the rest with `prime repair{' --stale' if days.again else ''}`"
 
 
 def _is_full(table: Table) -> bool:

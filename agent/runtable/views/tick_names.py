@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from agent.util.timestamps import timestamp
 
 TickName = Callable[[str, int], str | None]
 """Takes a job (`project/job`) and the time of a tick, and returns its day in words. None = name it by its time."""
@@ -10,3 +13,20 @@ TickName = Callable[[str, int], str | None]
 
 def by_time(_job: str, _tick_ms: int) -> None:
     """Name no day, so that each tick is named by its time."""
+
+
+def replay_command(job: str, first_ms: int, last_ms: int) -> str:
+    """Return the command that runs a job for the ticks between two of them. job: `project/name`."""
+    project, _slash, name = job.partition("/")
+    between = " ".join(map(timestamp, dict.fromkeys((first_ms, last_ms))))
+    return f"prime replay create --project {project} {name} {between}"
+
+
+class TickWords(NamedTuple):
+    """How an explanation names a tick, and the command that runs the ticks of a job from one to another."""
+
+    day: TickName
+    command: Callable[[str, int, int], str]
+
+
+BY_TIME: Final = TickWords(by_time, replay_command)

@@ -116,9 +116,9 @@ class PeriodClears:
         except Refusal as refusal:
             if refusal.code != "unknown_run":
                 raise
-            return replace(found, left="its record was deleted; `prime repair` or a replay creates a new run")
+            return replace(found, left="its record was deleted; a repair or a backfill creates a new run")
         if not rights.allows(Role.OPERATOR, run.project, run.namespace):
-            return replace(found, left="it ran in another namespace; `prime repair` or a replay creates a new run")
+            return replace(found, left="it ran in another namespace; a repair or a backfill creates a new run")
         found = replace(found, run=run, state=run.state)
         if not run.final:
             return replace(found, left="it has not ended")

@@ -18,12 +18,14 @@ from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Origin, Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import pack_run, unpack_run
 from agent.runtable.ticks.tick_record import state_of
-from agent.runtable.views.explain_gates import replay_command
 from agent.service.actions.retry_selection import Chosen, nothing_to_retry
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, one_line, refuse_large
+from agent.service.data_days import DataDayFinder, JobWindows
+from agent.service.day_options import tick_option
+from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
-from agent.util.timestamps import timestamp
+from agent.service.tick_commands import command_for_ticks
 
 Verb = Literal["retry", "clear"]
 """The operator's verb, for the audit log. A retry needs runs that have ended."""
@@ -54,7 +56,7 @@ async def command_for(
 ) -> c.ClearRuns:
     """Return the command that runs the chosen instances again. Raises Refusal."""
     for each in chosen:
-        check(context, each, verb)
+        await check(context, each, verb)
     _refuse_two_of_a_tick([as_named_now(context, each.run) for each in chosen if each.run.origin in TICK_ORIGINS])
     return c.ClearRuns(
         runs=tuple([c.ClearedRun(run.id, names, *await queries.record(run.id)) for run, names in chosen]),
@@ -75,7 +77,7 @@ def _refuse_two_of_a_tick(runs: Sequence[Run]) -> None:
     for run in sorted(runs, key=lambda run: run.created_at_ms, reverse=True):
         if (other := newest.setdefault((run.project, run.job, run.scheduled_at_ms), run.id)) != run.id:
             text = f"run {other} has replaced run {run.id}: leave the older one out"
-            raise Refusal("run_replaced", f"{text}, or run the missing ticks with {repair_command(run)}", 409)
+            raise Refusal("run_replaced", f"{text}, or run what is missing with {repair_command(run)}", 409)
 
 
 def as_named_now(context: Context, run: Run) -> Run:
@@ -95,8 +97,9 @@ def repair_command(run: Run) -> str:
     return f"the repair that `prime problems --job {run.project}/{run.job}` prints"
 
 
-def _tick_command(run: Run) -> str:
-    return f"`prime repair --tick {run.project}/{run.job}@{timestamp(run.scheduled_at_ms)}`"
+async def _windows(context: Context, key: str) -> JobWindows:
+    """Read the windows of a job, so that a refusal can name a day."""
+    return await DataDayFinder(context, Catalog(context)).of_jobs([key])
 
 
 def part_of(command: c.ClearRuns, run: Run) -> c.ClearRun:
@@ -118,41 +121,46 @@ def part_of(command: c.ClearRuns, run: Run) -> c.ClearRun:
     )
 
 
-def check(context: Context, chosen: Chosen, verb: Verb = "retry") -> None:
+async def check(context: Context, chosen: Chosen, verb: Verb = "retry") -> None:
     """Raise Refusal if these instances cannot run again. The run table checks the rest, when it applies the command."""
     if verb == "retry":
-        refuse_unfinished(chosen.run)
-    refuse_unchangeable(context, chosen.run)
+        await refuse_unfinished(context, chosen.run)
+    await refuse_unchangeable(context, chosen.run)
     if not chosen.names:
         raise nothing_to_retry(f"run {chosen.run.id}")
 
 
-def refuse_unfinished(run: Run) -> None:
+async def refuse_unfinished(context: Context, run: Run) -> None:
     """Raise Refusal("run_not_final") for a run that has not ended."""
     if not run.final:
         text = f"run {run.id} has not ended: {run.state}; cancel it first, or wait"
         if run.only_waits and run.origin in TICK_ORIGINS:
-            text += f", or give it the applied job with {_tick_command(run)}"
+            key = f"{run.project}/{run.job}"
+            windows = await _windows(context, key)
+            option = tick_option(key, windows.known.get(key), run.scheduled_at_ms)
+            text += f", or give it the applied job with `prime repair {option}`"
         else:
-            text += f"; {repair_command(run)} runs the missing ticks"
+            text += f"; {repair_command(run)} runs what is missing"
         raise Refusal("run_not_final", text, 409)
 
 
-def refuse_unchangeable(context: Context, run: Run) -> None:
+async def refuse_unchangeable(context: Context, run: Run) -> None:
     """Raise Refusal("external", "run_replaced") for a run that no operator may change."""
     run = as_named_now(context, run)
     if run.origin is Origin.EXTERNAL:
         text = f"run {run.id} was imported from another scheduler: run it again there, and import the new result"
-        replay = replay_command(f"{run.project}/{run.job}", run.scheduled_at_ms, run.scheduled_at_ms)
-        raise Refusal("external", f"{text}, or run its tick here with `{replay}`", 409)
+        key = f"{run.project}/{run.job}"
+        windows = await _windows(context, key)
+        command = command_for_ticks(context.replica.table, windows, key, run.scheduled_at_ms, run.scheduled_at_ms)
+        raise Refusal("external", f"{text}, or run it here with `{command}`", 409)
     newest = successor(context.replica.table, run)
     if newest is not None:
         text = f"run {newest} has replaced run {run.id}, whose spec may be older: use that run"
-        raise Refusal("run_replaced", f"{text}, or {repair_command(run)} for the ticks that are still missing", 409)
+        raise Refusal("run_replaced", f"{text}, or {repair_command(run)} for what is still missing", 409)
     state = state_of(context.replica.table, run.project, run.job, run.scheduled_at_ms)
     if run.origin in TICK_ORIGINS and run.state in RUN_UNSUCCESSFUL and state is TickState.SUCCESS:
         text = f"the tick of run {run.id} has succeeded since, in a run that is no longer known"
-        advice = "`prime backfill --again` runs it again, and `prime repair` runs missing ticks"
+        advice = "`prime backfill --again` runs it again, and `prime repair` runs what is missing"
         raise Refusal("run_replaced", f"{text}; {advice}", 409)
 
 

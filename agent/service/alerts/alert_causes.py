@@ -19,12 +19,13 @@ from agent.runtable.rows.notification_rows import Event, EventKind
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.runtable.views.run_progress import ASKING, asks
 from agent.service.auth.reach import Reach
+from agent.service.context import Context
 from agent.service.data_days import DataDayFinder
 from agent.service.problems.endings import Endings
 from agent.service.problems.outlooks import Outlooks
-from agent.service.problems.repair_options import backfill_command
 from agent.service.queries import Queries
 from agent.service.tables.failed_models import FailedModels
+from agent.service.tick_commands import command_for_ticks
 from agent.store.errors import StoreError
 from agent.util.table_names import short_name
 from agent.util.text import listed
@@ -46,8 +47,15 @@ class AlertCauses:
     """The use case."""
 
     def __init__(
-        self, queries: Queries, endings: Endings, outlooks: Outlooks, days: DataDayFinder, models: FailedModels
+        self,
+        context: Context,
+        queries: Queries,
+        endings: Endings,
+        outlooks: Outlooks,
+        days: DataDayFinder,
+        models: FailedModels,
     ) -> None:
+        self._context = context
         self._models = models
         self._queries = queries
         self._endings = endings
@@ -75,7 +83,9 @@ class AlertCauses:
             return cause
         key = f"{event.project}/{event.job}"
         windows = await self._days.of_jobs([key])
-        return replace(cause, command=backfill_command(key, event.scheduled_at_ms, event.last_tick_ms, windows))
+        table = self._context.replica.table
+        command = command_for_ticks(table, windows, key, event.scheduled_at_ms, event.last_tick_ms)
+        return replace(cause, command=command)
 
     async def _cause(self, event: Event) -> Cause:
         if not event.run_id or event.kind not in _WITH_CAUSE:

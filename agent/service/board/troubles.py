@@ -24,6 +24,7 @@ from agent.service.problems.tick_ranges import UNFINISHED, job_of
 from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.waits import ended_without_success, holders_of
 from agent.service.schedules.status import with_wait
+from agent.service.tick_commands import words_by_day
 from agent.util.timestamps import timestamp
 
 BLOCKED_MAX: Final = 20  # jobs that one job keeps waiting
@@ -148,7 +149,7 @@ def _late(table: Table, row: JobRow, blocks: tuple[str, ...], windows: JobWindow
         status = with_wait(table, row.schedule)
         due_ms, why = (status.due_ms, status.message) if status is not None else (None, "")
         return Trouble(row, row.state, "", "", because("it is due, but has no run yet", why), due_ms, None, blocks)
-    explanations = explain(table, run, day_of=windows.day)
+    explanations = explain(table, run, words=words_by_day(table, windows))
     waits = next(each for each in explanations if each.state not in INSTANCE_FINAL)
     until_ms = waits.until_ms or run.start_due_ms
     return Trouble(row, row.state, run.id, waits.instance, waits.why, run.scheduled_at_ms, until_ms, blocks)

@@ -131,7 +131,7 @@ class LateRows:
         texts = []
         if not (behavior.on_stale or behavior.lookback or self._is_built_for_readers(reader)):
             texts.append(
-                f"{cause} makes past days of {self._name(reader)} stale with each new tick; there, write "
+                f"{cause} makes past days of {self._name(reader)} stale with each new run; in that job, write "
                 "`behavior.on_stale: run` to run them again, or `ignore` to keep their results"
             )
         if models := await self._late_models(reader, blob, changing):
@@ -211,7 +211,8 @@ class LateRows:
             )
         else:
             return []
-        text = f"{self._name(build)} is a build between two jobs with `on_stale: run` or `lookback`, so {effect}"
+        place = "between two jobs that repair themselves (`on_stale: run` or `lookback`)"
+        text = f"{self._name(build)} rebuilds all its data {place}, so {effect}"
         return [self._warning(applied, "behavior", text)]
 
     # -- below a rolling window ----------------------------------------------------------------------------------------

@@ -15,10 +15,11 @@ from agent.service.data_days import JobWindows
 from agent.service.day_options import tick_option
 from agent.service.problems.lost_inputs import lost_inputs
 from agent.service.problems.open_ticks import OpenTickFinder
-from agent.service.problems.repair_options import Remedy, backfill_command, import_command, needed_options
+from agent.service.problems.repair_options import Remedy, import_command, needed_options
 from agent.service.problems.tick_ranges import Ticks, job_of, one_tick
 from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.wait_nodes import Node
+from agent.service.tick_commands import backfill_command
 from agent.util.pacing import Steps
 from agent.util.text import listed
 
@@ -119,6 +120,7 @@ def _name_dismissed(remedy: Remedy, finder: OpenTickFinder, nodes: Sequence[Node
         arguments += [tick_option(key, windows.known.get(key), tick_ms) for tick_ms in times]
     remedy.add_options(sorted(options.difference(remedy.options)))
     remedy.add_arguments(arguments)
+    remedy.names_ticks = True
     if sum(node.ticks.count for node in nodes) > DISMISSED_MAX:
         remedy.advice.append(f"the command names the oldest {DISMISSED_MAX}; `prime problems` then names the next")
 
@@ -136,7 +138,7 @@ def _for_other_closed(finder: OpenTickFinder, nodes: Sequence[Node], windows: Jo
     advice = f"to go on without its data: `{give_up}`"
     options = needed_options(finder, nodes[-1])
     command = backfill_command(ticks.key, ticks.first_ms, ticks.last_ms, windows, options)
-    return Remedy(command, advice=[advice])
+    return Remedy(command, advice=[advice], names_ticks=True)
 
 
 def _advice_on_needs(finder: OpenTickFinder, nodes: Sequence[Node]) -> list[str]:

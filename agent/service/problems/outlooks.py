@@ -101,6 +101,7 @@ class Outlooks:
             hook=cause.hook,
             step=cause.step,
             advice=remedy.advice,
+            names_ticks=remedy.names_ticks,
         )
 
     async def _problem_of(self, graph: WaitGraph, number: int, windows: JobWindows) -> tuple[str | None, Remedy]:

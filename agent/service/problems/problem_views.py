@@ -97,6 +97,8 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `counted_ticks`: its share of the report's `open_ticks`. A tick that several problems block counts for the first.
     - `command_advice`: the part of `advice` that is only about typing `command`.
     - `first_command`: the `command` of an out-of-date dbt model that holds up the repair, or "".
+    - `command_project`: the project to which `command` limits the problem, or null.
+    - `names_ticks`: `command` runs ticks that a repair of this `id` leaves out, such as dismissed or cancelled ones.
     """
 
     id: str
@@ -131,6 +133,8 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     counted_ticks: int = 0
     command_advice: list[str] = []
     first_command: str = ""
+    command_project: str | None = None
+    names_ticks: bool = False
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -145,7 +149,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `data`: the first and the last stale day. A job that rebuilds all its data counts only if no other is stale.
     - `lookback`: the job's own ticks are stale because its `lookback` loads them again.
     - `counted_ticks`: its share of the report's `stale_ticks`. A tick with several causes counts for the first.
-    - `first_command`: as in `ProblemGroupView`.
+    - `first_command`, `command_project`: as in `ProblemGroupView`.
     """
 
     id: str
@@ -165,6 +169,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     tables: list[str] = []
     table_count: int = 0
     first_command: str = ""
+    command_project: str | None = None
 
 
 class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):
@@ -300,6 +305,7 @@ class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
     - `problem`: the id of its group, if it has one.
     - `hook`, `step`: the hook or the step that has failed, "" if none has.
     - `advice`: what to know before typing `command`.
+    - `first_command`, `names_ticks`: as in `ProblemGroupView`.
     """
 
     ticks: JobTicksView
@@ -310,6 +316,8 @@ class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
     hook: str = ""
     step: str = ""
     advice: list[str] = []
+    first_command: str = ""
+    names_ticks: bool = False
 
 
 class OutlookView(msgspec.Struct, frozen=True, kw_only=True):

@@ -22,7 +22,6 @@ from agent.service.problems.groups import Group
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.repair_options import (
     Remedy,
-    backfill_command,
     import_command,
     needed_options,
     stale_options,
@@ -33,6 +32,7 @@ from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.wait_nodes import Node
 from agent.service.problems.waits import ended_without_success
+from agent.service.tick_commands import backfill_command
 from agent.util.pacing import Steps
 
 NAMED_MAX: Final = 3  # ticks in a command
@@ -117,8 +117,9 @@ def remedy_of(
     if work.to_run:
         starts = work.starts(roots)
         has_all_roots = len(roots) == len(group.roots)
-        arguments = selection(finder.table, group.id, scope, starts, windows, whole=has_all_roots)
-        remedy.command = f"prime repair {arguments}"
+        selected = selection(finder.table, group.id, scope, starts, windows, whole=has_all_roots)
+        remedy.command = f"prime repair {selected.arguments}"
+        remedy.project = selected.project
         remedy.add_options(remedy.options)
 
         to_name = [ticks for ticks in work.to_run.values() if ticks.state in _RUN_ONLY_IF_NAMED]
@@ -210,6 +211,7 @@ def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks]
     for ticks in to_name:
         times = reversed(finder.timelines.newest(ticks, NAMED_MAX))
         remedy.add_arguments(tick_option(ticks.key, windows.known.get(ticks.key), tick_ms) for tick_ms in times)
+    remedy.names_ticks = True
     first = to_name[0]
     instead = "mark its run as a success"
     if first.state in _NO_RUN:

@@ -8,9 +8,7 @@ from typing import Final
 
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks.tick_data import has_newer_data
-from agent.runtable.views.explain_gates import replay_command
 from agent.service.data_days import JobWindows
-from agent.service.day_options import days_option
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.problems.wait_nodes import Node
@@ -34,6 +32,8 @@ class Remedy:
     replay: str | None = None
     inputs: list[Ticks] = field(default_factory=list)
     command_advice: list[str] = field(default_factory=list)
+    names_ticks: bool = False
+    project: str | None = None
 
     def advise_on_command(self, text: str) -> None:
         """Add advice that only a user of the command line needs, because the console has a dialog for it."""
@@ -86,20 +86,6 @@ def stale_remedy(finder: OpenTickFinder, selection: str, ranges: Iterable[Ticks]
     if "older" in options:
         remedy.advice.append(RISKS["older"])
     return remedy
-
-
-def backfill_command(key: str, first_ms: int, last_ms: int, windows: JobWindows, options: Iterable[str] = ()) -> str:
-    """Return the command that runs exactly the ticks of a job from one to another.
-
-    It is a backfill with `options` if days select these ticks. For single hours of an hourly job it is a replay.
-    """
-    of_job = windows.known.get(key)
-    days = days_option(of_job, first_ms, last_ms)
-    # A backfill would run only the newest tick of a job that needs only its latest.
-    if of_job is None or of_job.latest or days is None:
-        return replay_command(key, first_ms, last_ms)
-    flags = [f"--{option}" for option in options]
-    return " ".join(("prime backfill", key, days, *flags))
 
 
 def import_command(key: str, tick_ms: int, windows: JobWindows) -> str:

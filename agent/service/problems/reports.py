@@ -215,6 +215,8 @@ class Reports:
             command=remedy.command,
             narrowed=relevant is not None and not all(number in relevant for number in group.roots),
             advice=remedy.advice,
+            command_project=remedy.project,
+            names_ticks=remedy.names_ticks,
             command_advice=remedy.command_advice,
             tables=affected.tables[:listed],
             table_count=len(affected.tables),

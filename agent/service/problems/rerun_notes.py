@@ -63,7 +63,7 @@ class RerunNotes:
         census = await self._problems.census(await self._problems.newest_index())
         ticks = census.marked_and_stale(f"{project}/{job}")
         remedy = await paced(stale_remedy(census.finder, f"{job} --project {project}", ticks))
-        note = f"the ticks that have read its data are stale; `{remedy.command}` runs it and them again"
+        note = f"the runs that have read its data are stale; `{remedy.command}` runs it and them again"
         return replace(done, notes=(note, *remedy.advice, *done.notes))
 
     async def _old_spec(self, run: Run, rights: Rights) -> str:
@@ -89,7 +89,7 @@ class RerunNotes:
         finder = await self._problems.finder()
         if not finder.needs(run.project, run.job).may_replace_all:
             return ""
-        return "a later tick has run; if each run replaces all data, repeat the latest tick after this one"
+        return "a later day has run; if each run replaces all data, repeat the newest run after this one"
 
     async def _failed_input(self, run: Run, rights: Rights) -> str:
         """Return a note if a run cannot start, because a tick above it has ended without a success. Else ""."""

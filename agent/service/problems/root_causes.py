@@ -40,7 +40,7 @@ _WHY_BY_STATE: Final = {
     TickState.OVERLAP_SKIPPED: "skipped by behavior.overlap",
     TickState.OVERLAP_CANCELLED: "cancelled by behavior.overlap",
     TickState.INPUT_SKIPPED: "skipped, because a part of its input was skipped",
-    TickState.BLOCKED: "a backfill could not start it",
+    TickState.BLOCKED: "its backfill ended before it could run",
     TickState.OUTAGE: "prime was not running then, or could not keep up",
     TickState.DISABLED: "the schedule was disabled at that time",
     TickState.FAILURES: "the schedule had disabled itself after failures",

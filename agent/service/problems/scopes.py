@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
@@ -47,9 +47,16 @@ class Scope:
 ALL_JOBS: Final = Scope()
 
 
+class Selected(NamedTuple):
+    """The arguments of a repair. project: the one to which they limit a group, if any."""
+
+    arguments: str
+    project: str | None = None
+
+
 def selection(
     table: Table, group_id: str, scope: Scope, starts: Sequence[Ticks], windows: JobWindows, *, whole: bool
-) -> str:
+) -> Selected:
     """Return the arguments with which a repair begins at some ticks of a group, and at few others.
 
     They name the group where that is exact or where the jobs are too many. Otherwise they name jobs and a period.
@@ -71,8 +78,8 @@ def selection(
         place = _common_place(table, keys)
     else:
         period = asked_days or _period_options(starts, windows)
-        return shlex.join([*sorted(keys), *period])
-    return shlex.join([*_group_options(group_id, place), *asked_days])
+        return Selected(shlex.join([*sorted(keys), *period]))
+    return Selected(shlex.join([*_group_options(group_id, place), *asked_days]), place.project)
 
 
 def _asked_days(scope: Scope, starts: Sequence[Ticks], windows: JobWindows) -> list[str]:

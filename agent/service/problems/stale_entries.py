@@ -45,8 +45,8 @@ async def stale_entry(
     for key in to_repair:
         starts += by_job[key]
     repairs_all = len(to_repair) == len(by_job)
-    arguments = selection(table, stale_id(root), scope, starts, windows, whole=repairs_all)
-    remedy = await paced(stale_remedy(census.finder, arguments, starts))
+    selected = selection(table, stale_id(root), scope, starts, windows, whole=repairs_all)
+    remedy = await paced(stale_remedy(census.finder, selected.arguments, starts))
     automatic = [job_of(key)[1] for key in shown if _is_repaired_automatically(table, key)]
     needs_operator = census.revision(root) is not None or bool(census.marked(root))
     if automatic and not needs_operator:
@@ -64,6 +64,7 @@ async def stale_entry(
         stale_jobs=len(by_job),
         stale_ticks=sum(map(total, by_job.values())),
         command=remedy.command,
+        command_project=selected.project,
         narrowed=not repairs_all,
         tables=tables[:listed],
         table_count=len(tables),

@@ -173,7 +173,7 @@ class DbtJobs:
             outdated |= wrong.readers - self._plan.jobs.keys() if is_within_backfill else wrong.readers
         names = sorted(key[1] for key in outdated if self._planning.caller_may_run(key))
         if names:
-            yield f"the corrected models outdate further days of {listed(names)}; then run `prime repair --stale`"
+            yield f"more days of {listed(names)} will be stale after this; then run `prime repair --stale`"
 
     # -- its readers ---------------------------------------------------------------------------------------------------
 

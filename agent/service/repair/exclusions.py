@@ -167,7 +167,7 @@ class Exclusions:
             if has_succeeded or (self._rules.is_backfill and not is_first_load):
                 return Exclusion(LeftOut.EXCEPTED, why_not_repeated(tick.key[1]))
         if tick.key in self._planning.selection.excepted or not self._planning.caller_may_run(tick.key):
-            return Exclusion(LeftOut.EXCEPTED, "its job is excepted")
+            return Exclusion(LeftOut.EXCEPTED, "you have excluded its job")
         return None
 
     def _would_read_outdated_model(self, case: Candidate, *, repeats: bool) -> Exclusion | None:
@@ -187,7 +187,7 @@ class Exclusions:
         if not self._planning.caller_may_run(wrong.job):
             return Exclusion(reason, f"{cause}; {ask_owner(self._table, wrong.job)}")
         if not wrong.refreshable:
-            obstacle = "`full_refresh: false`, or a build by several steps, forbids its refresh"
+            obstacle = "prime never refreshes a model that has `full_refresh: false`, or that several steps build"
             return Exclusion(reason, f"{cause}; {obstacle}", f"see `prime problems --job {path}`")
         if not self._dbt.would_refresh(wrong.job):  # adding `--full-refresh` to this request would not help
             return Exclusion(reason, cause, f"first run `prime repair {path} --full-refresh --stale`")
@@ -267,7 +267,7 @@ class Exclusions:
         """
         if missing is None or not self._rules.is_backfill:
             return None
-        # Other work runs the tick, or its job is excepted, so the load is not the reason.
+        # Other work runs the tick, or you have excluded its job, so the load is not the reason.
         if case.tick.why_left_out in LEFT_TO_OTHER_WORK or case.tick.why_left_out is LeftOut.EXCEPTED:
             return None
         project, job, _tick_ms = missing

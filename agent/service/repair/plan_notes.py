@@ -8,7 +8,7 @@ from typing import Final
 from agent.runtable.rows.model import InstanceKind, Overlap
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
-from agent.runtable.views.explain_gates import replay_command
+from agent.runtable.views.tick_names import replay_command
 from agent.service.auth.reach import stopped_at
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.plan import LEFT_TO_OTHER_WORK, Including, LeftOut, PlannedJob, RepairPlan

@@ -284,6 +284,7 @@ class TickPlanner:
             tick.why = _FIRST_LOAD if needs_first_load(self._table, tick.key) else "it takes the batch of a first load"
         elif case.job.needs_only_latest and (self._rules.is_backfill or tick.only_for_readers):
             tick.why += "; one run covers all days"
+            tick.covers_all_days = True
         tick.why += await self._words_on_models(case, kept)
         if tick.ends_stale:
             tick.why += "; it will be stale, because it reads stale data"

@@ -35,7 +35,7 @@ MEANING: Final[dict[str, str]] = {
     TickState.OVERLAP_SKIPPED: "its run was skipped for an earlier one (behavior.overlap)",
     TickState.OVERLAP_CANCELLED: "its run was cancelled for a later one (behavior.overlap)",
     TickState.INPUT_SKIPPED: "its run was skipped because a part of its input was, so the rest is not loaded",
-    TickState.BLOCKED: "no run: a backfill could not start it, mostly because its input had failed",
+    TickState.BLOCKED: "no run: its backfill ended before it could run, usually because its input had failed",
     TickState.OUTAGE: "no run: the cluster could not create it in time",
     TickState.LATE: "no run: it would have started too late",
     TickState.DISABLED: "no run: the schedule was disabled",

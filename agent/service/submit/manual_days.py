@@ -8,7 +8,7 @@ from agent.lineage import job_links
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_data import has_newer_data
-from agent.runtable.views.explain_gates import replay_command
+from agent.runtable.views.tick_names import replay_command
 from agent.service.day_options import day_words, days_option
 
 

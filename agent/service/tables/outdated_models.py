@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, date
 from typing import Final, NamedTuple, TypeVar
 
@@ -32,8 +32,10 @@ from agent.service.problems.dismissing import DismissalView, DismissRequest
 from agent.service.problems.problem_views import (
     JobTicksView,
     OutdatedModelView,
+    OutlookView,
     ProblemGroupView,
     ProblemReport,
+    RootCauseView,
     StaleGroupView,
 )
 from agent.service.problems.problems import Problems
@@ -50,7 +52,7 @@ MODELS_MAX: Final = 50  # P12: of one job in the list
 READERS_MAX: Final = 100  # P12: of one model
 _NAMED_MAX: Final = 20  # models in a message
 
-Group = TypeVar("Group", ProblemGroupView, StaleGroupView)
+Group = TypeVar("Group", ProblemGroupView, StaleGroupView, RootCauseView)
 
 
 class OutdatedList(NamedTuple):
@@ -172,8 +174,21 @@ class OutdatedModels:
 
     async def with_first_commands(self, report: ProblemReport, reach: Reach) -> ProblemReport:
         """Return a report whose groups name the command for the out-of-date models that hold up their repair."""
-        if not report.problems and not report.stale:
-            return report
+        problems = await self._all_advised(report.problems, lambda group: group.roots, reach)
+        stale = await self._all_advised(report.stale, lambda group: group.ticks, reach)
+        return replace(report, problems=problems, stale=stale)
+
+    async def outlook_with_first_commands(self, outlook: OutlookView, reach: Reach) -> OutlookView:
+        """Do as `with_first_commands` for the root causes of a run."""
+        roots = await self._all_advised(outlook.roots, lambda root: [root.ticks], reach)
+        return replace(outlook, roots=roots)
+
+    async def _all_advised(
+        self, groups: list[Group], entries_of: Callable[[Group], Sequence[JobTicksView]], reach: Reach
+    ) -> list[Group]:
+        """Return groups with the `first_command` that any dbt job gives them."""
+        if not any(group.command for group in groups):
+            return groups
         for key in self._jobs_to_check():
             if not reach.has_job(self._catalog.table, key):
                 continue
@@ -184,12 +199,10 @@ class OutdatedModels:
                 if standing.mode is Incremental.SHOW:  # a repair runs the readers anyway
                     continue
                 readers = self._readers(standing, reach)
-                problems = [await self._advised(group, group.roots, standing, readers) for group in report.problems]
-                stale = [await self._advised(group, group.ticks, standing, readers) for group in report.stale]
+                groups = [await self._advised(group, entries_of(group), standing, readers) for group in groups]
             except (BlobError, Refusal, ValueError):
                 continue  # the list of models notes that this job cannot be checked
-            report = replace(report, problems=problems, stale=stale)
-        return report
+        return groups
 
     async def _advised(
         self, group: Group, entries: Sequence[JobTicksView], standing: Standing, readers: Mapping[JobKey, list[str]]

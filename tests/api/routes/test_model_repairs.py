@@ -194,6 +194,8 @@ async def follow_first_repair(dbt: Dbt) -> None:
 async def test_the_first_command_for_a_reader_of_an_outdated_model_is_the_refresh(tmp_path: Path) -> None:
     async with loaded(tmp_path, "repair") as dbt:
         await dbt.house.repair(**RELOAD)
+        _summary, only_paragraph = (await typed(dbt, "problems")).split("\n\n")
+        assert re.search(r"stale .*report", only_paragraph)
         await follow_first_repair(dbt)
         assert (dbt.refreshed, await is_right(dbt)) == (["orders"], True)
 
@@ -238,3 +240,5 @@ async def test_a_problem_has_a_first_command_only_if_its_repair_waits_for_the_mo
         assert ("outdated_model" in left_out.values()) == is_held_up
         dismissal = "prime problems dismiss p/models --model orders --reason TEXT"
         assert problem["first_command"] == (dismissal if is_held_up else "")
+        explained = await typed(dbt, f"run explain {problem['roots'][0]['run']}")
+        assert ("--model orders" in explained) == is_held_up

@@ -343,7 +343,7 @@ async def test_a_task_that_runs_again_after_a_later_tick_gets_a_warning(
         async def warns(action: str, number: int, **sent: Any) -> bool:
             notes = (await house.act("load", action, number, **sent))["notes"]
             await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
-            return any("later tick" in note for note in notes)
+            return any("later day" in note for note in notes)
 
         house.down, hooks = {"load 1"}, [hook("mail", "post")]
         await settle(house, job("load", days=2, hooks=hooks), ticks=2)

@@ -1,0 +1,73 @@
+"""The command that a hint gives for past ticks of a job: a backfill of their days, or else a replay of their times."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+from typing import Final
+
+from agent.jobspec.needed_ticks import needed_ticks
+from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks.tick_data import has_newer_data
+from agent.runtable.views.tick_names import TickWords, replay_command
+from agent.service.data_days import JobWindows
+from agent.service.day_options import days_option
+
+_NOT_LOADED: Final = frozenset(
+    {
+        TickState.NONE,
+        TickState.EARLIER,
+        TickState.OUTAGE,
+        TickState.DISABLED,
+        TickState.FAILURES,
+        TickState.INVALID,
+        TickState.BLOCKED,
+        TickState.FAILED,
+        TickState.UPSTREAM_FAILED,
+        TickState.FOLLOWED_FAILED,
+    }
+)
+"""The states of the ticks that a backfill certainly runs without `--again`."""
+
+
+def backfill_command(key: str, first_ms: int, last_ms: int, windows: JobWindows, options: Iterable[str] = ()) -> str:
+    """Return the command that runs exactly the ticks of a job from one to another.
+
+    It is a backfill with `options` if days select these ticks. For single hours of an hourly job it is a replay.
+    """
+    of_job = windows.known.get(key)
+    days = days_option(of_job, first_ms, last_ms)
+    if of_job is None or days is None:
+        return replay_command(key, first_ms, last_ms)
+    # A backfill would run only the newest tick of a job that needs only its latest, and none of a job with state.
+    if of_job.latest or of_job.bundle.job.state:
+        return replay_command(key, first_ms, last_ms)
+    flags = [f"--{option}" for option in options]
+    return " ".join(("prime backfill", key, days, *flags))
+
+
+def command_for_ticks(table: Table, windows: JobWindows, key: str, first_ms: int, last_ms: int) -> str:
+    """Return `backfill_command` with the options without which it would leave out the first or the last tick."""
+    of_job = windows.known.get(key)
+    record = table.rows.records.get(key)
+    if of_job is None or record is None:
+        return replay_command(key, first_ms, last_ms)
+    project, _, job = key.partition("/")
+    options = []
+    keeps_order = needed_ticks(of_job.bundle.job, of_job.bundle.preset).by_window
+    if keeps_order and has_newer_data(table, project, job, first_ms):
+        options.append("older")
+    if _needs_again(record, first_ms) or _needs_again(record, last_ms):
+        options.append("again")
+    return backfill_command(key, first_ms, last_ms, windows, options)
+
+
+def words_by_day(table: Table, windows: JobWindows) -> TickWords:
+    """Return the words with which explanations name days, and the commands that load them."""
+    return TickWords(windows.day, partial(command_for_ticks, table, windows))
+
+
+def _needs_again(record: TickRecord, tick_ms: int) -> bool:
+    is_dismissed = record.dismissed.at(tick_ms) is not TickState.NONE
+    return is_dismissed or record.states.at(tick_ms) not in _NOT_LOADED
