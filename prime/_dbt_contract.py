@@ -1,4 +1,4 @@
-"""What an agent and the task `dbt` share for a job with `MODELS` (docs/design/dbt.md). Released values never change."""
+"""What agents and the task `dbt` share for a job with `MODELS` (docs/design/reads.md). Released values never change."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ LISTING: Final = "prime-models.json"  # the asset with the graph of the nodes
 DESCRIPTIONS: Final = "prime-descriptions.json"  # the asset with the descriptions and the declared columns
 SELECT: Final = "PRIME_SELECT"  # the config of a run with `--select`: a JSON list of `[+]ID[+]`
 REFRESH: Final = "PRIME_REFRESH"  # the config of a run with `--full-refresh`: a JSON list of ids
-DAYS: Final = "PRIME_DAYS"  # the config of a backfill's run, for microbatch models (docs/design/dbt.md)
+DAYS: Final = "PRIME_DAYS"  # the config of a backfill's run, for microbatch models
 OWN_CONFIG: Final = frozenset({SELECT, REFRESH, DAYS})  # what prime itself sets for a run
 ORDERS: Final = ".prime-orders.json"  # in `in/`: the models to refresh, and the batches to add
 RESULTS: Final = "results"  # the output with a letter for each node

@@ -1,4 +1,4 @@
-"""The results, compiled SQL and actual columns of a dbt attempt, as the agents store them (docs/design/dbt.md)."""
+"""The results, compiled SQL and actual columns of a dbt attempt, as agents store them (docs/design/reads.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The worker's part in the ledger of a dbt job: it stores it before and after each attempt (docs/design/dbt.md)."""
+"""The worker's part in the ledger of a dbt job: it stores it before and after each attempt (docs/design/reads.md)."""
 
 from __future__ import annotations
 

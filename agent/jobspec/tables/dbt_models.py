@@ -1,4 +1,4 @@
-"""The graph of a job's dbt models. The command line lists it, and sends it as an asset (docs/design/dbt.md)."""
+"""The graph of a job's dbt models. The command line lists it, and sends it as an asset (docs/design/reads.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Warnings about incremental dbt models in a job for which prime keeps no ledger (docs/design/dbt.md)."""
+"""Warnings about incremental dbt models in a job for which prime keeps no ledger (docs/design/reads.md)."""
 
 from __future__ import annotations
 

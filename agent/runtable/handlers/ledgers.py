@@ -1,4 +1,4 @@
-"""The command that stores the ledger of a dbt job (docs/design/dbt.md). It is a handler of `apply.py`."""
+"""The command that stores the ledger of a dbt job (docs/design/reads.md). It is a handler of `apply.py`."""
 
 from __future__ import annotations
 

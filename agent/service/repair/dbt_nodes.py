@@ -1,4 +1,4 @@
-"""Which models and tests of a dbt project must run again after a failure (docs/design/dbt.md)."""
+"""Which models and tests of a dbt project must run again after a failure (docs/reference/dbt.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the run of a dbt job in a repair does for its incremental models (docs/design/dbt.md)."""
+"""What the run of a dbt job in a repair does for its incremental models (docs/design/reads.md)."""
 
 from __future__ import annotations
 

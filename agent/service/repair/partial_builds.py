@@ -1,4 +1,4 @@
-"""Whether the repair of a failed dbt run may skip finished models. If in doubt, it builds all (docs/design/dbt.md)."""
+"""Whether the repair of a failed dbt run may skip finished models. In doubt, it builds all (docs/design/reads.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`--select` and `--full-refresh`: a run for some models of a dbt job (docs/design/dbt.md)."""
+"""`--select` and `--full-refresh`: a run for some models of a dbt job (docs/design/reads.md)."""
 
 from __future__ import annotations
 

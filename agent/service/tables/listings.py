@@ -1,4 +1,4 @@
-"""The listings of dbt jobs and of their runs, read from their assets and kept in memory (docs/design/dbt.md)."""
+"""The listings of dbt jobs and of their runs, read from their assets and kept in memory (docs/design/reads.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an attempt of a dbt job has made of each node, by the outputs of `plugins/programs/dbt` (docs/design/dbt.md)."""
+"""What a dbt attempt has made of each node, by the outputs of `plugins/programs/dbt` (docs/design/reads.md)."""
 
 from __future__ import annotations
 

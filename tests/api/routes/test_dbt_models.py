@@ -1,4 +1,4 @@
-"""The state, the page and the selection of single dbt models (docs/design/dbt.md)."""
+"""The state, the page and the selection of single dbt models (docs/design/reads.md)."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The law for incremental models, with real dbt (docs/design/dbt.md)."""
+"""The law for incremental models, with real dbt (docs/design/reads.md)."""

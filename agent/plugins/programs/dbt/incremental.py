@@ -1,7 +1,7 @@
-"""Refreshes single models and adds batches in one invocation of dbt, and notes what was built (docs/design/dbt.md).
+"""Refreshes single models and adds batches in one invocation of dbt, and notes what was built (docs/design/reads.md).
 
 dbt's command line cannot do that. `--full-refresh` applies to all selected models, and event times replace the
-batches of all microbatch models, also in their first build.
+batches of all microbatch models, also in their first build. Two invocations would run the hooks twice.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
-"""dbt's parse of a project, kept in the host's cache between attempts (docs/design/dbt.md).
+"""dbt's parse of a project, kept in the host's cache between attempts.
 
-dbt can update a saved parse, but it misses some changes. An attempt therefore gets one only for equal inputs.
+dbt can update a saved parse, but it misses some changes, such as a variable that `generate_alias_name` reads. An
+attempt therefore gets one only for equal inputs. No parse is kept that contains a secret of the config, or whose
+templates have read the time or the id of the invocation.
 """
 
 from __future__ import annotations

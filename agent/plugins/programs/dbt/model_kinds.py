@@ -1,4 +1,4 @@
-"""How a model is materialized, and the hash by which the ledger finds changed SQL (docs/design/dbt.md)."""
+"""How a model is materialized, and the hash by which the ledger finds changed SQL (docs/design/reads.md)."""
 
 from __future__ import annotations
 

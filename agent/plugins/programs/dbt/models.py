@@ -1,4 +1,4 @@
-"""What the task `dbt` does for a job with `MODELS`: `--select`, and the output `results` (docs/design/dbt.md)."""
+"""What the task `dbt` does for a job with `MODELS`: `--select`, and the output `results` (docs/design/reads.md)."""
 
 from __future__ import annotations
 
