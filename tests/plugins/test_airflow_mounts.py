@@ -161,12 +161,32 @@ def test_a_test_waits_until_the_tasks_of_its_project_have_left_the_link(tmp_path
 
 
 @needs_mounts
-def test_the_link_from_the_hint_spares_a_task_the_user_namespace(tmp_path: Path) -> None:
+def test_a_link_replaces_the_user_namespace_only_with_the_setting_from_the_hint(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     host = Host(tmp_path, USER, home := str(tmp_path / "opt/airflow"))
-    command = host.task("view.hint").split("`")[1]
+    assert "MOUNT_NAMESPACE" in host.task("view.hint")
     shutil.rmtree(home, ignore_errors=True)  # below /tmp, a mount leaves an empty folder
-    subprocess.run(["/bin/sh", "-c", command], check=True)
+    monkeypatch.setenv("MOUNT_NAMESPACE", "false")
+    assert host.task("view.hint, [*view.missing]") == ["", [home]]
+    subprocess.run(["/bin/sh", "-c", host.log.split("`")[1]], check=True)
     assert host.task(f"view.hint, sh('cat {home}/dags/a.py')") == ["", "a"]
+
+
+@needs_mounts
+def test_a_link_at_a_usual_home_does_not_replace_the_mount_namespace(tmp_path: Path) -> None:
+    target = tmp_path / "cache/mounts/shop@sales/current/home/airflow/gcs"
+    link = f'mount -t tmpfs -o mode=755 own /home; mkdir /home/airflow; ln -s {target} /home/airflow && exec "$@"'
+    if any(Path(path).resolve().is_relative_to("/home") for path in (__file__, sys.executable, tmp_path)):
+        pytest.skip("it would hide its own files below /home")
+    host = Host(tmp_path, ("unshare", "-rm", "sh", "-c", link, "sh", *USER), "/home/airflow/gcs")
+    assert host.task("view.private") == {}
+
+
+@needs_mounts
+def test_the_home_has_a_folder_for_logs(tmp_path: Path) -> None:
+    host = Host(tmp_path, USER, home := str(tmp_path / "opt/airflow"))
+    assert host.task(f"view.environment({{}}) and Path('{home}/logs/own.log').write_text('a')") == 1
 
 
 def test_the_facts_have_no_password_unless_the_code_of_the_dag_shows_it() -> None:

@@ -19,6 +19,7 @@ from typing import Any, Final
 from prime._contract import CACHE, MOUNTS
 from prime._dag_contract import IMAGE_HOMES, Layout
 
+from ..environment import flag
 from ..reporting import Failure, say, warn
 from . import home, kept, mount_namespace
 from .mount_tree import CURRENT, Tree, is_within, take_turn
@@ -26,6 +27,11 @@ from .names import AssetNames
 from .runs import now, time_of
 
 SHOWN: Final = "PRIME_SHOWN"  # from a fork server to its copies: the roots that it has mounted
+MOUNT_NAMESPACE: Final = "MOUNT_NAMESPACE"  # config: with "false", a task uses the operator's links instead
+_IN_USER_NAMESPACE: Final = (
+    "airflow.mounts: this task ran in a user namespace, where sudo fails and ssh can report a bad owner. "
+    f'If that is the cause, add `{MOUNT_NAMESPACE}: "false"` to airflow.env in optimus.yaml'
+)
 _OF_A_TEST: Final = re.compile(r"\.t-[0-9a-z]{8}$")  # ends the name of a test's project
 
 
@@ -102,26 +108,15 @@ class MountedView(View):
         folder: an empty one, which gets the tree.
         lasting: the kept folder, if the process has one.
         is_server: the process is a fork server.
-        shared: the folder into which the operator's links lead. Only a task uses them.
 
     Attributes:
         private: for each root that is not shown at its own path, its place in `folder`.
     """
 
-    def __init__(
-        self,
-        layout: Layout,
-        folder: Path,
-        inputs: Path,
-        lasting: Path | None,
-        *,
-        is_server: bool,
-        shared: Path | None = None,
-    ) -> None:
+    def __init__(self, layout: Layout, folder: Path, inputs: Path, lasting: Path | None, *, is_server: bool) -> None:
         super().__init__(layout, folder, inputs, [], [])
         self._tree = Tree(layout, inputs, lasting)
         self._folder = folder
-        self._shared = shared
         in_container = CACHE not in os.environ and os.environ.get("JOB_DIR") == "/data"
         volumes = os.environ.get(MOUNTS, "").split(":")[1:]
         shown = self._in_container(volumes) if in_container else self._on_host(lasting, is_server=is_server)
@@ -161,7 +156,7 @@ class MountedView(View):
                 mount_namespace.bind(Path(entry.kept), place)
         if has_capabilities:
             mount_namespace.drop_capabilities()
-            self.hint = self._about_user_namespace()
+            self.hint = _IN_USER_NAMESPACE
         if is_server:
             os.environ[SHOWN] = ":".join(shown)
         return shown
@@ -170,38 +165,25 @@ class MountedView(View):
         needed = [sys.executable, sys.prefix, __file__, str(self._folder), str(lasting or self.inputs)]
         if (of_server := os.environ.get(SHOWN)) is not None:
             return [root for root in self._tree.roots if root in of_server.split(":")]
-        if os.geteuid() != 0 and all(map(self._is_linked, self._tree.roots)):  # that spares it a user namespace
+        if not flag(MOUNT_NAMESPACE, default=True):
             return []
         free = [root for root in self._tree.roots if mount_namespace.is_free(root, needed)]
         return free if free and mount_namespace.is_allowed() else []
 
-    def _link_target(self, root: str) -> str:
-        return f"{self._shared}/{CURRENT}{root}"
-
-    def _is_linked(self, root: str) -> bool:
-        return self._shared is not None and os.path.realpath(root) == os.path.realpath(self._link_target(root))
-
-    def _about_user_namespace(self) -> str:
-        roots = (root for root in self._tree.roots if not self._is_linked(root))
-        commands = " && ".join(_link_command(Path(root), self._link_target(root)) for root in roots)
-        return (
-            "airflow.mounts: this task ran in a user namespace, where sudo fails and ssh can report a bad owner. "
-            f"If that is the cause, an operator frees these paths on this host and runs `{commands}`"
-        )
-
     def use_links(self, run: Mapping[str, Any]) -> None:
         """Serve the other roots through the operator's links, and log the missing ones. run: as the API has it."""
-        assert self._shared is not None
+        shared = _shared_folder(run, self._folder)
         created = time_of(run["created_at"]) if run.get("created_at") else now()  # `prime job exec` has no run
         has_link = False
         for root in sorted(self.private.keys() - self.missing.keys()):
-            if self._is_linked(root):
+            wanted = f"{shared / CURRENT}{root}"
+            if os.path.realpath(root) == os.path.realpath(wanted):
                 has_link = True
             else:
-                self.missing[root] = _link_advice(root, self._link_target(root))
+                self.missing[root] = _link_advice(root, wanted)
         if has_link:
-            take_turn(self._shared, _project_of(run))
-            if not self._tree.share(self._shared, created.timestamp()):
+            take_turn(shared, _project_of(run))
+            if not self._tree.share(shared, created.timestamp()):
                 warn("warning: airflow.mounts: the links of this host show the files of a later run, which differ")
         for root, cure in self.missing.items():
             say(f"airflow.mounts: this task runs without {root}; {cure}")
@@ -214,6 +196,9 @@ class MountedView(View):
 
     def environment(self, variables: Mapping[str, str]) -> dict[str, str]:
         """Complete the home, and return the environment of Airflow. variables: those of the project."""
+        logs = self.home / "logs"
+        if not os.path.lexists(logs):  # Airflow's images have it, and tasks open their own log files there
+            logs.mkdir()
         plugins = self.local(self.layout["plugins"] or f"{self.layout['home']}/plugins")
         found = home.settings(self.home, self.local(self.layout["dags"]), plugins, variables)
         paths = {name: self.local(found[name]) for name in self.layout["env"] if _is_path(name, found.get(name, ""))}
@@ -257,30 +242,15 @@ def _shared_folder(run: Mapping[str, Any], own: Path) -> Path:
     return Path(os.environ.get(CACHE, own), "mounts", f"{project}@{namespace}")
 
 
-def is_up_to_each_task(layout: Layout) -> bool:
-    """Return whether this host offers both a link and a user namespace.
-
-    The tasks for which the link was made take it, and others mount. A fork server does not know which it serves.
-    """
-    if os.geteuid() == 0 or not layout["mounts"] or CACHE not in os.environ:
-        return False
-    shared = os.path.realpath(Path(os.environ[CACHE], "mounts"))
-    return is_within(os.path.realpath(layout["home"]), shared) and mount_namespace.is_allowed()
-
-
-def _link_command(place: Path, wanted: str) -> str:
-    return f"mkdir -p {shlex.quote(str(place.parent))} && ln -s {shlex.quote(wanted)} {shlex.quote(str(place))}"
-
-
 def _link_advice(root: str, wanted: str) -> str:
     """Return how an operator makes a link. prime's image has the first of two, which leads into its data directory."""
     place = Path(root)
     if os.path.islink(root) and f"/{CURRENT}/" not in str(place.readlink()):  # noqa: PTH114  it raises nothing
         place = place.parent / place.readlink()
-    command = _link_command(place, wanted)
+    command = f"mkdir -p {shlex.quote(str(place.parent))} && ln -s {shlex.quote(wanted)} {shlex.quote(str(place))}"
     if os.path.lexists(place):
         return f"this host has another {place}; if nothing needs that, an operator removes it and runs `{command}`"
-    return f"it cannot be mounted on this host, so an operator runs `{command}` there"
+    return f"it is not mounted on this host, so an operator runs `{command}` there"
 
 
 def view_of(layout: Layout, folder: Path, inputs: Path, *, is_server: bool = False) -> View:
@@ -298,7 +268,7 @@ def view_of_task(layout: Layout, folder: Path, inputs: Path, run: Mapping[str, A
         return view_of(layout, folder, kept.link_folders(folder, layout["keep"] or ()))
     try:
         lasting = kept.updated(layout["keep"] or ())
-        view = MountedView(layout, folder, inputs, lasting, is_server=False, shared=_shared_folder(run, folder))
+        view = MountedView(layout, folder, inputs, lasting, is_server=False)
         view.use_links(run)
     except OSError as error:
         raise Failure(f"airflow.mounts: the files cannot be arranged: {error}") from error

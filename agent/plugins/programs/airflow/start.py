@@ -61,8 +61,6 @@ def _become_fork_server() -> NoReturn:
         raise
     inputs = environment.enter_inputs()
     layout = described(json.loads((inputs / DAG_FILE).read_bytes()))
-    if mounts.is_up_to_each_task(layout):
-        fork_server.end(f"{layout['home']} is a link, although this host allows mount namespaces")
     folder = inputs.with_name(WARM_HOME)
     folder.mkdir()
     view = mounts.view_of(layout, folder, inputs, is_server=True)

@@ -164,6 +164,8 @@ class Layout:
         sent = self._sent
         target = one.target
         source = one.source or target.removeprefix(setup.home).strip("/").lstrip(".")
+        if target == self._logs and self._is_named(target):
+            setup.note(f"files in {target} end with each task; if they must last, add that folder to mounts and keep")
         if self._is_unused(one, source):
             return
         if problem := target_problem(target) or self._inside_kept(source, target):
