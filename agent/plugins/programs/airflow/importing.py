@@ -59,7 +59,8 @@ class Reads:
 def ignore_repeated_dags(bag_class: Any, dag_class: Any) -> None:
     """Let a DagBag take a DAG once, although it finds it in its own file and in a file that imports that one.
 
-    Both copies come from the same line of top-level code. DAGs with one id from different lines stay an error.
+    Both copies come from the same line of top-level code, and have the same tasks. Any other two DAGs with one id
+    stay an error, such as when the importing file adds a task to its copy.
     """
     real_add_task = dag_class.add_task
     real_bag_dag = bag_class.bag_dag
@@ -70,10 +71,14 @@ def ignore_repeated_dags(bag_class: Any, dag_class: Any) -> None:
             origins.setdefault(dag.dag_id, set()).add(_top_level_line())
         return real_add_task(dag, task)
 
-    def bag_dag(bag: Any, dag: Any, *arguments: Any, **named: Any) -> None:
-        is_in_other_file = dag.dag_id in bag.dags and bag.dags[dag.dag_id].fileloc != dag.fileloc
+    def is_copy(dag: Any, first: Any) -> bool:
+        if first is None or first.fileloc == dag.fileloc:
+            return False
         has_one_origin = len(origins.get(dag.dag_id, ())) == 1
-        if not (is_in_other_file and has_one_origin):
+        return has_one_origin and first.task_dict.keys() == dag.task_dict.keys()
+
+    def bag_dag(bag: Any, dag: Any, *arguments: Any, **named: Any) -> None:
+        if not is_copy(dag, bag.dags.get(dag.dag_id)):
             real_bag_dag(bag, dag, *arguments, **named)
 
     dag_class.add_task = add_task
