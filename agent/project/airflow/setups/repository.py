@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import os
 import posixpath
 import re
@@ -22,6 +23,9 @@ FILES_MAX: Final = 50_000
 TEXT_BYTES_MAX: Final = 4 * 2**20
 GIT_S: Final = 60
 _SKIPPED: Final = frozenset({"__pycache__", "node_modules", "site-packages", "logs", "dbt_packages"})
+_WITH_EXAMPLES: Final = frozenset({"test", "tests", "docs"})  # DAG files in these folders do not count
+_UTF_16_MARKS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+_NAMES_DAGS: Final = re.compile(r"(?i)(^|[-_])dags?($|[-_])")
 _IMPORTS_AIRFLOW: Final = re.compile(r"(?m)^\s*(?:from|import) (?:airflow|cosmos|dagfactory)\b")
 _MAKES_DAG: Final = re.compile(r"DAG\(|Dag\(|@dag\b|@asset\b|DagFactory\(|load_yaml_dags\(")
 
@@ -37,31 +41,39 @@ class Repository:
         self.root = root
         self.notes: list[str] = []
         """What was not understood, what was assumed, and what is left to do."""
-        self.files = sorted(islice(self._walk(), FILES_MAX), key=lambda file: (file.count("/"), file))
+        files = islice(self._walk(), FILES_MAX)
+        self.files = sorted(files, key=_top_first)
 
     def _walk(self) -> Iterator[str]:
         for folder, folders, names in os.walk(self.root):
-            folders[:] = sorted(name for name in folders if name[0] != "." and name not in _SKIPPED)
-            if "pyvenv.cfg" in names:
+            if "pyvenv.cfg" in names:  # a virtual environment
                 folders.clear()
-            else:
-                yield from (Path(folder, name).relative_to(self.root).as_posix() for name in names)
+                continue
+            folders[:] = sorted(filter(_is_searched, folders))
+            place = Path(folder).relative_to(self.root)
+            for name in names:
+                yield (place / name).as_posix()
 
     def text(self, file: str) -> str:
         """Return the text of a file; "" if it is missing or very large."""
         path = self.root / file
         try:
-            data = path.read_bytes() if path.is_file() and path.stat().st_size <= TEXT_BYTES_MAX else b""
+            if not path.is_file() or path.stat().st_size > TEXT_BYTES_MAX:
+                return ""
+            data = path.read_bytes()
         except OSError:
             return ""
-        encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
-        return data.decode(encoding, errors="replace").replace("\r\n", "\n")
+        encoding = "utf-16" if data.startswith(_UTF_16_MARKS) else "utf-8-sig"
+        text = data.decode(encoding, errors="replace")
+        return text.replace("\r\n", "\n")
 
     def yaml(self, file: str, *, is_compose: bool = False) -> dict[str, Any]:
         """Return the mapping in a YAML file. Raises Unreadable if a broken file mentions Airflow."""
-        value, errors = read_yaml(text := self.text(file), is_compose=is_compose)
+        text = self.text(file)
+        value, errors = read_yaml(text, is_compose=is_compose)
         notes = [f"{file}:{line}: {message}" for line, message in errors]
-        if notes and value is None and "airflow" in text.lower():
+        is_broken = bool(notes) and value is None
+        if is_broken and "airflow" in text.lower():
             raise Unreadable(notes[-1])
         self.notes += notes
         return mapping(value)
@@ -99,7 +111,9 @@ class Repository:
 
     def has(self, path: str) -> bool:
         """Return whether a path names a file or folder inside the repository."""
-        return not path.startswith(("/", "..")) and os.path.exists(self.root / path)  # noqa: PTH110  never raises
+        if path.startswith(("/", "..")):
+            return False
+        return os.path.exists(self.root / path)  # noqa: PTH110  never raises
 
     @cached_property
     def dag_folders(self) -> list[str]:
@@ -107,14 +121,33 @@ class Repository:
         counts: Counter[str] = Counter()
         for file in self.files:
             folders = PurePosixPath(file).parts[:-1]
-            if not file.endswith(".py") or {"test", "tests", "docs"}.intersection(folders):
+            if not file.endswith(".py") or _WITH_EXAMPLES.intersection(folders):
                 continue
-            if folders[:1] == ("dags",):
-                counts["dags"] = FILES_MAX
-            elif _MAKES_DAG.search(text := self.text(file)) and _IMPORTS_AIRFLOW.search(text):
-                named = [at for at, name in enumerate(folders) if re.search(r"(?i)(^|[-_])dags?($|[-_])", name)]
-                counts["/".join(folders[: named[0] + 1 if named else 1]) or "."] += 1
+            if file.startswith("dags/"):
+                counts["dags"] = FILES_MAX  # more than any other folder can have
+            elif _defines_dag(self.text(file)):
+                counts[_dag_folder(folders)] += 1
         return [folder for folder, _count in counts.most_common()]
+
+
+def _top_first(file: str) -> tuple[int, str]:
+    return file.count("/"), file
+
+
+def _is_searched(folder: str) -> bool:
+    return not folder.startswith(".") and folder not in _SKIPPED
+
+
+def _defines_dag(code: str) -> bool:
+    return bool(_MAKES_DAG.search(code) and _IMPORTS_AIRFLOW.search(code))
+
+
+def _dag_folder(folders: tuple[str, ...]) -> str:
+    """Return the folder of DAGs above a file: the first with a name such as `etl_dags`, or else the top one."""
+    for depth, name in enumerate(folders, start=1):
+        if _NAMES_DAGS.search(name):
+            return "/".join(folders[:depth])
+    return folders[0] if folders else "."
 
 
 def joined(*parts: str) -> str:
