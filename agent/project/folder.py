@@ -138,8 +138,14 @@ class Folder(Reader):
     def __post_init__(self) -> None:
         Reader.__post_init__(self)
         self.packer = Packer(self.root)
+        self.set_project(self.project)
         self.importer = jobs_files.Importer(self._real_root, self.packer)
         self.followers = Followers(self._as_written)
+
+    def set_project(self, project: ProjectConfig | None) -> None:
+        """Take the content of optimus.yaml, which also decides what the packer refuses."""
+        self.project = project
+        self.packer.checks_passwords = project is not None and project.check_passwords
 
     def jobs(
         self, below: Path | None = None, *, chosen: Callable[[bytes], object] | None = None
@@ -487,7 +493,8 @@ def load_project(root: Path) -> Folder:
     folder = Folder(root, is_project=True)
     text = folder.read(root / PROJECT_FILE)
     if not folder.problems:
-        folder.project, problems = parse_project(text, PROJECT_FILE)
+        project, problems = parse_project(text, PROJECT_FILE)
+        folder.set_project(project)
         folder.problems += problems
     return folder
 

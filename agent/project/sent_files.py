@@ -9,7 +9,7 @@ import hashlib
 import os
 import re
 import stat
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -50,9 +50,14 @@ class Packed:
 
 
 class Packer:
-    """The reader of the entries of one project. It keeps each result, so it does not see later changes on disk."""
+    """The reader of the entries of one project. It keeps each result, so it does not see later changes on disk.
+
+    Attributes:
+        checks_passwords: it refuses an entry with a file that seems to have a password.
+    """
 
     def __init__(self, root: Path) -> None:
+        self.checks_passwords = False
         self._root = root.resolve()
         self._packed: dict[tuple[Path, str], Packed | str] = {}
         self._rules: dict[str, _Rules] = {}
@@ -129,6 +134,8 @@ class Packer:
             contents[name] = self._read(path)
             if status.st_mode & EXECUTE_BITS:
                 executable.add(name)
+        if self.checks_passwords:
+            _refuse_passwords(contents)
         data, listing = pack(contents, executable)
         return Packed(hashlib.sha256(data).hexdigest(), data, listing)
 
@@ -260,6 +267,17 @@ class Packer:
     def _name(self, path: str) -> str:
         """Return a path from the project's folder, as a text that can be printed."""
         return os.fsencode(Path(os.path.relpath(path, self._root)).as_posix()).decode(errors="replace")
+
+
+def _refuse_passwords(contents: Mapping[str, bytes]) -> None:
+    """Raise ArchiveError if some of these files seem to have a password."""
+    from agent.project.passwords import about_passwords, password_places
+
+    places = []
+    for name, content in contents.items():
+        places += password_places(name, content)
+    if places:
+        raise ArchiveError(about_passwords(places))
 
 
 def _exact(line: str) -> str:

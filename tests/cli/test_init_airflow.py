@@ -476,3 +476,20 @@ def test_a_python_that_only_a_cached_environment_has_is_not_available(tmp_path: 
     assert children.has_python(str(python))
     python.unlink()
     assert not children.has_python(str(python))
+
+
+def test_of_several_locked_versions_tasks_get_those_for_their_python(init: Init) -> None:
+    entry = '[[package]]\nname = "{}"\nversion = "{}"\nmarkers = "python_version {} \'{}\'"\n'
+    lock = ""
+    for name, own, other in (("apache-airflow", "2.11.2", "3.3.2"), ("tiny", "1.0", "2.0")):
+        lock += entry.format(name, own, "==", PYTHON) + entry.format(name, other, "!=", PYTHON)
+    project = '[project]\ndependencies = ["apache-airflow", "tiny"]'
+    made = init({"dags/a.py": DAG, "pyproject.toml": project, "poetry.lock": lock})
+    assert {"apache-airflow==2.11.2", "tiny==1.0"} <= set(made.requirements)
+    assert "3.3.2" not in made.notes
+
+
+def test_a_password_in_code_is_named_and_stops_the_import(init: Init, tmp_path: Path) -> None:
+    made = init({"dags/a.py": DAG + "URL = 'mysql://etl:sesame@db'"})
+    done = prime("job", "validate", folder=tmp_path / "shop")
+    assert (done.code, "dags/a.py:4" in made.notes, "dags/a.py:4" in done.out + done.err) == (1, True, True)

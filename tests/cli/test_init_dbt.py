@@ -157,10 +157,12 @@ def test_a_file_that_is_no_yaml_creates_nothing_and_is_not_quoted(tmp_path: Path
     assert not (tmp_path / "optimus.yaml").exists()
 
 
-def test_keys_are_not_sent_and_the_password_of_any_target_is_named(tmp_path: Path) -> None:
+def test_keys_are_not_sent_and_the_password_of_any_target_is_refused(tmp_path: Path) -> None:
     sent = {"dbt_project.yml": PROJECT, "profiles.yml": PROFILE + "    ci: {password: sesame}", "seeds/secrets.csv": ""}
     unsent = {"gcp/shop[1].json": '{"private_key": "-----BEGIN PRIVATE KEY-----"}', "rsa.p8": "", "prod.env": ""}
     _job, notes = made(tmp_path, sent | unsent)
     packed, _errors = Packer(tmp_path).pack("jobs/shop/job.yaml", ["."])
     assert {*packed["."].listing.files} & {*sent, *unsent} == {*sent}
-    assert ("rsa.p8" in notes, "password in profiles.yml" in notes) == (True, True)
+    assert ("rsa.p8" in notes, "profiles.yml:7" in notes) == (True, True)
+    done = prime("job", "validate", folder=tmp_path)
+    assert (done.code, "profiles.yml:7" in done.out + done.err) == (1, True)

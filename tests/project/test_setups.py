@@ -10,7 +10,7 @@ import pytest
 from agent.project.airflow.setups import compose_secrets, read_setup
 from agent.project.airflow.setups.declared import read_declared
 from agent.project.airflow.setups.layout import Layout
-from agent.project.airflow.setups.repository import Repository, Unreadable
+from agent.project.airflow.setups.repository import Repository
 from agent.project.airflow.setups.sent import Sent
 from agent.project.airflow.setups.setup import Setup
 from tests.plugins.attempts import write
@@ -217,8 +217,8 @@ def test_each_other_compose_file_is_named_with_the_variable_that_chooses_it(
         assert read(tmp_path, {}).env["A"].full == value
     for wrong in ("missing.yaml", "compose.db.yaml"):
         monkeypatch.setenv("COMPOSE_FILE", wrong)
-        with pytest.raises(Unreadable, match=wrong):
-            read(tmp_path, {})
+        setup = read(tmp_path, {})
+        assert (setup.compose_file, wrong in setup.repository.notes[0]) == ("compose.yaml", True)
 
 
 @pytest.mark.parametrize(
@@ -245,4 +245,3 @@ def test_a_file_is_private_by_its_target_or_by_a_login_in_any_url(tmp_path: Path
         read(tmp_path, private | public | service(volumes=volumes, environment=["AIRFLOW_CONFIG=/srv/a/own.ini"]))
     )
     assert sent.below("a") == list(public)
-    assert list(filter(sent.shows_password, public)) == ["a/code.py", "a/profiles.yml"]

@@ -30,6 +30,7 @@ project:
 {settings}namespaces:
   - name: main
 """
+CHECK_PASSWORDS: Final = "  check_passwords: true               # refuses to send a file that seems to have one\n"
 JOB_PATH: Final = "    job:\n      path: jobs\n"
 JOB: Final = """\
 version: 3
@@ -72,10 +73,16 @@ _NOT_IN_NAME: Final = re.compile(r"[^a-zA-Z0-9_\-.]+")
 
 @dataclass
 class _Start:
-    """The first files of a project, the notes on them, and the lines of its Airflow whose packages are not known."""
+    """The first files of a project, and the notes on them.
+
+    Attributes:
+        sent: the user's own files and folders that an apply will send.
+        unread: the lines of its Airflow whose packages are not known.
+    """
 
     files: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    sent: list[str] = field(default_factory=list)
     unread: list[str] = field(default_factory=list)
 
 
@@ -187,7 +194,30 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
         _add_source(folder, source)
     for note in start.notes:
         formatting.note(f"note: {plain(note)}")
+    _warn_of_passwords(folder, start.sent)
     _print_next_command(folder, list(files), start.unread)
+
+
+def _warn_of_passwords(folder: Path, sent: list[str]) -> None:
+    """Name the lines for which `check_passwords` will refuse an apply, and the defaults that it lets pass."""
+    from agent.project.passwords import PLACES_SHOWN, about_passwords, default_places, password_places
+    from agent.project.sent_files import Packer
+    from agent.util.text import listed
+
+    root = folder.resolve()
+    places = []
+    defaults = []
+    for path in sorted(set(Packer(root).paths("", sent))):
+        if path.is_file() and os.access(path, os.R_OK):  # an apply reports a file that cannot be read
+            file = path.relative_to(root).as_posix()
+            content = path.read_bytes()
+            places += password_places(file, content)
+            defaults += default_places(file, content)
+    if defaults:
+        lines = plain(listed(defaults, PLACES_SHOWN))
+        formatting.note(f"warning: viewers can read the default for a password in {lines}; remove it if it is real")
+    if places:
+        formatting.note(plain(f"warning: an apply will fail, because {about_passwords(places)}"))
 
 
 def _print_next_command(folder: Path, created: list[str], unread: list[str]) -> None:
@@ -222,13 +252,17 @@ def _first_files(folder: Path, name: str, owner: str, freeze: Path | None, *, mo
     except Unreadable as error:
         fail(f"nothing was created: {plain(str(error))}", USAGE)
     has_dags = bool(moved.namespace)
-    project = PROJECT.format(name=name, settings=moved.project) + (JOB_PATH if more or has_jobs or not has_dags else "")
-    files = {"optimus.yaml": project + moved.namespace, "environments.yaml": ENVIRONMENTS, **moved.files}
     if has_jobs or has_dags:
-        return _Start(files, moved.notes, moved.unread)
-    dbt = _dbt_files(folder, owner)
-    example = {HELLO: JOB.format(owner=owner), "jobs/hello/job.test.yaml": TEST}
-    return _Start(files | (dbt.files or example), dbt.notes)
+        start = _Start(moved.files, moved.notes, moved.sent, moved.unread)
+    else:
+        start = _dbt_files(folder, owner)
+        start.files = start.files or {HELLO: JOB.format(owner=owner), "jobs/hello/job.test.yaml": TEST}
+    check = CHECK_PASSWORDS if start.sent else ""
+    project = PROJECT.format(name=name, settings=check + moved.project)
+    if more or has_jobs or not has_dags:
+        project += JOB_PATH
+    start.files = {"optimus.yaml": project + moved.namespace, "environments.yaml": ENVIRONMENTS, **start.files}
+    return start
 
 
 def _dbt_files(folder: Path, owner: str) -> _Start:
@@ -239,7 +273,7 @@ def _dbt_files(folder: Path, owner: str) -> _Start:
         found = dbt_jobs(folder, owner)
     except ValueError as error:
         fail(f"nothing was created: {plain(str(error))}", USAGE)
-    return _Start(found.files, found.notes)
+    return _Start(found.files, found.notes, found.sent)
 
 
 def _deploying_files(folder: Path, new: dict[str, str], ci: str, source: Source, *, image: bool) -> dict[str, str]:

@@ -39,6 +39,7 @@ class Moved:
         project, namespace: lines of optimus.yaml below these keys.
         files: further new files.
         notes: what was assumed, and what is left to do.
+        sent: the files and folders that an apply sends.
         unread: the lines whose packages tasks can lack, and which `--freeze` would make up for.
     """
 
@@ -46,6 +47,7 @@ class Moved:
     namespace: str = ""
     files: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    sent: list[str] = field(default_factory=list)
     unread: list[str] = field(default_factory=list)
 
 
@@ -89,6 +91,7 @@ def move(root: Path, freeze: Path | None = None) -> Moved | None:
         *_about_files(setup, layout, sent, sources),
     )
     moved.notes = [LOGIN.sub("", note) for note in dict.fromkeys(notes)]
+    moved.sent = list(sources)
     moved.unread = [] if freeze else list(dict.fromkeys(setup.unread))
     return moved
 
@@ -179,8 +182,6 @@ def _about_files(setup: Setup, layout: Layout, sent: Sent, sources: Iterable[str
     yield f"an apply sends these, and every viewer can read them: {', '.join(names)}"
     if ignored := [file for below in files.values() for file in below if sent.git_ignores(file)]:
         yield f"Git ignores some of them, so check that they are not private: {listed(ignored)}"
-    if exposed := [file for below in files.values() for file in below if sent.shows_password(file)]:
-        yield f"some of them seem to have a password; replace it by a secret before you apply: {listed(exposed)}"
     if unsent := sorted(file for file in sent.ignored if file[0] != "."):
         yield f"these are not sent, because Git or Docker ignores them: {listed(unsent)}"
     if sent.private:

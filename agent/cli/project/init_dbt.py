@@ -62,10 +62,11 @@ _SOURCES: Final = ("model", "macro", "seed", "snapshot", "test")  # each has a k
 
 @dataclass(slots=True)
 class DbtJobs:
-    """The files to create, by path, and what the user must know."""
+    """The files to create, by path, what the user must know, and the paths that the jobs send."""
 
     files: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    sent: list[str] = field(default_factory=list)
 
 
 def dbt_jobs(root: Path, owner: str) -> DbtJobs:
@@ -95,6 +96,7 @@ class _Project:
         self._repository = repository
         self._root = repository.root
         self._files = found.files
+        self._sent = found.sent
         self._note = found.notes.append
         self._settings = _mapping(folder / PROJECT_FILE)
 
@@ -129,6 +131,7 @@ class _Project:
         named = {*self._own_paths(job, texts, self._leave_out(profiles)), *self.local_packages(), profiles}
         named.update(self._shared_folders(job), (self._root / path for path in installation.sent))
         sent = sorted(path for path in named if named.isdisjoint(path.parents))
+        self._sent.extend(map(self._shown, sent))
         self._files[job] = JOB.format(
             name=json.dumps(name),
             owner=self._owner_line(owner),
@@ -214,9 +217,6 @@ class _Project:
             self._note(
                 f"DuckDB's tables are deleted after each run; to keep them, give {self._shown(file)} an absolute path"
             )
-        targets = (one for each in _mapping(file).values() for one in _inner(_inner(each).get("outputs")).values())
-        if plain := [key for one in targets for key, value in _inner(one).items() if _is_plain_secret(str(key), value)]:
-            self._note(f"viewers of the job can read the {plain[0]} in {self._shown(file)}; use env_var() and a secret")
 
     def _sources(self) -> Iterator[str]:
         yield _text(self.folder / PROJECT_FILE)
@@ -267,10 +267,6 @@ def _has_credentials(file: Path) -> bool:
     if file.name == PROFILES or _PRIVATE.fullmatch(file.name):
         return file.suffix not in (".py", ".sql")
     return file.suffix in _KEY_FILES and os.access(file, os.R_OK) and "PRIVATE KEY-----" in _text(file)
-
-
-def _is_plain_secret(key: str, value: object) -> bool:
-    return bool(_SECRET.search(key) and value) and "{{" not in str(value)
 
 
 def _with_defaults(value: object) -> str:

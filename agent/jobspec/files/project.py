@@ -59,6 +59,7 @@ class ProjectConfig:
     config: dict[str, str] = field(default_factory=dict)
     variables: dict[str, str] = field(default_factory=dict)
     preset_path: str = ""
+    check_passwords: bool = False
     namespaces: tuple[NamespaceConfig, ...] = ()
     auth: dict[str, str] = field(default_factory=dict, repr=False)  # credentials: not shown in logs
 
@@ -107,6 +108,7 @@ def read_project(reader: Reader) -> ProjectConfig:
         config=_config(project),
         variables=plain_values(project, "variables"),
         preset_path=project.string("preset_path", ""),
+        check_passwords=project.boolean("check_passwords", False),
         namespaces=_namespaces(reader),
         auth=reader.string_map("auth"),
     )

@@ -14,7 +14,7 @@ from pathlib import Path
 from agent.project.airflow.secrets import checked
 from agent.project.airflow.settings import is_for_tasks
 from agent.project.airflow.setups import compose, managed
-from agent.project.airflow.setups.compose_files import CHOICE, chosen_files
+from agent.project.airflow.setups.compose_files import CHOICE, chosen_files, existing_choice
 from agent.project.airflow.setups.dockerfile import read_dockerfile
 from agent.project.airflow.setups.environment import for_tasks
 from agent.project.airflow.setups.repository import Repository, Unreadable, is_below, joined
@@ -85,15 +85,17 @@ def _service(setup: Setup) -> compose.Compose | None:
     repository = setup.repository
     files = sorted(setup.nearest(compose.NAME), key=lambda file: "override" in file)  # Astronomer has only that one
     folders = dict.fromkeys((".", *map(posixpath.dirname, files[:1])))
-    chosen = [file for folder in folders for file in chosen_files(repository, folder)[:1]]
+    chosen = []
+    for folder in folders:
+        chosen += existing_choice(repository, chosen_files(repository, folder))[:1]
     for file in (*chosen, *files):
         found = compose.Compose(repository, file)
         setup.compose_parts |= found.files
         if found.parts:
             _note_other_files(setup, found, files)
             return found
-        if os.environ.get(CHOICE):
-            raise Unreadable(f"{file} has no service of Airflow; correct the variable {CHOICE}")
+        if file in chosen:
+            setup.note(f"{CHOICE} names {file}, which has no service of Airflow, so it is left out")
     return None
 
 

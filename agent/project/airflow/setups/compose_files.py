@@ -27,18 +27,27 @@ class Part(NamedTuple):
 
 
 def chosen_files(repository: Repository, folder: str) -> list[str]:
-    """Return the files that COMPOSE_FILE names, in the environment or in the `.env` of a folder. Raises Unreadable."""
+    """Return the files that COMPOSE_FILE names, in the environment or in the `.env` of a folder."""
     saved = {name: value.text for name, value in read_variables(repository, joined(folder, ".env"), {}).items()}
     variables = {**saved, **os.environ}
     start = repository.root / ("." if CHOICE in os.environ else folder)
     names = variables.get(CHOICE, "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
-    files = []
-    for name in filter(None, names):
-        file = os.path.relpath(start / name, repository.root).replace(os.sep, "/")
-        if not repository.has(file):
-            raise Unreadable(f"{CHOICE} names {name}, which is not in the project; correct that variable")
-        files.append(file)
-    return files
+    paths = [os.path.relpath(start / name, repository.root) for name in names if name]
+    return [path.replace(os.sep, "/") for path in paths]
+
+
+def existing_choice(repository: Repository, files: list[str]) -> list[str]:
+    """Return those files of COMPOSE_FILE that exist.
+
+    A missing one is no error: the variable can be set for another project, or name a file that only production has.
+    """
+    existing = []
+    for file in files:
+        if repository.has(file):
+            existing.append(file)
+        else:
+            repository.notes.append(f"{CHOICE} names {file}, which is not in the project, so it is left out")
+    return existing
 
 
 def read_with(repository: Repository, file: str) -> list[str]:
@@ -47,7 +56,7 @@ def read_with(repository: Repository, file: str) -> list[str]:
     for place in (folder, "."):
         chosen = chosen_files(repository, place)
         if file in chosen:
-            return chosen
+            return existing_choice(repository, chosen)
     stems = ["compose", "docker-compose"] if _USUAL_NAME.fullmatch(name) else [posixpath.splitext(name)[0]]
     overrides = [joined(folder, f"{stem}.override.{suffix}") for stem in stems for suffix in ("yml", "yaml")]
     existing = list(filter(repository.has, overrides))

@@ -60,9 +60,7 @@ def read_freeze(setup: Setup, file: Path) -> list[str]:
 
 def choose_packages(setup: Setup, declared: Declared, code: Code, types: Iterable[str], frozen: list[str]) -> Packages:
     """Return the packages for a set-up. types: those of its Connections. frozen: the lines of `pip freeze`."""
-    had, version = choose_airflow(setup, declared, code, pins_in(frozen).get(AIRFLOW, ""))
-    python = choose_python(setup, declared, version)
-    declared.lock_for(python)
+    had, version, python = _choose_releases(setup, declared, code, pins_in(frozen).get(AIRFLOW, ""))
     own = pins_in(declared.requirements).get(AIRFLOW) or declared.locked.get(AIRFLOW)
     has_image = setup.image is not None or setup.home != OFFICIAL_HOME or not own
     added = _missing(declared, code, needed_packages(code, types, has_image=has_image), version)
@@ -102,6 +100,25 @@ def choose_packages(setup: Setup, declared: Declared, code: Code, types: Iterabl
     is_replaced = had.split(".")[:2] != version.split(".")[:2]
     upgraded_from = had if is_replaced else ""
     return Packages(OWN_FILE, python, declared.paths, upgraded_from, _text(setup, declared, lines, pins))
+
+
+def _choose_releases(setup: Setup, declared: Declared, code: Code, frozen: str) -> tuple[str, str, str]:
+    """Return the Airflow that a project had, the one to install, and Python. It narrows the lock to that Python.
+
+    Airflow limits the choice of Python, but a lock can have another Airflow for each Python. So there can be a second
+    round, whose notes replace those of the first.
+    """
+    notes = setup.repository.notes
+    earlier_notes = len(notes)
+    for _round in range(2):
+        del notes[earlier_notes:]
+        assumed = declared.locked.get(AIRFLOW)
+        had, version = choose_airflow(setup, declared, code, frozen)
+        python = choose_python(setup, declared, version)
+        declared.lock_for(python)
+        if declared.locked.get(AIRFLOW) == assumed:
+            break
+    return had, version, python
 
 
 def _has_versions_of_airflow(declared: Declared, options: Iterable[str]) -> bool:

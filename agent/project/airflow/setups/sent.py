@@ -17,6 +17,7 @@ from agent.project.airflow.settings import is_secret
 from agent.project.airflow.setups import compose
 from agent.project.airflow.setups.repository import FILES_MAX, Unreadable, is_below, joined
 from agent.project.airflow.setups.setup import Setup, targets_in
+from agent.project.passwords import DATA, has_password_in_url
 from agent.project.sent_files import IGNORE_FILE, LEFTOVER, NEVER_SENT
 
 CODE: Final = (".py", ".sql", ".sh")
@@ -26,11 +27,7 @@ _PRIVATE: Final = re.compile(
     r"|\.(p8|p12|env|tfvars|tfstate(\.backup)?)$|password[^/]*\.(txt|generated)$"
     r"|(?<![a-z])(variables|vars|connections|conns)(?![a-z])[^/]*\.json$"
 )
-_URL_WITH_PASSWORD: Final = re.compile(r"""://[^/\s:"']*:(?![$@{<*]|%[s(])[^/\s"']+@""")  # and no placeholder
-_HAS_SECRET: Final = re.compile(
-    rf"""PRIVATE KEY-----|conn_type["']?\s*:|AIRFLOW_CONN_\w+=|{_URL_WITH_PASSWORD.pattern}"""
-)
-_PLAIN_PASSWORD: Final = re.compile(r"""(?m)^[^#\n]*\b(pass|password|token): *(?!["']?\{\{)["']?[^\s"']""")
+_HAS_SECRET: Final = re.compile(r"""PRIVATE KEY-----|conn_type["']?\s*:|AIRFLOW_CONN_\w+=""")
 _READ_VARIABLE: Final = re.compile(r"""Variable\.get\(\s*(?:key=)?["']([^"']+)|\bvar\.(?:value|json)\.(\w+)""")
 
 
@@ -118,8 +115,10 @@ class Sent:
             return False
         if any(map(_PRIVATE.search, paths)):
             return True
-        text = "" if file.endswith((".csv", ".tsv", ".jsonl", ".parquet")) else self._repository.text(file)
-        return _HAS_SECRET.search(text) is not None or (name.endswith(".json") and self._has_variables(name, text))
+        text = "" if file.endswith(DATA) else self._repository.text(file)
+        if _HAS_SECRET.search(text) or has_password_in_url(text):
+            return True
+        return name.endswith(".json") and self._has_variables(name, text)
 
     def _targets(self, file: str) -> Iterator[str]:
         return targets_in(file, (*self._setup.copies, *self._setup.volumes))
@@ -130,12 +129,6 @@ class Sent:
         if config is not None and path == config.text:
             return True
         return _OF_THE_SETUP.fullmatch(posixpath.basename(path)) is not None
-
-    def shows_password(self, file: str) -> bool:
-        """Return whether a file that tasks cannot do without, such as code or dbt's profile, seems to have one."""
-        if posixpath.basename(file) == "profiles.yml":
-            return _PLAIN_PASSWORD.search(self._repository.text(file)) is not None
-        return file.endswith((*CODE, ".md")) and _URL_WITH_PASSWORD.search(self._repository.text(file)) is not None
 
     def _has_variables(self, name: str, text: str) -> bool:
         """Return whether a file looks like an export: it has most of the code's Variables, and is not named there."""

@@ -1,0 +1,108 @@
+"""The search for passwords in the files of a job, which every viewer can read (`project.check_passwords`).
+
+It guards against accidents, and finds only the usual ways to write a password. A finding stops an apply, so a value
+that may be a placeholder does not count. No result contains the password itself.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from agent.util.text import listed
+
+EXEMPTION: Final = "not a secret"  # in a comment on the same line
+PLACES_SHOWN: Final = 30
+DATA: Final = (".csv", ".tsv", ".jsonl", ".parquet")  # files that are not searched
+_SETTINGS: Final = (".yml", ".yaml", ".ini", ".cfg", ".conf", ".properties", ".sh")  # their values need no quotes
+
+# The ends of names, as in DB_PASSWORD. A plain `secret` or `token` often has the name of one, or a cursor.
+_NAME: Final = r"(?:password|passwd|passphrase|db_pass|secret_key|secret_access_key|client_secret|api_key)"
+_QUOTED: Final = r"""(?P<quote>["'])(?P<value>[^\s"']{1,500})(?P=quote)"""
+_BARE: Final = r"""(?P<value>[^\s"'#!&|>\[][^\s"',}]{0,500})(?=\s*(?:$|[,}\\])|\s+#)"""
+
+_IN_URL: Final = re.compile(r"""://[^/\s:"']*:(?P<value>[^/\s"']+)@""")
+_ANYWHERE: Final = (
+    _IN_URL,  # postgresql://etl:sesame@db
+    re.compile(rf"""(?i){_NAME}(?:["']\]?|: str)?\s*[=:]\s*{_QUOTED}"""),  # password="sesame"
+    re.compile(r"""(?i)=[\w.-]+[ ;](?:password|pwd)=(?P<value>[^\s"';]+)"""),  # user=etl password=sesame
+    re.compile(r"""(?:-password[ =]|PGPASSWORD=)(?P<value>\w[^\s"'(\[]*+)(?![(\[])"""),  # in a command
+)
+_IN_SETTINGS: Final = re.compile(rf"(?i){_NAME}(?:: | *=) *{_BARE}")
+_IN_SQL: Final = re.compile(rf"(?i)\b(?:password|identified by) {_QUOTED}")
+_IN_PROFILES: Final = (
+    re.compile(rf"(?:\bpass|token|private_key): +{_QUOTED}"),
+    re.compile(rf"(?:\bpass|token|private_key): +{_BARE}"),
+)
+_AS_DEFAULT: Final = re.compile(rf"""(?i)\(["']\w*{_NAME}["'], *(?:\w+=)?{_QUOTED}\)""")  # getenv("PASSWORD", "a")
+_CLUE: Final = re.compile(r"://|pass|pwd|secret|_key|token|identified")  # spares most lines the other patterns
+
+_COMPUTED: Final = re.compile(r"^[$@<*\[`]|\{|%[s(]|^\+.*\+$")  # `${PW}`, `{pw}`, `<password>`, `%s`, `"+pw+"`
+_NAME_OF_VARIABLE: Final = re.compile(r"[A-Z]+(_[A-Z]+)+")
+_EXAMPLE: Final = re.compile(
+    rf"(?i)(my[-_]?)?({_NAME}|pass|pwd?|secret|token)|(your|change|replace|insert|enter)[a-z_-]*"
+    r"|x{3,}|\W+|dummy|example|placeholder|redacted|todo|none|null|true|false|str|string"
+)
+
+
+def password_places(file: str, content: bytes) -> list[str]:
+    """Return the lines of a file that seem to have a password, such as `dags/load.py:12`."""
+    return _places(file, content, _patterns_for(file))
+
+
+def default_places(file: str, content: bytes) -> list[str]:
+    """Return the lines where the variable for a password has a default. That is mostly one for laptops."""
+    return _places(file, content, [_AS_DEFAULT])
+
+
+def _places(file: str, content: bytes, patterns: list[re.Pattern[str]]) -> list[str]:
+    is_installed = "dbt_packages" in file.split("/")  # such packages have profiles for their own tests
+    if is_installed or file.endswith(DATA) or b"\0" in content:
+        return []
+    places = []
+    for number, line in enumerate(content.decode(errors="replace").split("\n"), start=1):
+        lowered = line.lower()
+        if EXEMPTION in lowered or not _CLUE.search(lowered):
+            continue
+        if _has_password(line, patterns):
+            places.append(f"{file}:{number}")
+    return places
+
+
+def has_password_in_url(text: str) -> bool:
+    """Return whether a text has a URL of any scheme with a password."""
+    return _has_password(text, [_IN_URL])
+
+
+def about_passwords(places: list[str]) -> str:
+    """Return the message that names some places, and what to do."""
+    return (
+        f"there seems to be a password in {listed(places, PLACES_SHOWN)}, which every viewer could read. "
+        "Store it with `prime secret set` and read it from a variable, or list the file in .primeignore. "
+        f"If it is harmless, add the comment `{EXEMPTION}` to its line, or remove check_passwords from optimus.yaml"
+    )
+
+
+def _patterns_for(file: str) -> list[re.Pattern[str]]:
+    patterns = list(_ANYWHERE)
+    if file.endswith(_SETTINGS):
+        patterns.append(_IN_SETTINGS)
+    if file.endswith(".sql"):
+        patterns.append(_IN_SQL)
+    if posixpath.basename(file) == "profiles.yml":
+        patterns += _IN_PROFILES
+    return patterns
+
+
+def _has_password(text: str, patterns: Iterable[re.Pattern[str]]) -> bool:
+    for pattern in patterns:
+        for found in pattern.finditer(text):
+            if not _is_placeholder(found["value"]):
+                return True
+    return False
+
+
+def _is_placeholder(value: str) -> bool:
+    return bool(_COMPUTED.search(value) or _NAME_OF_VARIABLE.fullmatch(value) or _EXAMPLE.fullmatch(value))
