@@ -240,7 +240,7 @@ class Compose:
 
 
 def _last_with(parts: list[Part], key: str) -> Part | None:
-    for part in reversed(parts):
+    for part in parts[::-1]:
         if key in part.keys:
             return part
     return None
