@@ -238,7 +238,7 @@ async def test_the_build_of_a_backfill_makes_no_tick_of_its_follower_missing(tmp
         build = daily("site", "load", behavior={**ALL, "needs_ticks": "latest"})
         await house.apply(daily("load"), build, daily("sum", schedule={"after": "site"}))
         plan = (await house.agent.ok("POST", PLANS, days(3, 3)))["plan"]
-        assert [tick["job"] for tick in plan["ticks"] if "all days" in tick["why"]] == ["site"]
+        assert [tick["job"] for tick in plan["ticks"] if tick["covers_all_days"]] == ["site"]
         await house.repair(**days(3, 3))
         assert taken(house) == ["load 3", "site 20", "sum 3"]
         assert await house.wrong() == (0, 0)
