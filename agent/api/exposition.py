@@ -193,7 +193,7 @@ async def _ticks(problems: Problems, tables: Tables) -> list[Measurement]:
     if not problems.available:
         names = "prime_ticks_open", "prime_ticks_stale", "prime_data_age_seconds", "prime_data_ages_left_out"
         return [(name, {}) for name in names]
-    census = await problems.census(share=TICKS_SHARE)
+    census = await problems.census(reuse_factor=TICKS_SHARE)
     ages, left_out = await tables.ages(census)
     return [
         ("prime_data_age_seconds", _by_label(ages)),

@@ -68,7 +68,7 @@ class Reader:
         return bool(self.own.bundle.job.behavior.wait_for_window)
 
     @cached_property
-    def upwards(self) -> list[tuple[JobKey, Reader]]:
+    def builds_nearest_first(self) -> list[tuple[JobKey, Reader]]:
         """The builds, nearest first. For the report in `staging -> marts -> report`, that is marts and then staging."""
         builds_above = {}
         for key, build in self.builds.items():
@@ -77,10 +77,10 @@ class Reader:
         return [(key, self.builds[key]) for key in reversed(downwards)]
 
     @cached_property
-    def behind(self) -> dict[JobKey, Link]:
+    def behind_builds(self) -> dict[JobKey, Link]:
         """The scheduled jobs that this job reads through a build, such as the load in `load -> build -> report`."""
         found = {}
-        for _build_key, build in self.upwards:
+        for _build_key, build in self.builds_nearest_first:
             for key, link in build.links.items():
                 has_schedule = bool(link.timeline.parts)
                 if has_schedule:
@@ -88,14 +88,14 @@ class Reader:
         return found
 
     @cached_property
-    def needed(self) -> dict[JobKey, JobKey]:
+    def blocking_upstreams(self) -> dict[JobKey, JobKey]:
         """The upstream jobs whose failure blocks this job, each with the direct dependency that leads to it.
 
         For the report in `load -> build -> report`, that is `{load: build, build: build}`. The load is absent if one
         of the two dependencies accepts failures.
         """
         found = {key: key for key, link in self.links.items() if link.strict}
-        for build_key, build in self.upwards:
+        for build_key, build in self.builds_nearest_first:
             if build_key not in found:
                 continue
             strict_upstreams = [key for key, link in build.links.items() if link.strict]
@@ -104,14 +104,14 @@ class Reader:
         return found
 
     @property
-    def valued(self) -> list[JobKey]:
+    def value_inputs(self) -> list[JobKey]:
         """The dependencies whose returned values this job takes as its `inputs`."""
         inputs = self.own.bundle.job.inputs or ()
         return [(project, name) for project, name in self.links if name in inputs]
 
     def reads_job(self, key: JobKey) -> bool:
         """Return whether this job reads another one, directly or through builds."""
-        return key in self.links or key in self.behind
+        return key in self.links or key in self.behind_builds
 
 
 class Read(NamedTuple):
@@ -155,7 +155,7 @@ def doubt_of_build(build: Reader) -> str:
     if job.behavior.needs_ticks:  # the user has decided what the job is
         return ""
     partial_inputs = []
-    for project, name in build.valued:  # the dependencies whose returned values it takes
+    for project, name in build.value_inputs:  # the dependencies whose returned values it takes
         windows = build.links[project, name].windows
         if windows is not None and not windows.latest:  # that job needs all its ticks, so each has a part of the data
             partial_inputs.append(name)
@@ -224,9 +224,9 @@ def sources(reader: Reader, tick_ms: int, at_most: int, jobs: Container[JobKey] 
     """
     for key, until_ms in _horizons_behind_builds(reader, tick_ms).items():
         is_wanted = jobs is None or key in jobs
-        if not is_wanted or key not in reader.behind:  # `behind` has only the jobs with a schedule
+        if not is_wanted or key not in reader.behind_builds:  # that has only the jobs with a schedule
             continue
-        link = reader.behind[key]
+        link = reader.behind_builds[key]
         windows = _source_windows(reader, key)
         if windows is None:  # the windows cannot be compared, so the times of the ticks decide
             after_ms = _by_time_after_ms(reader, link, tick_ms, until_ms)
@@ -264,8 +264,8 @@ def readers(reader: Reader, key: JobKey, after_ms: int, through_ms: int, until_m
         link = reader.links[key]
         found.append(_readers_by_time(reader, link, after_ms, through_ms, until_ms))
         found.append(_readers_by_window(reader, link, after_ms, through_ms, until_ms))
-    if key in reader.behind:  # read through a build; both can hold
-        source_ticks = reader.behind[key].timeline.bounds(after_ms, through_ms)
+    if key in reader.behind_builds:  # read through a build; both can hold
+        source_ticks = reader.behind_builds[key].timeline.bounds(after_ms, through_ms)
         if source_ticks is not None:
             found.append(_readers_of_source(reader, key, source_ticks, until_ms))
     return [bounds for bounds in dict.fromkeys(found) if bounds is not None]
@@ -400,7 +400,7 @@ def _horizons_behind_builds(reader: Reader, tick_ms: int) -> dict[JobKey, int]:
     for the load is 03:00. If several paths lead to a job, the latest time counts.
     """
     found: dict[JobKey, int] = {}
-    for build_key, build in reader.upwards:  # nearest first, so the builds below this one are in `found`
+    for build_key, build in reader.builds_nearest_first:  # so the builds below this one are in `found`
         horizon_ms = found.get(build_key, _BEFORE_ALL_MS)
         if build_key in reader.links:
             direct_ms = _until_ms(reader, reader.links[build_key], tick_ms)
@@ -419,12 +419,12 @@ def _awaits_source(reader: Reader, key: JobKey) -> bool:
 
     Both jobs must need each of their ticks, and no dependency between them may accept failures.
     """
-    source = reader.behind[key].windows
+    source = reader.behind_builds[key].windows
     if source is None:  # the windows of that job are unknown
         return False
     if source.latest or reader.own.latest:  # one of the two needs only its latest tick
         return False
-    return key in reader.needed  # the jobs whose failure blocks the reader
+    return key in reader.blocking_upstreams
 
 
 def _source_windows(reader: Reader, key: JobKey) -> DataWindows | None:
@@ -434,7 +434,7 @@ def _source_windows(reader: Reader, key: JobKey) -> DataWindows | None:
     """
     if key in reader.builds or reader.own.latest:
         return None
-    return _comparable(reader.own, reader.behind[key].windows)
+    return _comparable(reader.own, reader.behind_builds[key].windows)
 
 
 def _by_time_after_ms(reader: Reader, link: Link, tick_ms: int, until_ms: int) -> int:
@@ -466,7 +466,7 @@ def _readers_of_source(reader: Reader, key: JobKey, source_ticks: Bounds, until_
     def reaches_back(tick_ms: int) -> bool:
         """Return whether the period that a tick reads by time begins before the last source tick."""
         horizon_ms = _horizons_behind_builds(reader, tick_ms)[key]
-        after_ms = _by_time_after_ms(reader, reader.behind[key], tick_ms, horizon_ms)
+        after_ms = _by_time_after_ms(reader, reader.behind_builds[key], tick_ms, horizon_ms)
         return after_ms < last_source_ms
 
     source = _source_windows(reader, key)

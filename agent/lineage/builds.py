@@ -86,9 +86,9 @@ def lacks_build(
     read_in_future = dict.fromkeys(reader.links, FOR_EVER)
     starts = _starts_of_builds(table, reader, read_in_future, rebuilt)
     # Only the jobs whose failure would block the reader count.
-    needed_starts = {key: index for key, index in starts.items() if key in reader.needed}
+    needed_starts = {key: index for key, index in starts.items() if key in reader.blocking_upstreams}
     changed = _changed_since_builds(table, reader, tick_ms, needed_starts, written)
-    return any(key in reader.needed for key in changed)
+    return any(key in reader.blocking_upstreams for key in changed)
 
 
 def value_ticks_of_build(table: Table, reader: Reader, tick_ms: int, key: JobKey, awaited: Sequence[int]) -> list[int]:
@@ -127,12 +127,12 @@ def check_stands_in(reader: Reader, key: JobKey) -> None:
     6 March then lacks the rows of 5 March.
     """
     contributors = {key}  # the jobs whose values go into the value of the build
-    for build_key, build in reader.upwards:
+    for build_key, build in reader.builds_nearest_first:
         if build_key not in contributors:
             continue
         if doubt := doubt_of_build(build):
             raise ValueError(f"the value of another tick cannot be used, because {doubt}")
-        contributors.update(build.valued)
+        contributors.update(build.value_inputs)
 
 
 def _record(table: Table, key: JobKey) -> TickRecord:
@@ -165,7 +165,7 @@ def _starts_of_builds(
         rebuilt: the builds that will run again before such a future run. Their start is FOR_EVER too.
     """
     starts: dict[JobKey, int] = {}
-    for key, build in reader.upwards:
+    for key, build in reader.builds_nearest_first:
         read_index = read_at.get(key)
         if read_index is None:  # none of the dependencies in `read_at` leads to this build
             continue

@@ -102,7 +102,7 @@ class DbtJob:
         for build in reader.builds:
             if (of_build := await listing_of(build)) is not None:  # that build is a dbt job too
                 listings[build] = of_build
-        written = {above: job_links.written_by(table, above) for above in (*reader.links, *reader.behind)}
+        written = {above: job_links.written_by(table, above) for above in (*reader.links, *reader.behind_builds)}
         return DbtJob(key, spec, reader, listings, written)
 
     @property
@@ -137,7 +137,7 @@ class DbtJob:
         changed: dict[JobKey, set[str] | None] = {source: None}  # None = all tables of the job
         if tables is not None and source in self.listings:
             changed[source] = self.listings[source].flow.below(tables)
-        for key, build in reversed(self.reader.upwards):  # from the top down
+        for key, build in reversed(self.reader.builds_nearest_first):  # from the top down
             if changed.keys().isdisjoint(build.links):  # the data does not reach this build
                 continue
             if key not in self.listings:  # it is no dbt job, so any of its tables can have the data
@@ -330,7 +330,7 @@ def late_ticks(changed: Mapping[int, int], seen_ms: int, last_read_index: int) -
 
 def _sources(reader: Reader) -> Iterator[tuple[JobKey, DataWindows]]:
     """Yield the jobs above a build that have a window and need all their ticks."""
-    for key, link in {**reader.behind, **reader.links}.items():
+    for key, link in {**reader.behind_builds, **reader.links}.items():
         if link.windows is not None and link.windows.has_length and not link.windows.latest:
             yield key, link.windows
 

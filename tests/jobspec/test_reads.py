@@ -110,7 +110,7 @@ def test_builds_in_a_row_are_transparent_and_a_job_without_ticks_is_no_source():
     reader = replace(on(REPORT, marts, MARTS), builds={BUILD: build, MARTS: on(marts, NIGHTLY, BUILD)})
     found = [(read.job, times(read.awaited)) for read in reads(reader, TICK, 10)]
     assert found == [(MARTS, ["03-10T03:30"]), (BUILD, []), (LOAD, ["03-10T02:00"])]
-    assert (reader.reads_job(LOAD), reader.reads_job(manual), reader.needed[LOAD]) == (True, False, MARTS)
+    assert (reader.reads_job(LOAD), reader.reads_job(manual), reader.blocking_upstreams[LOAD]) == (True, False, MARTS)
 
 
 def scheduled(interval, config, **keys):

@@ -162,7 +162,7 @@ async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
             async for some in in_slices(await _alike(left_out[r.LISTED_MAX :]))
         ],
         models=[_model(key, work) for key, of_job in plan.models.items() async for work in in_slices(of_job)],
-        others=list(plan.others),
+        others=list(plan.other_replays),
         notes=plan.notes,
     )
 

@@ -135,7 +135,7 @@ class _Pass:
         found = {}
         for replay_id, position in self.table.replaying.of_jobs.get(key, {}).items():
             replay = self.table.rows.replays[replay_id]
-            repair_id = replay.parts[0]
+            repair_id = replay.public_id
             is_in_pass = repair_id in self.free  # False for a repair that was created during this pass
             if is_in_pass and not replay.progress[position].exhausted:  # the job has ticks left
                 found[Part(replay_id, position, replay.round)] = replay
@@ -146,7 +146,7 @@ class _Pass:
         job = replay.plan.jobs[position]
         if job.at_once > 0 and self.active[job.project, job.job] >= job.at_once:  # 0 = the job has no limit
             return False
-        repair_id = replay.parts[0]
+        repair_id = replay.public_id
         if self.free[repair_id] <= 0:
             return False
         return bool(room_of_replayed(self.table, replay, position))  # the limit of the namespace
@@ -154,7 +154,7 @@ class _Pass:
     def start(self, replay: Replay, command: StartRepairTick) -> None:
         """Add the command that starts a tick, and count its run against the limits of its repair and its job."""
         job = replay.plan.jobs[command.job]
-        repair_id = replay.parts[0]
+        repair_id = replay.public_id
         self.free[repair_id] -= 1
         self.active[job.project, job.job] += 1
         self.commands.append(replace(command, time_ms=self.now_ms))
@@ -210,7 +210,7 @@ class Reconciler:
         while self._is_graph_outdated(table):
             await self._read_graph(table)
 
-        free = {replay.parts[0]: free_places(table, replay) for replay in _repairs(table)}  # by the id of each repair
+        free = {replay.public_id: free_places(table, replay) for replay in _repairs(table)}  # by the id of each repair
         runs = [table.rows.runs[run_id] for run_id in table.replaying.of_repairs()]
         active = Counter((run.project, run.job) for run in runs)
 
@@ -406,7 +406,7 @@ class Reconciler:
 
     def _is_ahead_of_readers(self, current: _Pass, goal: Goal, replay: Replay, position: int, tick_ms: int) -> bool:
         """Return whether a tick of a producer of large values must wait until the jobs below it have read more."""
-        repair_id = replay.parts[0]
+        repair_id = replay.public_id
         is_repair_idle = current.free[repair_id] == replay.plan.parallel  # all its places for runs are free
         if current.breaks_deadlock and is_repair_idle:
             return False

@@ -135,8 +135,8 @@ def _unawaited(reader: Reader, known: dict[Hashable, _Lack | None]) -> Iterator[
         if lack := lack_of(alone, key):
             cure = "schedule this job later" if lack_of(_waiting(alone), key) else _WAIT
             by_cure.setdefault(cure, {})[key[1]] = lack
-    behind_builds = () if reader.own.latest else reader.behind
-    for key in filter(lambda key: _has_days(reader, reader.behind[key]), behind_builds):
+    behind_builds = () if reader.own.latest else reader.behind_builds
+    for key in filter(lambda key: _has_days(reader, reader.behind_builds[key]), behind_builds):
         if lack := lack_of(reader, key):
             builds = listed([name for _project, name in reader.builds])
             by_cure.setdefault(f"schedule {builds} after these ticks, and before this job", {})[key[1]] = lack
@@ -164,7 +164,7 @@ def _waiting(reader: Reader) -> Reader:
 def _example(reader: Reader, key: JobKey) -> _Lack | None:
     """Return what a job lacks of another one: through its builds if it has any, or else directly."""
     own = reader.own
-    above = (reader.behind if reader.builds else reader.links)[key].windows
+    above = (reader.behind_builds if reader.builds else reader.links)[key].windows
     assert above is not None
     jobs = (own, above, *(build.own for build in reader.builds.values()))
     start = max(_EARLIEST, *(each.bundle.job.schedule.start_date for each in jobs))

@@ -210,7 +210,7 @@ class _Index:
         for number, group in survey.group_of.items():
             ticks = survey.graph.nodes[number].ticks
             index.roots.setdefault(ticks.key, []).append((ticks, group))
-            index.by_id.setdefault(group.former.get(number, group.id), group)
+            index.by_id.setdefault(group.former_ids.get(number, group.id), group)
             yield
         return index
 
@@ -236,7 +236,11 @@ class _Index:
 
     def _backfilled(self, key: str) -> Iterator[Ticks]:
         finder = self.survey.census.finder
-        return (one for one in finder.going(key) if (run := finder.tick(one).run) and is_of_backfill(finder.table, run))
+        return (
+            one
+            for one in finder.unfinished_ticks(key)
+            if (run := finder.tick(one).run) and is_of_backfill(finder.table, run)
+        )
 
     def _with_root(self, row: Announcement) -> Group | None:
         found = self.roots.get(self._job(row), ())

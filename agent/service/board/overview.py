@@ -21,6 +21,7 @@ from agent.service.board import troubles
 from agent.service.board.job_board import ATTENTION, URGENCY, Board, JobBoard, JobRow, JobState, rows_of
 from agent.service.board.troubles import Trouble
 from agent.service.context import Context
+from agent.service.problems.endings import RunEnd
 from agent.service.problems.freshness import is_too_old
 from agent.service.problems.problems import Problems
 from agent.service.problems.run_causes import cause
@@ -269,12 +270,10 @@ class Overviews:
         listed = list(islice(by_job.items(), LISTED_MAX))
         endings = self._problems.endings
         found = []
-        await endings.read(
-            [(failed[0].id, failed[0].finished_at_ms) for _key, failed in listed], LISTED_MAX, PATIENCE_S
-        )
+        await endings.read([RunEnd.of(failed[0]) for _key, failed in listed], LISTED_MAX, PATIENCE_S)
         for key, failed in listed:
             row = board.get(key)
-            ending = endings.get((failed[0].id, failed[0].finished_at_ms))
+            ending = endings.get(RunEnd.of(failed[0]))
             is_well = row is not None and row.state not in ATTENTION and not row.open_ticks
             dismissed = is_well and any(map(self._is_dismissed, failed))
             why = cause(failed[0])[1]

@@ -16,7 +16,7 @@ from agent.service.auth.reach import Reach
 from agent.service.board.job_board import STATES, JobRow, JobState
 from agent.service.data_days import DataDayFinder, JobWindows
 from agent.service.day_options import day_words
-from agent.service.problems.endings import EndedRun, Endings
+from agent.service.problems.endings import Endings, RunEnd
 from agent.service.problems.open_kinds import OpenKind
 from agent.service.problems.root_causes import UNREAD, cause_of, jobs_in_causes
 from agent.service.problems.survey import Survey
@@ -105,7 +105,7 @@ def _held_up(graph: WaitGraph, numbers: tuple[int, ...]) -> tuple[str, ...]:
     seen = set(numbers)
     jobs = {graph.nodes[numbers[0]].ticks.key: None}
     for number in islice(todo, STEPS_MAX):  # grows in the loop
-        for other in islice(graph.under(number), STEPS_MAX):
+        for other in islice(graph.held_up_by(number), STEPS_MAX):
             if other not in seen and len(jobs) <= BLOCKED_MAX:
                 seen.add(other)
                 todo.append(other)
@@ -113,9 +113,9 @@ def _held_up(graph: WaitGraph, numbers: tuple[int, ...]) -> tuple[str, ...]:
     return tuple(job_of(key)[1] for key in islice(jobs, 1, None))
 
 
-def last_failure(row: JobRow) -> EndedRun | None:
+def last_failure(row: JobRow) -> RunEnd | None:
     """Return the run because of which a job has failed, or None."""
-    return (row.failed[-1].id, row.failed[-1].finished_at_ms) if row.failed else None
+    return RunEnd(row.failed[-1].id, row.failed[-1].finished_at_ms) if row.failed else None
 
 
 async def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach, days: DataDayFinder) -> Trouble:
@@ -132,13 +132,13 @@ async def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach,
     since_ms = row.failed[0].scheduled_at_ms
     ending = endings.get(last, reach)
     if ending is None:
-        return Trouble(row, row.state, last[0], "", UNREAD, since_ms, None, blocks)
-    if not ending.how:
-        why = f"retention has deleted the record of run {last[0]}, or this agent does not have it yet"
+        return Trouble(row, row.state, last.run_id, "", UNREAD, since_ms, None, blocks)
+    if not ending.has_cause:
+        why = f"retention has deleted the record of run {last.run_id}, or this agent does not have it yet"
         return Trouble(row, row.state, "", "", why, since_ms, None, blocks)
     windows = await days.of_jobs(ending.awaited_jobs)
     why = ending.why_with(windows.day)
-    return Trouble(row, row.state, last[0], ending.instance, why, since_ms, None, blocks, ending.output)
+    return Trouble(row, row.state, last.run_id, ending.instance, why, since_ms, None, blocks, ending.output)
 
 
 def _late(table: Table, row: JobRow, blocks: tuple[str, ...], windows: JobWindows) -> Trouble:

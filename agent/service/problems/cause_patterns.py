@@ -103,7 +103,10 @@ def differ_in_words(lines: Iterable[tuple[str, str]]) -> bool:
 
 
 def _without_one_word(pattern: Pattern) -> Iterator[Pattern]:
-    """Yield a pattern once for each of its words, with ANY in place of that word and of a neighbouring ANY."""
+    """Yield a pattern once for each of its words, with ANY in place of that word and of a neighbouring ANY.
+
+    ANY is the wildcard `*`. Without `rows`, the pattern `it has only * rows today` becomes `it has only * today`.
+    """
     word_count = len(pattern) - pattern.count(ANY)
     if word_count <= VARIANTS_MIN:  # enough words must stay to tell causes apart
         return

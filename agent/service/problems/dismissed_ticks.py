@@ -30,7 +30,7 @@ def ticks_of_groups(survey: Survey, ids: Sequence[str]) -> Steps[Chosen]:
             roots.append(number)
         else:
             other_roots.append(number)
-    held_by_others = set((yield from reachable(other_roots, graph.under)))
+    held_by_others = set((yield from reachable(other_roots, graph.held_up_by)))
     below = yield from open_below(graph, roots)
 
     chosen = Chosen()
@@ -62,12 +62,13 @@ def spans_of(timelines: Timelines, chosen: Chosen) -> Steps[Spans]:
     for key, with_kinds in chosen.items():
         ranges = sorted((ticks for ticks, _kind in with_kinds), key=FIRST_MS)
         spans: list[tuple[int, int]] = []
+        previous_through_ms = None
         for ticks in ranges:
-            after_ms = timelines.before_ms(key, ticks.first_ms)
-            continues_previous = spans and spans[-1][1] == after_ms
-            if continues_previous:
+            after_ms = timelines.span_start_ms(key, ticks.first_ms)
+            if after_ms == previous_through_ms:  # it continues the previous span
                 after_ms, _through_ms = spans.pop()
             spans.append((after_ms, ticks.last_ms))
+            previous_through_ms = ticks.last_ms
             yield
         by_job[key] = spans
     return by_job

@@ -34,8 +34,8 @@ from agent.util.pacing import in_slices, paced
 LISTED_MAX: Final = 100  # jobs (P12)
 
 ByRoot = dict[str, Chosen]
-"""Stale ticks under the job that has outdated them, and open ticks under NO_ROOT. Each entry is one command."""
-NO_ROOT: Final = ""
+"""Stale ticks under the job that has outdated them, and all others under NOT_STALE. Each entry is one command."""
+NOT_STALE: Final = ""
 DOUBTFUL: Final = "doubtful"  # the kind of such ticks in a response
 _NOT_ENDED: Final = UNFINISHED | {TickState.NONE}  # a schedule that is behind has yet to come to them
 
@@ -120,7 +120,7 @@ class Dismissing:
         Raises Refusal, also as `Problems.complete` and `Dismissals.dismiss`.
         """
         _check(request, caller)
-        jobs = request.jobs or (None,)
+        jobs = request.jobs or (None,)  # None = any job
         scopes = [Scope(request.project, request.namespace, job) for job in jobs]
         readable = Reach.of(caller.rights)
         for scope in scopes:
@@ -148,7 +148,7 @@ class Dismissing:
     async def _of_problems(self, survey: Survey, request: DismissRequest) -> ByRoot:
         """Return the ticks of the groups that a request names, within its project and namespace.
 
-        Open ticks are under the key NO_ROOT, and stale ones under the job that has outdated them.
+        Open ticks are under the key NOT_STALE, and stale ones under the job that has outdated them.
         """
         census = survey.census
         stale_roots = [root for root in census.stale_by if stale_id(root) in request.problems]
@@ -156,7 +156,7 @@ class Dismissing:
         if request.stale and names_open_ticks and not stale_roots:
             raise Refusal("invalid", "stale: expected ids of stale ticks, got a problem with missing ticks", 422)
 
-        by_root = {NO_ROOT: await paced(ticks_of_groups(survey, request.problems))}
+        by_root = {NOT_STALE: await paced(ticks_of_groups(survey, request.problems))}
         for root in stale_roots:
             by_root[root] = await self._stale_from(census, root, request)
         place = Scope(request.project, request.namespace)
@@ -177,7 +177,7 @@ class Dismissing:
                 part = finder.timelines.cut(ticks, first_ms, last_ms)
                 if part is not None:
                     chosen.setdefault(key, []).append((part, ticks.kind))
-        return {NO_ROOT: chosen}
+        return {NOT_STALE: chosen}
 
     async def _stale_from(self, census: Census, root: str, request: DismissRequest) -> Chosen:
         """Return the ticks that are stale because of the ticks that the job `root` has in the period of a request."""
@@ -205,7 +205,8 @@ class Dismissing:
         of_days = windows.ticks(key, request.days, latest_ms)
         if not of_days:
             return FOR_EVER, NEVER
-        return max(first_ms, of_days[0]), min(last_ms, of_days[1])
+        first_of_days_ms, last_of_days_ms = of_days
+        return max(first_ms, first_of_days_ms), min(last_ms, last_of_days_ms)
 
     async def _store(self, census: Census, by_root: ByRoot, seen: int | None, caller: Caller) -> int:
         """Propose the dismissals, and return the log index of the last one.
@@ -213,7 +214,7 @@ class Dismissing:
         They are refused if a tick has changed since the census, or since the list with the log index `seen`.
         """
         index = census.index
-        seen_index = index if seen is None else min(index, seen)
+        seen_index = _index_seen(census, seen)
         for root, chosen in by_root.items():
             if chosen:
                 spans = await paced(spans_of(census.finder.timelines, chosen))
@@ -257,12 +258,13 @@ class Dismissing:
                 if first_ms <= doubt.tick_ms <= last_ms:
                     tick = one_tick(key, doubt.tick_ms, TickState.SUCCESS)
                     chosen.setdefault(key, []).append((tick, DOUBTFUL))
-        by_root = _allowed(census.finder.table, {NO_ROOT: chosen}, caller)
+        by_root = _allowed(census.finder.table, {NOT_STALE: chosen}, caller)
 
         index = census.index
-        ticks = [(tick.key, tick.last_ms) for tick, _kind in chain.from_iterable(by_root[NO_ROOT].values())]
+        allowed = chain.from_iterable(by_root[NOT_STALE].values())
+        ticks = [(tick.key, tick.last_ms) for tick, _kind in allowed]
         if ticks and not request.dry_run:
-            seen_index = index if request.seen is None else min(index, request.seen)
+            seen_index = _index_seen(census, request.seen)
             index = await self._dismissals.dismiss_doubts(ticks, caller, seen_index)
         return await self._view(survey, by_root, index)
 
@@ -332,6 +334,14 @@ def _only_jobs(by_root: ByRoot, is_kept: Callable[[str], bool]) -> ByRoot:
     return kept
 
 
+def _index_seen(census: Census, of_list: int | None) -> int:
+    """Return the log index after which a tick must not have changed, for its dismissal to be accepted.
+
+    That is the index of the census, or that of the list which the operator has seen, if this is older.
+    """
+    return census.index if of_list is None else min(census.index, of_list)
+
+
 def _allowed(table: Table, by_root: ByRoot, caller: Caller) -> ByRoot:
     """Return the ticks of the jobs of which the caller is an operator. Raises Refusal if only others are chosen."""
     operated = Reach.of(caller.rights, Role.OPERATOR)
@@ -341,7 +351,7 @@ def _allowed(table: Table, by_root: ByRoot, caller: Caller) -> ByRoot:
     first_job = next(chain.from_iterable(by_root.values()), None)
     if first_job is not None and not any(allowed.values()):
         project, job = job_of(first_job)
-        caller.rights.require(Role.OPERATOR, project, namespace_of(table, (project, job)))
+        caller.rights.require(Role.OPERATOR, project, namespace_of(table, (project, job)))  # always raises here
     return allowed
 
 

@@ -31,7 +31,13 @@ async def doubts_in_scope(census: Census, scope: Scope, days: DataDayFinder) -> 
             is_selected = scope.days is None or windows.has(key, doubt.tick_ms, doubt.tick_ms, scope.days)
             if is_selected:
                 found.append((key, doubt))
-    return sorted(found, key=lambda entry: (-entry[1].tick_ms, entry[0]))
+    return sorted(found, key=_newest_first)
+
+
+def _newest_first(entry: tuple[str, Doubt]) -> tuple[int, str]:
+    """Return the key that sorts doubts by their tick, the newest first, and then by their job."""
+    job, doubt = entry
+    return -doubt.tick_ms, job
 
 
 async def doubt_entry(finder: OpenTickFinder, key: str, doubt: Doubt, days: DataDayFinder) -> DoubtfulTickView:
@@ -70,7 +76,7 @@ def _reload(finder: OpenTickFinder, key: str, tick_ms: int, day: date | None) ->
     if day is None:
         return Remedy(advice=["check its source; no backfill can load this run again"])
     remedy = Remedy(f"prime backfill {key} --day {day} --again --downstream")
-    success = Node(one_tick(key, tick_ms, TickState.SUCCESS), None)
+    success = Node(one_tick(key, tick_ms, TickState.SUCCESS), why_open=None)
     remedy.add_options(list(needed_options(finder, success)))  # `--older`, if a later day could be overwritten
     return remedy
 

@@ -45,26 +45,47 @@ _ESCAPE: Final = re.compile(r"\x1b\[[0-9;?]*[ -/]*[@-~]|\x1b.|[\x00-\x08\x0b-\x1
 _REMARKS: Final = ("warning: ", "note: ")  # such lines can follow an error, and are not its cause
 _STREAMS: Final[tuple[Literal["stderr", "stdout"], ...]] = ("stderr", "stdout")
 
-EndedRun = tuple[str, int | None] | tuple[str, str, int, str]
-"""A run and its end, as it may run again. If the table has forgotten its id: its project, job, tick and state."""
+
+class RunEnd(msgspec.Struct, frozen=True, gc=False):
+    """One end of a run. The id alone would not suffice, because a retried run ends again."""
+
+    run_id: str
+    ended_ms: int | None
+
+    @classmethod
+    def of(cls, run: Run) -> RunEnd:
+        """Return the last end of a run."""
+        return cls(run.id, run.finished_at_ms)
+
+
+class ForgottenRun(msgspec.Struct, frozen=True, gc=False):
+    """An ended run that the run table has dropped. The history finds it by its tick and its state."""
+
+    project: str
+    job: str
+    tick_ms: int
+    state: str
+
+
+EndedRun = RunEnd | ForgottenRun
 ReadOutput = Callable[[Run, str, int, Literal["stderr", "stdout"]], Awaitable[str]]
 """Returns the last lines of an attempt (instance, number), wherever they are. Raises Refusal, LogsError."""
 
 
 class Ending(msgspec.Struct, frozen=True, gc=False):
-    """How a run has ended. `how` is "" if its record is not available.
+    """How a run has ended.
 
     Attributes:
         why: what has happened, with the value of a failed item.
         how: the same without that value.
         hook, step: the failed instance, if that is a hook; if it is a step, or the step of a failed item.
         output: the last line of the failed attempt's stderr, or else of its stdout.
-        explains: whether that line says why. It does not if the attempt was stopped.
+        output_explains: whether that line says why. It does not if the attempt was stopped.
         awaited: the job and the first and last tick of each gate that was not open.
         inputs: the same for the open gates that one failed tick would shut.
         previous_ms: as in `SubmitRun`, if its past has ended the run.
         bundle, made_ms: the job as the run had it, and a time before which that was read.
-        again_s: when it is read again, None = never.
+        read_again_at_s: when it is read again, None = never.
         scope: the project and the namespace of the run.
         workspace, ended_ms: its folder, and its end.
         unapproved: an approval was rejected or has timed out.
@@ -75,13 +96,13 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     how: str = ""
     instance: str = ""
     output: str = ""
-    explains: bool = False
+    output_explains: bool = False
     awaited: tuple[tuple[str, int, int], ...] = ()
     previous_ms: int | None = None
     run_id: str = ""
     bundle: str = ""
     made_ms: int = 0
-    again_s: float | None = None
+    read_again_at_s: float | None = None
     scope: tuple[str, str] | None = None
     hook: str = ""
     inputs: tuple[tuple[str, int, int], ...] = ()
@@ -90,6 +111,16 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     step: str = ""
     unapproved: bool = False
     shut_by: Gate | None = None
+
+    @classmethod
+    def because(cls, why: str) -> Ending:
+        """Return an ending of which only one sentence is known."""
+        return cls(why=why, how=why)
+
+    @property
+    def has_cause(self) -> bool:
+        """Whether the cause is known. It is not if the record of the run is unavailable."""
+        return bool(self.how)
 
     def why_with(self, day_of: TickName) -> str:
         """Return why the run has ended. If a gate has ended it, `day_of` gives the words for the awaited tick."""
@@ -114,10 +145,10 @@ class Endings:
         self.read_output: ReadOutput | None = None
         self.count = 0
         self._known: dict[EndedRun, Ending] = {}
-        self._wanted: dict[EndedRun, None] = {}  # the most urgent last
+        self._queue: dict[EndedRun, None] = {}  # the most urgent last
         self._reading: set[EndedRun] = set()
         self._readers: set[asyncio.Task[None]] = set()
-        self._waiting: dict[asyncio.Event, set[EndedRun]] = {}  # for each request, the runs that it still waits for
+        self._waiting_requests: dict[asyncio.Event, set[EndedRun]] = {}  # each with the runs that it lacks
 
     def get(self, run: EndedRun, reach: Reach = UNLIMITED) -> Ending | None:
         """Return how a run has ended, or None if that is not read yet.
@@ -127,12 +158,12 @@ class Endings:
         ending = self._known.get(run)
         if ending is None:
             return None
-        if ending.again_s is not None and ending.again_s < loop_time():
-            self._known[run] = replace(ending, again_s=None)
+        if ending.read_again_at_s is not None and ending.read_again_at_s < loop_time():
+            self._known[run] = replace(ending, read_again_at_s=None)
             self._enqueue([run])
         # The job has moved, and the run is in a namespace that the caller may not read.
         if ending.scope is not None and not reach.has(*ending.scope):
-            return Ending(MOVED, MOVED, awaited=ending.awaited, previous_ms=ending.previous_ms)
+            return Ending(why=MOVED, how=MOVED, awaited=ending.awaited, previous_ms=ending.previous_ms)
         return ending
 
     async def read(self, runs: Sequence[EndedRun], most: int, patience_s: float) -> None:
@@ -144,46 +175,46 @@ class Endings:
         if not awaited or patience_s <= 0:
             return
         done = asyncio.Event()
-        self._waiting[done] = awaited
+        self._waiting_requests[done] = awaited
         try:
             async with asyncio.timeout(patience_s):
                 await done.wait()
         except TimeoutError:
             log.debug("causes of failures are still being read", extra={"runs": len(awaited)})
         finally:
-            del self._waiting[done]
+            del self._waiting_requests[done]
 
     async def close(self) -> None:
         """Stop reading."""
-        self._wanted.clear()
+        self._queue.clear()
         for reader in self._readers:
             reader.cancel()
         await asyncio.gather(*self._readers, return_exceptions=True)
 
     def _enqueue(self, runs: Sequence[EndedRun]) -> None:
         """Put runs at the head of the queue in their order, and start readers until AT_ONCE are working."""
-        if len(self._wanted) + len(runs) > 2 * KEPT_MAX:  # bounds the queue; later requests add what they still need
-            self._wanted.clear()
-        for run in reversed(runs):  # readers take runs from the end of `_wanted`
-            self._wanted.pop(run, None)
+        if len(self._queue) + len(runs) > 2 * KEPT_MAX:  # bounds the queue; later requests add what they still need
+            self._queue.clear()
+        for run in reversed(runs):  # readers take runs from the end of `_queue`
+            self._queue.pop(run, None)
             if run not in self._reading:
-                self._wanted[run] = None
+                self._queue[run] = None
         self._readers = {reader for reader in self._readers if not reader.done()}
-        new_readers = min(AT_ONCE - len(self._readers), len(self._wanted))
+        new_readers = min(AT_ONCE - len(self._readers), len(self._queue))
         for _ in range(new_readers):
             self._readers.add(asyncio.create_task(self._read_queue(), name="causes of failures"))
 
     async def _read_queue(self) -> None:
         """Read runs until the queue is empty. Pause after each, unless a request is waiting."""
-        while self._wanted:
-            run, _ = self._wanted.popitem()
+        while self._queue:
+            run, _ = self._queue.popitem()
             self._reading.add(run)
             try:
                 ending = await self._ending(run)
             finally:
                 self._reading.discard(run)
             self._remember(run, ending)
-            if self._wanted and not self._waiting:
+            if self._queue and not self._waiting_requests:
                 await asyncio.sleep(PAUSE_S)
 
     def _remember(self, run: EndedRun, ending: Ending) -> None:
@@ -193,18 +224,18 @@ class Endings:
             del self._known[oldest]
         self._known[run] = ending
         self.count += 1
-        for done, awaited in self._waiting.items():
+        for done, awaited in self._waiting_requests.items():
             awaited.discard(run)
             if not awaited:
                 done.set()
 
     async def _ending(self, wanted: EndedRun) -> Ending:
-        """Read the record of a run and its last line. If either may become available later, set `again_s`."""
+        """Read the record of a run and its last line. If either may become available later, note when to try again."""
         later_s = loop_time() + AGAIN_S
         run = await self._find_run(wanted)
         if run is None:  # retention has deleted it, or this agent does not have it yet
             may_arrive = self._context.replica.history.missing  # this agent's history still lacks records
-            return Ending(again_s=later_s if may_arrive else None)
+            return Ending(read_again_at_s=later_s if may_arrive else None)
 
         ending = _from_record(run)
         try:
@@ -213,18 +244,16 @@ class Endings:
         except (Refusal, LogsError, OSError, TimeoutError) as error:
             log.debug("a last line is not available", extra={"run": run.id, "error": str(error)})
             is_gone = isinstance(error, Refusal) and error.status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}
-            return replace(ending, again_s=None if is_gone else later_s)
+            return replace(ending, read_again_at_s=None if is_gone else later_s)
 
     async def _find_run(self, wanted: EndedRun) -> Run | None:
-        """Return a run from memory or from the history, or None if neither has it.
-
-        `wanted` is the run's id and its end. If the table has forgotten the id, it is its project, job, tick and state.
-        """
+        """Return a run from memory or from the history, or None if neither has it."""
         replica = self._context.replica
-        run_id = wanted[0]
+        run_id = wanted.run_id if isinstance(wanted, RunEnd) else ""
         try:
-            if len(wanted) != 2:  # it is named by its tick
-                found_id = await asyncio.to_thread(replica.history.run_of_tick, *wanted)
+            if isinstance(wanted, ForgottenRun):
+                tick = (wanted.project, wanted.job, wanted.tick_ms)
+                found_id = await asyncio.to_thread(replica.history.run_of_tick, *tick, wanted.state)
                 run_id = found_id or ""
             run = replica.run(run_id)
             if run is not None:
@@ -290,7 +319,7 @@ def _recorded_cause(run: Run) -> Ending:
     if run.state is RunState.CANCELLED:
         why = f"cancelled by {run.cancelled_by or 'an operator'}{_given_reason(run, 'cancel')}"
         why = why.removesuffix(f" ({run.cancelled_by})")  # a repair names itself in its reason too
-        return Ending(why, why)
+        return Ending.because(why)
     failed = first_failed(run)
     if failed is not None:
         return _cause_in_instance(run, failed)
@@ -299,9 +328,9 @@ def _recorded_cause(run: Run) -> Ending:
     for instance in run.instances:
         if instance.message:
             why = f"{instance.plan.name}: {instance.message}"
-            return Ending(why, why)
+            return Ending.because(why)
     why = (run.reason or run.state).replace("_", " ")
-    return Ending(why, why)
+    return Ending.because(why)
 
 
 def _cause_in_instance(run: Run, failed: Instance) -> Ending:
@@ -309,20 +338,20 @@ def _cause_in_instance(run: Run, failed: Instance) -> Ending:
     name = failed.plan.name
     if failed.reason is Reason.MARKED:
         why = f"marked as failed{_given_reason(run, 'mark')}"
-        return Ending(why, why, name)
+        return Ending(why=why, how=why, instance=name)
     how = how_it_failed(failed)
     if failed.plan.kind is InstanceKind.APPROVAL:
         guarded = run.instance(step_of(failed.plan))  # the task or step that needed the approval
         step = guarded.plan.name if guarded is not None and is_step(run, guarded) else ""
-        return Ending(how, how, name, step=step, unapproved=is_unapproved(failed))
+        return Ending(why=how, how=how, instance=name, step=step, unapproved=is_unapproved(failed))
 
     _instance, why = cause(run)  # `how`, with the value of a failed item
     is_hook = failed.plan.kind not in {InstanceKind.TASK, InstanceKind.SENSOR}
     return Ending(
-        why,
-        how,
-        name,
-        explains=failed.reason is Reason.EXIT_CODE,  # only then does its last line of output say why
+        why=why,
+        how=how,
+        instance=name,
+        output_explains=failed.reason is Reason.EXIT_CODE,
         hook=name if is_hook else "",
         step=failed.plan.in_job if is_step(run, failed) else "",
     )
@@ -336,7 +365,7 @@ def _cause_at_gate(run: Run, shut_by: Gate) -> Ending:
     if shut_by.plan.kind is GateKind.PAST:
         previous_ms = run.previous_ms or run.scheduled_at_ms - 1
     why = gate_sentence(shut_by)
-    return Ending(why, why, awaited=_awaited_ranges(unmet), previous_ms=previous_ms, shut_by=shut_by)
+    return Ending(why=why, how=why, awaited=_awaited_ranges(unmet), previous_ms=previous_ms, shut_by=shut_by)
 
 
 def _awaited_ranges(plans: Iterable[GatePlan]) -> tuple[tuple[str, int, int], ...]:

@@ -131,7 +131,11 @@ class ExpectedEnds:
         return End(start_ms + runs * self._usual[key], if_repaired)
 
     def _estimate(self, number: int) -> End | None:
-        """Return the expected end of a node, from the ends above it. Ended ticks are assumed to be repaired now."""
+        """Return the expected end of a node, from the ends above it. Ended ticks are assumed to be repaired now.
+
+        Three failed days of a job that takes ten minutes, and runs one day at a time, end 30 minutes after their
+        inputs. The result is None if nothing will start the ticks, or if a duration is unknown.
+        """
         finder = self._graph.finder
         ticks = self._graph.nodes[number].ticks
         above = [self.of_node.get(other) for other in self._graph.awaited(number)]
@@ -151,7 +155,8 @@ class ExpectedEnds:
         at_once = schedule.terms.at_once or ticks.count  # 0 = all may run at once
         if schedule.terms.depends_on_past:
             at_once = 1
-        end = self.after(ticks.key, ticks.last_ms, above, runs=math.ceil(ticks.count / at_once))
+        successive_runs = math.ceil(ticks.count / at_once)
+        end = self.after(ticks.key, ticks.last_ms, above, runs=successive_runs)
         if end is not None and needs_repair:
             return End(end.at_ms, if_repaired=True)
         return end

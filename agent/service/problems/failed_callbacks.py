@@ -47,7 +47,7 @@ class FailedCallback:
     Attributes:
         callback: the argument of the DAG, such as `on_failure_callback`.
         output: the last line of its log, once that is read.
-        read_at_s: when to try to read that line.
+        next_read_s: when to try to read that line.
     """
 
     run_id: str
@@ -58,7 +58,7 @@ class FailedCallback:
     failed_ms: int
     why: str
     output: str = ""
-    read_at_s: float = 0.0
+    next_read_s: float = 0.0
 
 
 class FailedCallbacks:
@@ -84,7 +84,8 @@ class FailedCallbacks:
         async with self._reading:
             await self._forget_changed()
             for key in list(table.rows.dags):
-                if table.is_test(key.partition("/")[0]) or not any(scope.has(table, key) for scope in scopes):
+                project, _, _job = key.partition("/")
+                if table.is_test(project) or not any(scope.has(table, key) for scope in scopes):
                     continue
                 if key not in self._known:
                     self._known[key] = await self._read(key)
@@ -159,9 +160,9 @@ class FailedCallbacks:
 
     async def _read_output(self, one: FailedCallback) -> None:
         """Give a failed callback the last line of its log, unless it has that or the last try was within AGAIN_S."""
-        if one.output or loop_time() < one.read_at_s:
+        if one.output or loop_time() < one.next_read_s:
             return
-        one.read_at_s = loop_time() + AGAIN_S  # an agent that does not respond must not delay each request
+        one.next_read_s = loop_time() + AGAIN_S  # an agent that does not respond must not delay each request
         try:
             run = await self._queries.run(one.run_id)
             hook = run.instance(CALLBACKS)

@@ -21,9 +21,9 @@ from agent.service.actions.run_actions import RunActions
 from agent.service.actions.run_again import as_named_now, may_be_event
 from agent.service.auth.caller import Caller
 from agent.service.context import Context
-from agent.service.problems.endings import Ending, Endings
+from agent.service.problems.endings import Ending, Endings, RunEnd
 from agent.service.problems.problem_views import FailedEventView
-from agent.service.problems.problems import PATIENCE_S, REUSE_TIME_FACTOR, Kept
+from agent.service.problems.problems import PATIENCE_S, REUSE_TIME_FACTOR, Basis, Kept
 from agent.service.problems.scopes import Scope
 from agent.service.queries import Queries
 from agent.store.history.history import RunFilter
@@ -85,8 +85,7 @@ class FailedEvents:
             if may_read and any(scope.has_run(*place) for scope in scopes):
                 selected_places.add(place)
         events = [event for event in kept.result if event.place in selected_places]
-        index, _causes = kept.seen
-        return events, index
+        return events, kept.basis.log_index
 
     async def _all_events(self, min_index: int) -> Kept[list[FailedEvent]]:
         """Return the failed events of the whole cluster, in a list that includes the log index `min_index`.
@@ -94,12 +93,11 @@ class FailedEvents:
         The last list is used again for a moment if nothing has changed, and for longer if reading it was costly.
         """
         async with self._reading:
-            causes_read = 0  # this list does not depend on the causes of failures
-            seen = (self._context.replica.applied_index, causes_read)
-            if self._kept is None or not self._kept.serves(seen, min_index, REUSE_TIME_FACTOR):
+            basis = Basis(self._context.replica.applied_index)
+            if self._kept is None or not self._kept.serves(basis, min_index, REUSE_TIME_FACTOR):
                 began_s = loop_time()
                 events = await self._read()
-                self._kept = Kept(events, seen, loop_time(), loop_time() - began_s)
+                self._kept = Kept(events, basis, loop_time(), loop_time() - began_s)
             return self._kept
 
     async def _read(self) -> list[FailedEvent]:
@@ -171,13 +169,13 @@ class FailedEvents:
 
     async def views(self, events: Sequence[FailedEvent]) -> list[FailedEventView]:
         """Return failed events as clients see them. It waits a moment for causes that are not read yet."""
-        runs = [(event.run_id, event.ended_ms) for event in events]
+        runs = [RunEnd(event.run_id, event.ended_ms) for event in events]
         await self._endings.read(runs, len(runs), PATIENCE_S)
         return [self._view(event) for event in events]
 
     def _view(self, event: FailedEvent) -> FailedEventView:
         """Return a failed event with its cause, as far as that has been read."""
-        ending = self._endings.get((event.run_id, event.ended_ms)) or Ending()
+        ending = self._endings.get(RunEnd(event.run_id, event.ended_ms)) or Ending()
         return FailedEventView(
             project=event.project,
             namespace=event.namespace,

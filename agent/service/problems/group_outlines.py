@@ -67,14 +67,14 @@ class Outline:
 
 
 def outline_of(
-    graph: WaitGraph, group: Group, scope: Scope, relevant: Container[int] | None, listed: int
+    graph: WaitGraph, group: Group, scope: Scope, relevant: Container[int] | None, list_length: int
 ) -> Steps[Outline]:
     """Collect the jobs and the deadlines of a group, and choose those to list.
 
     Args:
         scope: the jobs that the caller has asked for. They are listed first.
         relevant: the nodes of these jobs and those above them. None = all.
-        listed: the length of each list.
+        list_length: the length of each list.
     """
     below = yield from open_below(graph, group.roots)
     roots = yield from _by_job(graph, group.roots)
@@ -86,8 +86,8 @@ def outline_of(
         """Return whether the caller has not asked for a job. As a sort key, this puts the requested jobs first."""
         return not scope.has(graph.finder.table, key)
 
-    root_jobs = heapq.nsmallest(listed, roots, key=lambda key: _root_order(graph, roots[key], relevant))
-    blocked_jobs = heapq.nsmallest(listed, blocks, key=is_out_of_scope)
+    root_jobs = heapq.nsmallest(list_length, roots, key=lambda key: _root_order(graph, roots[key], relevant))
+    blocked_jobs = heapq.nsmallest(list_length, blocks, key=is_out_of_scope)
     first_ranges = graph.ticks_of(numbers[0] for numbers in roots.values())
     return Outline(
         roots=roots,
@@ -97,7 +97,7 @@ def outline_of(
         oldest=min(first_ranges, key=FIRST_MS),
         listed_roots={key: roots[key] for key in root_jobs},
         listed_blocks={key: blocks[key] for key in blocked_jobs},
-        listed_deadlines=heapq.nsmallest(listed, deadlines, key=lambda deadline: is_out_of_scope(deadline.key)),
+        listed_deadlines=heapq.nsmallest(list_length, deadlines, key=lambda deadline: is_out_of_scope(deadline.key)),
     )
 
 
@@ -120,7 +120,7 @@ def _root_order(graph: WaitGraph, numbers: Sequence[int], relevant: Container[in
     None if all count.
     """
     is_relevant = relevant is None or any(number in relevant for number in numbers)
-    holds_up_others = any(map(graph.under, numbers))
+    holds_up_others = any(map(graph.held_up_by, numbers))
     return not is_relevant, not holds_up_others, graph.key_of(numbers[0])
 
 

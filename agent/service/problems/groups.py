@@ -9,7 +9,7 @@ from functools import cache
 from typing import Final
 
 from agent.service.problems.cause_patterns import common_patterns
-from agent.service.problems.open_kinds import KINDS, OpenKind
+from agent.service.problems.open_kinds import KIND_BY_ENDED_STATE, OpenKind
 from agent.service.problems.root_causes import general_cause
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.problems.wait_graph import WaitGraph
@@ -29,7 +29,7 @@ class Group:
     Attributes:
         kind: why they are open, or would be; UNFINISHED_KIND if they only take their time.
         closed: they have ended and are not open, but hold up open ticks.
-        former: the ids that the roots of a repair would have by their causes, unless other groups have them.
+        former_ids: the ids that the roots of a repair would have by their causes, unless other groups have them.
     """
 
     id: str
@@ -38,16 +38,16 @@ class Group:
     roots: list[int] = field(default_factory=list)
     ticks: int = 0
     blocks: bool = False
-    former: dict[int, str] = field(default_factory=dict)
+    former_ids: dict[int, str] = field(default_factory=dict)
 
     @property
     def ids(self) -> set[str]:
         """The ids that select some of its roots: its own, and those that the roots had before a repair took them."""
-        return {self.id, *self.former.values()}
+        return {self.id, *self.former_ids.values()}
 
     def is_selected(self, root: int, ids: Container[str]) -> bool:
         """Return whether `ids` has the id of this group, or the one that a root had before a repair took it."""
-        return self.id in ids or self.former.get(root) in ids
+        return self.id in ids or self.former_ids.get(root) in ids
 
     @property
     def order(self) -> tuple[int, bool, int, str]:
@@ -70,7 +70,7 @@ def kind_of(node: Node) -> str:
     if node.why_open is not None:
         return node.why_open
     if ended_without_success(node.ticks):  # they are closed, as by a dismissal
-        return KINDS.get(node.ticks.state, OpenKind.MISSED)
+        return KIND_BY_ENDED_STATE.get(node.ticks.state, OpenKind.MISSED)
     return UNFINISHED_KIND  # they only take their time
 
 
@@ -93,12 +93,12 @@ def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Gro
         if number in graph.below:  # it holds up other ticks
             group.blocks = True
         if repair is not None:
-            group.former[number] = cause_id  # the id from before the repair still selects this root
+            group.former_ids[number] = cause_id  # the id from before the repair still selects this root
         group_of[number] = group
         yield
 
     for group in groups.values():  # an id that a group still has must select only that group
-        group.former = {number: cause_id for number, cause_id in group.former.items() if cause_id not in groups}
+        group.former_ids = {number: cause_id for number, cause_id in group.former_ids.items() if cause_id not in groups}
         yield
     return groups, group_of
 
@@ -115,7 +115,7 @@ def _cause_ids(graph: WaitGraph, roots: list[int]) -> Steps[list[str]]:
         node = graph.nodes[number]
         _project, job = job_of(node.ticks.key)
         cause = general_cause(graph, number)
-        if cause.explains:  # the task has exited with an error, so its last line says why
+        if cause.output_explains:  # the task has exited with an error, so its last line says why
             lines.append((job, cause.output))
             detail = cause.how  # such as "exit code 2"
         else:

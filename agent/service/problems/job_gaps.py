@@ -92,7 +92,7 @@ class JobGaps:
                 continue
             # A repair has no cursor, so all its ticks seem ahead until it is done with the job.
             if is_ahead(replay, (claim.position, tick_ms)) and not self._had_finished(claim, tick_ms):
-                return replay.parts[0]  # a repair has the id of its first replay
+                return replay.public_id
         return None
 
     def _had_finished(self, claim: Claim, tick_ms: int) -> bool:
@@ -146,7 +146,7 @@ class JobGaps:
 
     def _superseding_ms(self, key: str, backfills: Backfills) -> int:
         """Return the backfilled tick whose success will close all earlier ones. NEVER if the job needs every tick."""
-        if self._records.needs(key).all:
+        if self._records.needs(key).all_ticks:
             return NEVER
         return backfills.latest_ms()
 

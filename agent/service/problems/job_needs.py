@@ -30,15 +30,15 @@ class Needs(NamedTuple):
     """What a job needs. The default is for a job whose spec cannot be read now: it hides no failure.
 
     Attributes:
-        all: every tick must succeed. If not, a later success closes earlier ticks.
-        by_window: only the window implies `all`.
+        all_ticks: every tick must succeed. If not, a later success closes earlier ticks.
+        by_window: only the window implies `all_ticks`.
         incremental: no other run covers the time of a tick that is left out.
-        dated: as in `NeededTicks`.
+        dated: it is a DAG with empty intervals, whose logical dates count like windows.
         only_values: it has no window, and its only input is the value of the job that it runs after.
         checks_rows: its doubtful ticks are shown.
     """
 
-    all: bool = True
+    all_ticks: bool = True
     by_window: bool = True
     incremental: bool = False
     dated: bool = False
@@ -48,7 +48,7 @@ class Needs(NamedTuple):
     @property
     def may_replace_all(self) -> bool:
         """Whether each run may replace all data, so that the run of an old tick could overwrite newer data."""
-        return self.by_window or not self.all
+        return self.by_window or not self.all_ticks
 
 
 class JobNeeds:
@@ -79,7 +79,7 @@ class JobNeeds:
                 for key, needs in self._known.items():
                     # A DAG whose logical dates count like windows. Earlier releases need only its latest tick.
                     if needs.dated:
-                        by_job[key] = needs._replace(all=False)
+                        by_job[key] = needs._replace(all_ticks=False)
             return by_job
 
     def _update_presets(self) -> set[str]:
@@ -132,26 +132,32 @@ def _depends_on_needs(record: TickRecord) -> bool:
     doubtful row count, or was left out on purpose, as by a disabled schedule.
     """
     states = record.states.states  # one for each range of ticks, oldest first
-    if record.stale.ends or record.doubts or not ON_PURPOSE.isdisjoint(states):
+    if not record.stale.is_empty or record.doubts or not ON_PURPOSE.isdisjoint(states):
         return True
     # Such ticks have data but no success, and one can follow another within a single range.
     if not _UNSUCCESSFUL_AFTER_TASK.isdisjoint(states):
         return True
     if states and states[0] is TickState.NONE:  # the time before the first tick
         states = states[1:]
-    return not _WROTE_OR_RUNNING.isdisjoint(states[1:])
+    after_first_range = states[1:]
+    return not _WROTE_OR_RUNNING.isdisjoint(after_first_range)
 
 
 def _needs(job: JobSpec, presets: Presets) -> Needs:
-    """Return which ticks a job needs, by its spec and the preset that its window may name."""
+    """Return which ticks a job needs, by its spec and the preset that its window may name.
+
+    `only_values` is set for a job such as `clean(orders)`: it runs after `orders`, takes only the value that this job
+    returns, and has no window of its own.
+    """
     window = job.task.window
     preset = None if window is None else find_preset(presets, window.preset)
     preset_window = None if preset is None else WindowSpec(**preset)
     needed = needed_ticks(job, preset_window)
-    followed = job.schedule.after.rpartition("/")[2]
-    only_values = job.inputs == (followed,) and not has_length(with_window_rules(job), preset_window or window)
+    _project, _, followed_job = job.schedule.after.rpartition("/")
+    takes_only_followed_value = job.inputs == (followed_job,)
+    only_values = takes_only_followed_value and not has_length(with_window_rules(job), preset_window or window)
     return Needs(
-        all=not needed.latest,
+        all_ticks=not needed.latest,
         by_window=needed.by_window,
         incremental=needed.incremental,
         dated=needed.dated,

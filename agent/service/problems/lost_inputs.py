@@ -50,7 +50,7 @@ def _is_rebuilt(finder: OpenTickFinder, ticks: Ticks) -> bool:
 def _failed_previous_tick(finder: OpenTickFinder, ticks: Ticks) -> Ticks | None:
     """Return the tick before a range, if the job has `depends_on_past` and that tick's run had no success."""
     key = ticks.key
-    if not past.is_needed(finder.table, key):
+    if not past.job_depends_on_past(finder.table, key):
         return None
     previous_ms = finder.timelines.of(key).previous_ms(ticks.first_ms)
     if previous_ms is None:

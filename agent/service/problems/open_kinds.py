@@ -21,7 +21,7 @@ class OpenKind(StrEnum):
     REPAIRING = "repairing"  # it had no success, and has an unfinished run again
 
 
-KINDS: Final = {
+KIND_BY_ENDED_STATE: Final = {
     TickState.FAILED: OpenKind.FAILED,
     TickState.FAILED_AFTER_TASK: OpenKind.FAILED,
     TickState.FAILED_ELSEWHERE: OpenKind.FAILED,
@@ -51,14 +51,16 @@ class OpenTicks(Ticks, frozen=True, gc=False):
 
     Attributes:
         run_id: of the unfinished run of a single tick; "" = there is none.
-        older: a later tick of the job has succeeded.
+        has_later_success: a later tick of the job has succeeded.
     """
 
     kind: OpenKind
     run_id: str = ""
-    older: bool = False
+    has_later_success: bool = False
 
 
-def as_open(ticks: Ticks, kind: OpenKind, *, older: bool, run_id: str = "") -> OpenTicks:
+def as_open(ticks: Ticks, kind: OpenKind, *, has_later_success: bool, run_id: str = "") -> OpenTicks:
     """Return a range of ticks together with the reason for which it is open."""
-    return OpenTicks(ticks.key, ticks.first_ms, ticks.last_ms, ticks.count, ticks.state, kind, run_id, older)
+    return OpenTicks(
+        ticks.key, ticks.first_ms, ticks.last_ms, ticks.count, ticks.state, kind, run_id, has_later_success
+    )

@@ -50,7 +50,7 @@ class Unfinished(msgspec.Struct, gc=False):
         why_open: None = it is not open.
         decided: whether `why_open` and `is_blocked` include what it waits for.
         is_blocked: it is blocked, or would be if it were not closed.
-        no_tick: a time that it waits for, which is no tick of that job. A repair gives it a run without that wait.
+        awaited_non_tick: an awaited time that is no tick of its job. A repair gives it a run without that wait.
     """
 
     ticks: Ticks
@@ -60,7 +60,7 @@ class Unfinished(msgspec.Struct, gc=False):
     why_open: OpenKind | None
     decided: bool = False
     is_blocked: bool = False
-    no_tick: Ticks | None = None
+    awaited_non_tick: Ticks | None = None
 
 
 class OpenTickFinder:
@@ -93,12 +93,12 @@ class OpenTickFinder:
             return found
 
         found += self._backlog(key)  # due ticks behind a blocked catch-up
-        for tick in map(self.unfinished, gaps.unfinished):
+        for tick in map(self.decided_tick, gaps.unfinished):
             if tick.why_open is None:
                 continue
             run_id = tick.run.id if tick.run is not None else ""
             has_later_success = tick.ticks.last_ms < self.records.succeeded_ms(key)
-            found.append(as_open(tick.ticks, tick.why_open, older=has_later_success, run_id=run_id))
+            found.append(as_open(tick.ticks, tick.why_open, has_later_success=has_later_success, run_id=run_id))
         return sorted(found, key=FIRST_MS)
 
     def queued_ticks(self, project: str, job: str) -> Sequence[Ticks]:
@@ -109,7 +109,7 @@ class OpenTickFinder:
         """Return the successful ticks of a job that are stale, oldest first. `ranges` limits them to one cause."""
         key = f"{project}/{job}"
         record = self.records.of_applied_job(key)
-        if record is None or not record.stale.ends:  # the job is deleted, or has no stale tick
+        if record is None or record.stale.is_empty:
             return []
         marks = record.stale if ranges is None else ranges
         return self.records.successes_within(key, record, marks)
@@ -126,7 +126,7 @@ class OpenTickFinder:
         """Return the open ticks of a job that wait for nothing: they have ended, or have no run. Oldest first."""
         return self.gaps.of(key).ended
 
-    def going(self, key: str) -> tuple[Ticks, ...]:
+    def unfinished_ticks(self, key: str) -> tuple[Ticks, ...]:
         """Return the unfinished ticks of a job that are not closed, one by one."""
         return self.gaps.of(key).unfinished
 
@@ -150,7 +150,7 @@ class OpenTickFinder:
         replay = self.table.rows.replays.get(run.replay)
         if replay is None:
             return run.replay
-        return replay.parts[0]  # a large repair has several rows, and users know it by the first
+        return replay.public_id
 
     def run_of(self, ticks: Ticks) -> Run | None:
         """Return the unfinished run of a tick, if it has one."""
@@ -158,7 +158,7 @@ class OpenTickFinder:
 
     # -- schedules that catch up ---------------------------------------------------------------------------------------
 
-    def catches_up_with(self, key: str) -> Ticks | None:
+    def tick_reached_by_catch_up(self, key: str) -> Ticks | None:
         """Return the newest unfinished tick of a schedule that is catching up. Later ticks have no run yet."""
         run_ids = self.table.schedule_changes.catching_up.get(key)
         if not run_ids or self.records.of_applied_job(key) is None:  # no run catches up, or the job is deleted
@@ -170,12 +170,12 @@ class OpenTickFinder:
             return None
 
         newest_run_ms = max(rows.runs[run_id].scheduled_at_ms for run_id in run_ids)
-        going = self.going(key)  # it lacks dismissed ticks, whose runs hold up the schedule too
-        if going and going[-1].last_ms >= newest_run_ms:
-            return going[-1]
+        unfinished = self.unfinished_ticks(key)  # it lacks dismissed ticks, whose runs hold up the schedule too
+        if unfinished and unfinished[-1].last_ms >= newest_run_ms:
+            return unfinished[-1]
         return one_tick(key, newest_run_ms, TickState.RUNNING)
 
-    def stopped_before(self, ticks: Ticks) -> Ticks | None:
+    def catch_up_tick_before(self, ticks: Ticks) -> Ticks | None:
         """Return the earlier tick that a catch-up must finish before some undecided ticks get their runs.
 
         It belongs to their own job, or to one that this job runs after.
@@ -183,7 +183,7 @@ class OpenTickFinder:
         if ticks.state is not TickState.NONE:  # they have a state, so the schedule has come to them
             return None
         for key in (ticks.key, *followed_jobs(self.table, ticks.key)):
-            reached = self.catches_up_with(key)
+            reached = self.tick_reached_by_catch_up(key)
             if reached is not None and reached.last_ms < ticks.last_ms:
                 return reached
         return None
@@ -210,14 +210,14 @@ class OpenTickFinder:
             schedule = self.table.rows.schedules.get(job)
             if schedule is None or not schedule.runs:
                 return None
-            reached = self.catches_up_with(job)
-            if reached is not None and self.unfinished(reached).is_blocked:
+            reached = self.tick_reached_by_catch_up(job)
+            if reached is not None and self.decided_tick(reached).is_blocked:
                 return reached
         return None
 
     # -- whether an unfinished tick is blocked -------------------------------------------------------------------------
 
-    def unfinished(self, ticks: Ticks) -> Unfinished:
+    def decided_tick(self, ticks: Ticks) -> Unfinished:
         """Return a single tick that runs or waits, after deciding whether it is blocked."""
         tick = self.tick(ticks)
         if not tick.decided:
@@ -251,15 +251,15 @@ class OpenTickFinder:
 
     def _is_blocked(self, tick: Unfinished, awaited: list[Unfinished]) -> bool:
         """Return whether a tick is blocked by what it waits for. `awaited` has the unfinished ticks among that."""
-        if tick.no_tick is not None:  # it waits for a time that is no tick of the upstream job
+        if tick.awaited_non_tick is not None:  # it waits for a time that is no tick of the upstream job
             return True
         for other in awaited:
             if other.why_open is not None or other.is_blocked:
                 return True
         # The awaited ticks that have ended or have no run.
-        return any(self.holds(tick.run, ticks) for ticks in tick.holders if ticks.state not in UNFINISHED)
+        return any(self.is_blocked_by(tick.run, ticks) for ticks in tick.holders if ticks.state not in UNFINISHED)
 
-    def holds(self, run: Run | None, ticks: Ticks) -> bool:
+    def is_blocked_by(self, run: Run | None, ticks: Ticks) -> bool:
         """Return whether awaited ticks that have no unfinished run block the run that waits for them.
 
         They do if they need an operator, if they are behind a blocked catch-up, or if they are open.
@@ -270,8 +270,8 @@ class OpenTickFinder:
             # The run of a replay is not blocked by a tick that a replay is about to run.
             if not (waits_in_replay and self.replay_of(ticks)):
                 return True
-        earlier = self.stopped_before(ticks)
-        if earlier is not None and self.unfinished(earlier).is_blocked:
+        earlier = self.catch_up_tick_before(ticks)
+        if earlier is not None and self.decided_tick(earlier).is_blocked:
             return True
         return any(ticks.overlaps(open_ticks) for open_ticks in self.ended(ticks.key))
 
@@ -291,10 +291,10 @@ class OpenTickFinder:
         run = _unfinished_run(self.table, ticks)
         awaited = self._awaited_without_run(ticks) if run is None else holders_of(self.table, run)
         holders = []
-        no_tick = None
+        awaited_non_tick = None
         for other in awaited:
             if self._is_no_tick(other):  # that time is no tick of its job, and never gets a result
-                no_tick = no_tick or other
+                awaited_non_tick = awaited_non_tick or other
             else:
                 state = self.records.effective_state(other.key, other.state)
                 holders.append(replace(other, state=state))
@@ -304,7 +304,7 @@ class OpenTickFinder:
         # A dismissed or superseded tick is not open.
         if kind is not None and self.records.is_closed(ticks.key, ticks.last_ms):
             kind = None
-        return Unfinished(ticks, run, tuple(holders), due_ms, kind, no_tick=no_tick)
+        return Unfinished(ticks, run, tuple(holders), due_ms, kind, awaited_non_tick=awaited_non_tick)
 
     def _own_trouble(self, ticks: Ticks, run: Run | None, due_ms: int | None) -> OpenKind | None:
         """Return why an unfinished tick is open whatever it waits for, or None."""
@@ -338,7 +338,7 @@ class OpenTickFinder:
         next_ms = timeline.next_ms(at_ms)
         if next_ms is None:
             return True
-        next_span_begins_ms = self.timelines.before_ms(key, next_ms)
+        next_span_begins_ms = self.timelines.span_start_ms(key, next_ms)
         return next_span_begins_ms >= at_ms  # else the state of the next tick covers that time too
 
     def _awaited_without_run(self, ticks: Ticks) -> list[Ticks]:
@@ -394,7 +394,7 @@ def had_no_success(table: Table, run: Run) -> bool:
     run_ids = (run.repeats, *table.awaiting.runs_of(run.project, run.job, run.scheduled_at_ms))
     earlier_runs = [finished[run_id] for run_id in run_ids if run_id in finished]
     if earlier_runs:
-        last = max(earlier_runs, key=lambda row: row.ended_index or row.index)
+        last = max(earlier_runs, key=lambda row: row.ended_index or row.index)  # the one that ended last
         return last.state in RUN_UNSUCCESSFUL
 
     schedule = table.rows.schedules.get(f"{run.project}/{run.job}")

@@ -17,9 +17,9 @@ from agent.service.jobs.dependencies import relative_name
 from agent.service.problems.expected_ends import End
 from agent.service.problems.freshness import patience_for_causes
 from agent.service.problems.group_outlines import node_view
-from agent.service.problems.open_kinds import KINDS
+from agent.service.problems.open_kinds import KIND_BY_ENDED_STATE
 from agent.service.problems.problem_views import JobTicksView, OutlookView, RootCauseView, ticks_view
-from agent.service.problems.problems import PATIENCE_S, READS_MAX, Problems, most_urgent
+from agent.service.problems.problems import PATIENCE_S, READS_MAX, Problems, unread_runs
 from agent.service.problems.remedies import remedy_of
 from agent.service.problems.repair_options import Remedy, stale_remedy
 from agent.service.problems.root_causes import cause_of, jobs_in_causes
@@ -81,7 +81,7 @@ class Outlooks:
             awaited, starts = await paced(_first_nodes(graph, run))
             reached = await paced(reachable(starts, graph.above))
             ended_runs = {graph.nodes[number].ended_run for number in reached}
-            unread = [ended for ended in most_urgent(graph) if ended in ended_runs]
+            unread = [ended for ended in unread_runs(graph) if ended in ended_runs]
             if not unread or loop_time() > until_s:
                 break
             await endings.read(unread, READS_MAX, until_s - loop_time())
@@ -172,7 +172,7 @@ def _outdated_by(census: Census, key: str, run: Run) -> list[str]:
 def _stale_cause(census: Census, root: str, tick: JobTicksView) -> Steps[RootCauseView]:
     """Return how the job `root` has made a tick stale, with the command that repairs all that it has outdated."""
     name = relative_name(tick.project, job_of(root))
-    revision = census.revision(root)
+    revision = census.outdating_revision(root)
     if census.is_lookback(root):
         why = f"{name} loads this day again (lookback)"
     elif revision is None:
@@ -205,7 +205,7 @@ def _own_node(graph: WaitGraph, run: Run) -> Sequence[int]:
     if newest_id != run.id:
         return ()
     for ticks in graph.finder.ended(key):
-        if ticks.has(tick_ms) and ticks.state in KINDS:  # it has ended without its data
+        if ticks.has(tick_ms) and ticks.state in KIND_BY_ENDED_STATE:  # it has ended without its data
             return graph.of_ticks(one_tick(key, tick_ms, ticks.state))
     return ()
 
@@ -214,7 +214,7 @@ def _one_for_each_job(graph: WaitGraph, roots: list[int]) -> list[int]:
     """Return the newest root of each job. Roots that need an operator are preferred, and come first."""
     stuck = {number for number in roots if ended_without_success(graph.nodes[number].ticks)}
     preferred_last = sorted(roots, key=lambda number: (number in stuck, graph.last_ms(number)))
-    by_job = {graph.key_of(number): number for number in preferred_last}
+    by_job = {graph.key_of(number): number for number in preferred_last}  # the last one of each job stays
     return sorted(by_job.values(), key=lambda number: (number not in stuck, graph.key_of(number)))
 
 
@@ -222,7 +222,8 @@ def _in_project(graph: WaitGraph, numbers: Sequence[int], project: str) -> Steps
     """Return those of some nodes whose job belongs to a project."""
     found = []
     for number in numbers:
-        if job_of(graph.key_of(number))[0] == project:
+        its_project, _job = job_of(graph.key_of(number))
+        if its_project == project:
             found.append(number)
         yield
     return found

@@ -67,7 +67,7 @@ class Backfills:
             queued = queued.put(Span(NEVER, before_ms - 1, TickState.RUNNING))
         for replay, position in self._backfills:
             for first_ms, last_ms in self._yet_to_run(replay, position, ticks):
-                after_ms = self._timelines.before_ms(ticks.key, first_ms)
+                after_ms = self._timelines.span_start_ms(ticks.key, first_ms)
                 queued = queued.put(Span(after_ms, last_ms, TickState.RUNNING))
 
         for span in queued.within(ticks.first_ms - 1, ticks.last_ms):

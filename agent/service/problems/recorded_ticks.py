@@ -15,12 +15,12 @@ from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, WROTE, Doubt, Ranges
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.problems.job_needs import ON_PURPOSE, Needs
-from agent.service.problems.open_kinds import KINDS, OpenTicks, as_open
+from agent.service.problems.open_kinds import KIND_BY_ENDED_STATE, OpenTicks, as_open
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, Timelines, job_of, one_tick
 from agent.service.schedules.undecided_ticks import UNINTENDED, stopped
 
 UNFINISHED_MAX: Final = 5000  # ticks of one range that are looked at, the newest (P12)
-_WITHOUT_SUCCESS: Final = UNFINISHED | KINDS.keys()
+_WITHOUT_SUCCESS: Final = UNFINISHED | KIND_BY_ENDED_STATE.keys()
 _NEVER_STARTED: Final = MISSED | {TickState.FOLLOWED_FAILED}
 _MAY_HAVE_SAVED: Final = WROTE | UNFINISHED | {TickState.MARKED_FAILED, TickState.FORGOTTEN}  # the state of its job
 _DEFAULT_NEEDS: Final = Needs()
@@ -70,9 +70,9 @@ class RecordedTicks:
     def is_dismissed(self, key: str, tick_ms: int) -> bool:
         """Return whether an operator has dismissed a tick."""
         dismissed = self._table.rows.records.get(key, _EMPTY_RECORD).dismissed
-        if not dismissed.ends:  # the job has no dismissed tick
+        if dismissed.is_empty:
             return False
-        return dismissed.at(tick_ms) is not TickState.NONE
+        return dismissed.covers(tick_ms)
 
     def is_superseded(self, key: str, tick_ms: int) -> bool:
         """Return whether a later success has closed a tick.
@@ -83,9 +83,9 @@ class RecordedTicks:
         needs = self._needs.get(key, _DEFAULT_NEEDS)
         if needs.dated:
             closed_at_upgrade = self._table.rows.records.get(key, _EMPTY_RECORD).closed
-            if closed_at_upgrade.at(tick_ms) is not TickState.NONE:
+            if closed_at_upgrade.covers(tick_ms):
                 return True
-        return not needs.all and tick_ms < self.succeeded_ms(key)
+        return not needs.all_ticks and tick_ms < self.succeeded_ms(key)
 
     def is_closed(self, key: str, tick_ms: int) -> bool:
         """Return whether a tick needs no repair, because it is dismissed or superseded, or its job is deleted."""
@@ -133,14 +133,14 @@ class RecordedTicks:
             after_ms = ends[index - 1] if index else NEVER
             through_ms = ends[index]
             has_later_success = index < last_success and through_ms < self.succeeded_ms(key)
-            if has_later_success and not needs.all:  # the job needs only its latest tick
+            if has_later_success and not needs.all_ticks:  # the job needs only its latest tick
                 continue
 
             state = self.effective_state(key, recorded)
             parts = _unclosed_parts(record, needs, after_ms, through_ms)
             # A job that only processes another job's value misses nothing at a tick that never had a value.
             if needs.only_values and recorded in _NEVER_STARTED:
-                parts = self._with_batches(key, parts)
+                parts = self._without_fetched_later(key, parts)
             for part in parts:
                 ticks = self._timelines.within(key, *part, state)
                 if ticks is None:  # no tick falls into this time
@@ -148,10 +148,10 @@ class RecordedTicks:
                 if state in UNFINISHED:
                     unfinished += reversed(self._one_by_one(ticks))
                 else:
-                    ended.append(as_open(ticks, KINDS[state], older=has_later_success))
+                    ended.append(as_open(ticks, KIND_BY_ENDED_STATE[state], has_later_success=has_later_success))
         return ended, unfinished
 
-    def _with_batches(self, key: str, parts: list[tuple[int, int]]) -> list[tuple[int, int]]:
+    def _without_fetched_later(self, key: str, parts: list[tuple[int, int]]) -> list[tuple[int, int]]:
         """Return some periods of a job that runs after a job with state, without the ticks that never get rows.
 
         If the job with state fails on 4 March, its success on 5 March fetches those rows too. The jobs after it then
@@ -166,9 +166,8 @@ class RecordedTicks:
         for part in parts:
             for span in rows.records[with_state].states.within(*part):
                 # A tick that may have saved the state has rows of its own, which no later run fetches.
-                was_fetched_later = span.state not in _MAY_HAVE_SAVED and span.through_ms < self.succeeded_ms(
-                    with_state
-                )
+                may_have_own_rows = span.state in _MAY_HAVE_SAVED
+                was_fetched_later = not may_have_own_rows and span.through_ms < self.succeeded_ms(with_state)
                 if not was_fetched_later:
                     found.append((span.after_ms, span.through_ms))
         return found
@@ -240,9 +239,9 @@ class RecordedTicks:
         return [one_tick(ticks.key, tick_ms, ticks.state) for tick_ms in times]
 
 
-def unmarked_parts(marks: Ranges, after_ms: int, through_ms: int) -> list[tuple[int, int]]:
+def uncovered_parts(marks: Ranges, after_ms: int, through_ms: int) -> list[tuple[int, int]]:
     """Return the parts (after, through) of a period in which some ranges have no state."""
-    if not marks.ends:
+    if marks.is_empty:
         return [(after_ms, through_ms)]
     spans = marks.within(after_ms, through_ms)
     return [(span.after_ms, span.through_ms) for span in spans if span.state is TickState.NONE]
@@ -254,12 +253,12 @@ def _unclosed_parts(record: TickRecord, needs: Needs, after_ms: int, through_ms:
     A DAG whose logical dates count like windows (`dated`) needed only its latest tick before feature level 20. Its
     ticks that a later success had closed by that upgrade are left out too.
     """
-    undismissed = unmarked_parts(record.dismissed, after_ms, through_ms)
+    undismissed = uncovered_parts(record.dismissed, after_ms, through_ms)
     if not needs.dated:
         return undismissed
     parts = []
     for part in undismissed:
-        parts += unmarked_parts(record.closed, *part)
+        parts += uncovered_parts(record.closed, *part)
     return parts
 
 

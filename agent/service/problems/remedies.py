@@ -168,7 +168,7 @@ def _needs_new_run(finder: OpenTickFinder, node: Node) -> bool:
     if node.why_open is None:
         return False
     if node.ticks.state is TickState.RUNNING:
-        return finder.tick(node.ticks).no_tick is not None
+        return finder.tick(node.ticks).awaited_non_tick is not None
     return ended_without_success(node.ticks)
 
 
@@ -194,7 +194,11 @@ def _self_disabled_jobs(table: Table, ticks: Ticks) -> Iterator[str]:
 
 
 def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks], windows: JobWindows) -> None:
-    """Add `--tick` for ticks that a repair runs only by name, with the risks. For too many, add only advice."""
+    """Add `--tick` for the ticks that a repair runs only by name, such as cancelled ones, and advise on the risk.
+
+    Beyond NAMED_MAX ticks, the command stays as it is. If the longest range has had no runs, as after a restore from a
+    backup, the advice then has a backfill of that range.
+    """
     if not to_name:
         return
     if any(ticks.state is TickState.LOST for ticks in to_name):
@@ -262,7 +266,7 @@ def _advise_resume(remedy: Remedy, table: Table, to_name: Sequence[Ticks]) -> St
     cancelled = [replay for replay in table.rows.replays.values() if replay.cancelled_by is not None]
     for ticks, replay in product(to_name[:RESUMED_MAX], cancelled):
         if ticks.state is TickState.CANCELLED and _had_last_run(table, replay, ticks):
-            command = f"{replay.command} resume {replay.parts[0]}"
+            command = f"{replay.command} resume {replay.public_id}"
             remedy.advice.append(f"these runs were cancelled together. To continue them: `{command}`")
             return
         yield
@@ -275,5 +279,5 @@ def _had_last_run(table: Table, replay: Replay, ticks: Ticks) -> bool:
     run_of_replay = None
     if position is not None:
         run_of_replay = table.rows.ticks.get(key_of(replay, position, ticks.last_ms))
-    newest_run = last_run(table, project, job, ticks.last_ms)[0]
+    newest_run, _row = last_run(table, project, job, ticks.last_ms)
     return run_of_replay == newest_run

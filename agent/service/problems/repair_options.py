@@ -59,7 +59,7 @@ def needed_options(finder: OpenTickFinder, node: Node) -> Iterator[str]:
     """
     project, job = job_of(node.ticks.key)
     if finder.needs(project, job).by_window:
-        has_later_data = node.older or has_newer_data(finder.table, project, job, node.ticks.first_ms)
+        has_later_data = node.has_later_success or has_newer_data(finder.table, project, job, node.ticks.first_ms)
         if has_later_data:
             yield "older"
     if node.ticks.state is TickState.MARKED_FAILED:

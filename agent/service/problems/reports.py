@@ -34,7 +34,7 @@ from agent.service.problems.report_selection import (
 from agent.service.problems.root_causes import RUNS_AGAIN, cause_of, general_cause, jobs_in_causes
 from agent.service.problems.scopes import Scope
 from agent.service.problems.stale_entries import StaleTables, stale_entry
-from agent.service.problems.survey import Survey, stale_id, total
+from agent.service.problems.survey import Census, Survey, stale_id, total
 from agent.service.problems.tallies import Tally
 from agent.service.problems.tick_ranges import ByJob, Ticks, job_of
 from agent.service.problems.wait_graph import WaitGraph, reachable
@@ -87,7 +87,7 @@ class Reports:
             limit: how many groups of each sort are shown.
         """
         census = survey.census
-        listed = LISTED if only is None else LISTED_OF_ONE
+        list_length = LISTED if only is None else LISTED_OF_ONE
         open_ticks = await ticks_in_scope(census.finder, census.open, scope, self._days)
         stale_ticks = await ticks_in_scope(census.finder, census.stale, scope, self._days)
 
@@ -99,14 +99,10 @@ class Reports:
             stale_roots = [root for root in stale_roots if stale_id(root) == only]
 
         shown_groups = await paced(first_groups(survey.graph, groups, limit))
-        problems = await self._problems(survey, shown_groups, listed, scope, relevant, open_ticks)
+        problems = await self._problems(survey, shown_groups, list_length, scope, relevant, open_ticks)
+        # The changes that have made most jobs stale come first.
         widest_roots = heapq.nsmallest(limit, stale_roots, key=lambda root: (-len(census.stale_by[root]), root))
-        stale = []
-        tally = Tally(census.finder.timelines, stale_ticks)
-        for root in widest_roots:
-            entry = await stale_entry(census, root, scope, listed, self._days, self._stale_tables)
-            counted = await paced(tally.add_ranges(census.stale_by[root]))
-            stale.append(replace(entry, counted_ticks=counted))
+        stale = await self._stale_groups(census, widest_roots, scope, list_length, stale_ticks)
 
         doubts = await doubts_in_scope(census, scope, self._days) if only is None else []
         doubtful = [await doubt_entry(census.finder, key, doubt, self._days) for key, doubt in doubts[:limit]]
@@ -136,7 +132,7 @@ class Reports:
         self,
         survey: Survey,
         groups: Sequence[Group],
-        listed: int,
+        list_length: int,
         scope: Scope,
         relevant: Container[int] | None,
         selected: ByJob,
@@ -145,8 +141,8 @@ class Reports:
         entries = []
         nodes_by_id = {}
         for group in groups:
-            outline = await paced(outline_of(survey.graph, group, scope, relevant, listed))
-            entries.append(await self._problem(survey, group, outline, listed, scope, relevant))
+            outline = await paced(outline_of(survey.graph, group, scope, relevant, list_length))
+            entries.append(await self._problem(survey, group, outline, list_length, scope, relevant))
             nodes_by_id[group.id] = group.roots + outline.below
         entries.sort(key=by_next_deadline)
 
@@ -156,13 +152,31 @@ class Reports:
             entries[index] = replace(entry, counted_ticks=counted)
         return entries
 
+    async def _stale_groups(
+        self, census: Census, roots: Sequence[str], scope: Scope, list_length: int, selected: ByJob
+    ) -> list[v.StaleGroupView]:
+        """Return an entry for each job that has made ticks stale, with its share of the `selected` stale ticks."""
+        entries = []
+        tally = Tally(census.finder.timelines, selected)
+        for root in roots:
+            entry = await stale_entry(census, root, scope, list_length, self._days, self._stale_tables)
+            counted = await paced(tally.add_ranges(census.stale_by[root]))
+            entries.append(replace(entry, counted_ticks=counted))
+        return entries
+
     async def _problem(
-        self, survey: Survey, group: Group, outline: Outline, listed: int, scope: Scope, relevant: Container[int] | None
+        self,
+        survey: Survey,
+        group: Group,
+        outline: Outline,
+        list_length: int,
+        scope: Scope,
+        relevant: Container[int] | None,
     ) -> v.ProblemGroupView:
         """Return the entry of one group, with its cause, its effects and its remedy.
 
         Args:
-            listed: the length of each list in it.
+            list_length: the length of each list in it.
             scope: the jobs that the caller has asked for.
             relevant: the nodes of these jobs and those above them. The command is for these. None = all.
         """
@@ -218,7 +232,7 @@ class Reports:
             command_project=remedy.project,
             names_ticks=remedy.names_ticks,
             command_advice=remedy.command_advice,
-            tables=affected.tables[:listed],
+            tables=affected.tables[:list_length],
             table_count=len(affected.tables),
             models=affected.models,
             ready_readers=affected.ready_readers[:LISTED_OF_ONE],

@@ -13,7 +13,7 @@ from agent.service.actions.run_again import as_named_now
 from agent.service.auth.reach import Reach
 from agent.service.auth.rights import Rights
 from agent.service.context import Accepted, Context
-from agent.service.problems.open_kinds import KINDS
+from agent.service.problems.open_kinds import KIND_BY_ENDED_STATE
 from agent.service.problems.outlooks import Outlooks
 from agent.service.problems.problem_views import RootCauseView
 from agent.service.problems.problems import Problems
@@ -100,7 +100,7 @@ class RerunNotes:
         if outlook is None:
             return ""
         for root in outlook.roots:
-            has_ended = root.ticks.kind in KINDS.values()
+            has_ended = root.ticks.kind in KIND_BY_ENDED_STATE.values()
             if has_ended and root.ticks.run != run.id:
                 return _cannot_start(root)
         return ""

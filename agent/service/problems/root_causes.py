@@ -59,14 +59,14 @@ def general_cause(graph: WaitGraph, number: int, day_of: TickName = by_time) -> 
     elif state in ENDED_BY_RUN:
         return _cause_of_ended_run(graph, number, day_of)
     elif state in UNFINISHED:
-        if node.ending is not None and node.ending.how:  # a part of the run has failed
+        if node.ending is not None and node.ending.has_cause:  # a part of the run has failed
             return node.ending
         why = _why_unfinished(graph, node)
     elif state is TickState.OUTAGE and _follows_success(table, node.ticks):  # also if a repair has left it out
         why = NOT_FOLLOWED
     else:
         why = _WHY_BY_STATE.get(state, "the job that it runs after had failed")
-    return Ending(why, why)
+    return Ending.because(why)
 
 
 def cause_of(graph: WaitGraph, number: int, day_of: TickName = by_time) -> Ending:
@@ -111,9 +111,9 @@ def _cause_of_ended_run(graph: WaitGraph, number: int, day_of: TickName) -> Endi
     """Return how the run of a root has ended. If it ended for its inputs, say that these are no longer at fault."""
     ending = graph.nodes[number].ending
     if ending is None:  # the record of the run has not been read yet
-        return Ending(UNREAD, UNREAD)
-    if not ending.how:  # the record is not available
-        return Ending(_GONE, _GONE)
+        return Ending.because(UNREAD)
+    if not ending.has_cause:  # the record is not available
+        return Ending.because(_GONE)
     ended_for_inputs = ending.awaited or ending.previous_ms is not None  # for an upstream tick, or its own previous one
     if not ended_for_inputs:
         return ending
@@ -138,8 +138,8 @@ def _why_unfinished(graph: WaitGraph, node: Node) -> str:
     # Its run is in a former namespace, which the caller may not read.
     if not graph.reach.has(run.project, run.namespace):
         return MOVED
-    if tick.no_tick is not None:
-        _project, upstream = job_of(tick.no_tick.key)
+    if tick.awaited_non_tick is not None:
+        _project, upstream = job_of(tick.awaited_non_tick.key)
         return f"waits for a run that the schedule of {upstream} does not have"
     if node.why_open is OpenKind.REPAIRING:
         return RUNS_AGAIN

@@ -26,29 +26,29 @@ StaleTables = Callable[[Table, str, Collection[str]], Awaitable[list[str]]]
 
 
 async def stale_entry(
-    census: Census, root: str, scope: Scope, listed: int, days: DataDayFinder, tables_of: StaleTables
+    census: Census, root: str, scope: Scope, list_length: int, days: DataDayFinder, tables_of: StaleTables
 ) -> StaleGroupView:
     """Return the ticks that are stale because of a job, with the command that repairs them.
 
     Args:
         root: the job whose data has changed.
         scope: the jobs for which the command is.
-        listed: how many jobs and tables are listed.
+        list_length: how many jobs and tables are listed.
     """
     table = census.finder.table
     by_job = census.stale_by[root]
     to_repair = await paced(_jobs_to_repair(table, by_job, scope))
-    shown = heapq.nsmallest(listed, by_job)
+    shown = heapq.nsmallest(list_length, by_job)
     windows = await days.of_jobs([root, *shown, *to_repair[:JOBS_MAX]])
 
-    starts = census.marked(root)
+    starts = census.marked_as_failed(root)
     for key in to_repair:
         starts += by_job[key]
     repairs_all = len(to_repair) == len(by_job)
     selected = selection(table, stale_id(root), scope, starts, windows, whole=repairs_all)
     remedy = await paced(stale_remedy(census.finder, selected.arguments, starts))
     automatic = [job_of(key)[1] for key in shown if _is_repaired_automatically(table, key)]
-    needs_operator = census.revision(root) is not None or bool(census.marked(root))
+    needs_operator = census.outdating_revision(root) is not None or bool(census.marked_as_failed(root))
     if automatic and not needs_operator:
         names = text.listed(automatic)
         remedy.advice.append(f"prime usually repairs recent days of {names} by itself; see `prime backfill list`")
@@ -66,10 +66,10 @@ async def stale_entry(
         command=remedy.command,
         command_project=selected.project,
         narrowed=not repairs_all,
-        tables=tables[:listed],
+        tables=tables[:list_length],
         table_count=len(tables),
         advice=remedy.advice,
-        revision=census.revision(root),
+        revision=census.outdating_revision(root),
         lookback=census.is_lookback(root),
         data=await _stale_days(census.finder, by_job, days),
     )
@@ -104,7 +104,7 @@ async def _stale_days(finder: OpenTickFinder, by_job: ByJob, days: DataDayFinder
     Late rows of 20 December outdate that day's report, and also the latest full rebuild, of 3 January. Only the day of
     the report says which data is wrong, so rebuilds count only if nothing else is stale.
     """
-    jobs = [key for key in by_job if finder.records.needs(key).all] or list(by_job)
+    jobs = [key for key in by_job if finder.records.needs(key).all_ticks] or list(by_job)
     ranges = [ticks for key in jobs for ticks in by_job[key]]
     outermost = heapq.nsmallest(JOBS_MAX, ranges, key=FIRST_MS) + heapq.nlargest(JOBS_MAX, ranges, key=LAST_MS)
     windows = await days.of_jobs(ticks.key for ticks in outermost)

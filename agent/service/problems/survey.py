@@ -43,7 +43,7 @@ class Census:
     kinds: Counter[OpenKind] = field(default_factory=Counter)
     doubts: dict[str, list[Doubt]] = field(default_factory=dict)
 
-    def revision(self, root: str) -> int | None:
+    def outdating_revision(self, root: str) -> int | None:
         """Return the revision of a job if that is why its own ticks are stale, else None.
 
         With `depends_on_past` or `lookback`, a job also outdates its own ticks by running. If the revision is
@@ -57,7 +57,7 @@ class Census:
             return None
         revised_ms = record.revisions[-1].until_ms
         terms = table.rows.schedules[root].terms
-        outdates_itself = past.is_needed(table, root) or terms.lookback_ms
+        outdates_itself = past.job_depends_on_past(table, root) or terms.lookback_ms
         if outdates_itself and own_ticks[0].first_ms > revised_ms:
             return None
         return terms.revision
@@ -67,15 +67,16 @@ class Census:
         schedule = self.finder.table.rows.schedules.get(root)
         if schedule is None or not schedule.terms.lookback_ms:
             return False
-        return root in self.stale_by[root] and self.revision(root) is None
+        has_outdated_itself = root in self.stale_by[root]
+        return has_outdated_itself and self.outdating_revision(root) is None
 
     def marked_and_stale(self, root: str) -> Iterator[Ticks]:
         """Yield the ticks of a job that were marked as failed, and all ticks that are stale because of the job."""
-        yield from self.marked(root)
+        yield from self.marked_as_failed(root)
         for ranges in self.stale_by.get(root, {}).values():
             yield from ranges
 
-    def marked(self, root: str) -> list[Ticks]:
+    def marked_as_failed(self, root: str) -> list[Ticks]:
         """Return the open ticks of a root of stale ticks that were marked as failed. Their repair begins there."""
         return [ticks for ticks in self.open.get(root, ()) if ticks.state is TickState.MARKED_FAILED]
 
@@ -110,9 +111,9 @@ def stale_id(root: str) -> str:
 
 def take_census(finder: OpenTickFinder, index: int) -> Steps[Census]:
     """Return the open and the stale ticks of all jobs. `index` is the log index that the table has reached."""
-    census = Census(finder, index, {}, {}, {})
+    census = Census(finder, index, open={}, stale={}, stale_by={})
     for key, record in list(finder.table.rows.records.items()):
-        for tick in map(finder.tick, finder.going(key)):
+        for tick in map(finder.tick, finder.unfinished_ticks(key)):
             if not tick.decided:  # it is not known yet whether this unfinished tick is blocked
                 yield from finder.decide(tick)  # `open_ticks` would do this without a pause
         open_ticks = finder.open_ticks(*job_of(key))
@@ -120,7 +121,7 @@ def take_census(finder: OpenTickFinder, index: int) -> Steps[Census]:
             census.open[key] = tuple(open_ticks)
         for ticks in open_ticks:
             census.kinds[ticks.kind] += ticks.count
-        if record.stale.ends:
+        if not record.stale.is_empty:
             _add_stale_ticks(census, key, record)
         if record.doubts and (doubts := finder.records.doubts(key)):
             census.doubts[key] = doubts
@@ -149,7 +150,7 @@ def part_of(census: Census, within: Reach) -> Steps[Census]:
     if within.everywhere:
         return census
     table = census.finder.table
-    part = Census(census.finder, census.index, {}, {}, {})
+    part = Census(census.finder, census.index, open={}, stale={}, stale_by={})
     for key, open_ticks in census.open.items():
         if within.has_job(table, key):
             part.open[key] = open_ticks

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from itertools import chain
 
 from agent.runtable.rows.tick_rows import Ranges, Span
-from agent.service.problems.recorded_ticks import unmarked_parts
+from agent.service.problems.recorded_ticks import uncovered_parts
 from agent.service.problems.tick_ranges import ByJob, Ticks, Timelines
 from agent.service.problems.wait_graph import WaitGraph
 from agent.util.pacing import Steps
@@ -35,11 +35,14 @@ class Tally:
         return count
 
     def add_ranges(self, by_job: ByJob) -> Steps[int]:
-        """Return how many selected ticks some ranges have, without the ticks of earlier calls."""
+        """Return how many selected ticks some ranges have, without the ticks of earlier calls.
+
+        If an earlier call had 1 to 3 March of a daily job, the range from 2 to 5 March adds two ticks.
+        """
         count = 0
         for ticks in chain.from_iterable(by_job.values()):
             counted = self._counted_times.get(ticks.key, Ranges())
-            for after_ms, through_ms in unmarked_parts(counted, ticks.first_ms - 1, ticks.last_ms):
+            for after_ms, through_ms in uncovered_parts(counted, ticks.first_ms - 1, ticks.last_ms):
                 part = self._timelines.cut(ticks, after_ms + 1, through_ms)
                 if part is not None:
                     count += self._count_selected(part)

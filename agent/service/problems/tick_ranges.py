@@ -122,7 +122,7 @@ class Timelines:
             return both_ends[: min(count, ticks.count)]
         return _newest(self.of(ticks.key), ticks.first_ms, ticks.last_ms, count)
 
-    def before_ms(self, key: str, tick_ms: int) -> int:
+    def span_start_ms(self, key: str, tick_ms: int) -> int:
         """Return the time after which the span of a tick begins.
 
         For a daily tick on 5 March at 02:00, that is 4 March at 02:00. A job's first tick spans one millisecond.

@@ -7,8 +7,8 @@ from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import Span, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import schedule_ticks
-from agent.service.problems.open_kinds import KINDS, OpenKind, OpenTicks, as_open
-from agent.service.problems.recorded_ticks import RecordedTicks, unmarked_parts
+from agent.service.problems.open_kinds import KIND_BY_ENDED_STATE, OpenKind, OpenTicks, as_open
+from agent.service.problems.recorded_ticks import RecordedTicks, uncovered_parts
 from agent.service.problems.tick_ranges import Timelines, job_of
 from agent.service.schedules.undecided_ticks import UNINTENDED, reasons, stopped
 
@@ -37,14 +37,15 @@ class UnrecordedTicks:
         if schedule.terms.after:  # it also misses ticks if a job that it runs after has stopped itself
             span = self._span_of_stopped_chain(key)
             if span is not None:
-                return self._open_within(key, span, KINDS[span.state])
+                return self._open_within(key, span, KIND_BY_ENDED_STATE[span.state])
 
         is_running = stop_reason is TickState.NONE
         if is_running and not schedule.terms.deadlines:
             return []
         after_ms = self.decided_ms(key)
         through_ms = self._last_due_ms(key, after_ms, only_overdue=is_running)
-        kind = KINDS.get(stop_reason, OpenKind.OVERDUE)  # missed if the schedule has stopped, else overdue
+        # They are missed if the schedule has stopped, and else overdue.
+        kind = KIND_BY_ENDED_STATE.get(stop_reason, OpenKind.OVERDUE)
         return self._open_within(key, Span(after_ms, through_ms, stop_reason), kind)
 
     def blocked_after(self, key: str, after_ms: int) -> list[OpenTicks]:
@@ -81,12 +82,12 @@ class UnrecordedTicks:
         for after_ms, through_ms, recorded in record.states.within(span.after_ms, span.through_ms):
             if recorded is not TickState.NONE:
                 continue
-            for part in unmarked_parts(record.dismissed, after_ms, through_ms):
+            for part in uncovered_parts(record.dismissed, after_ms, through_ms):
                 ticks = self._timelines.within(key, *part, span.state)
                 if ticks is None or self._records.is_superseded(key, ticks.last_ms):
                     continue
                 has_later_success = ticks.last_ms < self._records.succeeded_ms(key)
-                found.append(as_open(ticks, kind, older=has_later_success))
+                found.append(as_open(ticks, kind, has_later_success=has_later_success))
         return found
 
     def _last_due_ms(self, key: str, after_ms: int, *, only_overdue: bool) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from agent.lineage import job_links
 from agent.runtable.rows.model import Run
@@ -23,8 +23,12 @@ from agent.util.pacing import Steps
 
 AHEAD_MAX: Final = 10  # nodes of an upstream, the newest, that ticks without a run can wait for (P12)
 
-Edges = tuple[tuple[int, ...], tuple[int, ...]]
-"""The nodes that a node waits for, and those of them that are at fault."""
+
+class Edges(NamedTuple):
+    """The nodes that a node waits for, and those of them that are at fault."""
+
+    awaited: tuple[int, ...] = ()
+    faulty: tuple[int, ...] = ()
 
 
 class WaitGraph(WaitNodes):
@@ -56,7 +60,7 @@ class WaitGraph(WaitNodes):
         self.awaited(number)
         return self.nodes[number].above
 
-    def under(self, number: int) -> Sequence[int]:
+    def held_up_by(self, number: int) -> Sequence[int]:
         """Return the nodes that a node holds up, among those that were followed."""
         return self.below.get(number, ())
 
@@ -69,20 +73,17 @@ class WaitGraph(WaitNodes):
         faulty: dict[int, None] = {}
         for ticks in holders:
             if ticks.state in UNFINISHED:
-                blocks = self.finder.unfinished(ticks).is_blocked
+                blocks = self.finder.decided_tick(ticks).is_blocked
             else:
-                blocks = ended_without_success(ticks) and self.finder.holds(run, ticks)
+                blocks = ended_without_success(ticks) and self.finder.is_blocked_by(run, ticks)
             for number in self.of_ticks(ticks):
                 awaited[number] = None
                 if blocks or self.nodes[number].why_open is not None:
                     faulty[number] = None
-        return tuple(awaited), tuple(faulty or awaited)
+        return Edges(tuple(awaited), tuple(faulty or awaited))
 
     def _edges_of(self, node: Node) -> Edges:
-        """Find what a node waits for, or what it has ended for. A tick that has failed by itself has no edges.
-
-        Return all these nodes, and those of them that are at fault.
-        """
+        """Find what a node waits for, or what it has ended for. A tick that has failed by itself has no edges."""
         ticks = node.ticks
         if ticks.state in UNFINISHED:
             tick = self.finder.tick(ticks)
@@ -90,28 +91,28 @@ class WaitGraph(WaitNodes):
         if ticks.state is TickState.NONE:  # the schedule has not come to them
             return self._edges_behind_catch_up(ticks)
         if ticks.state is TickState.FOLLOWED_FAILED:  # with `schedule.after`: the followed tick has failed
-            return self.of_waits(self.finder.records.followed(ticks), None)
+            return self.of_waits(self.finder.records.followed(ticks), run=None)
         if ticks.state is TickState.BLOCKED:  # a backfill or repair could not start them
             blockers = self._blockers_in_backfill(ticks)
-            return blockers, blockers
+            return Edges(awaited=blockers, faulty=blockers)
         # A dependency has ended the run, whose record has been read.
         if ticks.state is TickState.UPSTREAM_FAILED and node.ending is not None:
-            awaited, _faulty = self.of_waits(self._ended_for(ticks, node.ending), None)
+            awaited, _faulty = self.of_waits(self._ended_for(ticks, node.ending), run=None)
             faulty = tuple(number for number in awaited if _still_blocks(self.nodes[number]))
-            return awaited, faulty
-        return (), ()
+            return Edges(awaited, faulty)
+        return Edges()
 
     def _edges_behind_catch_up(self, ticks: Ticks) -> Edges:
         """Return the edges of undecided ticks: to the tick that a catch-up has reached, and to their future inputs.
 
-        Return all these nodes, and those of them that are at fault. An open future input is always at fault.
+        An open future input is always at fault.
         """
-        reached = self.finder.catches_up_with(ticks.key) or self.finder.stopped_before(ticks)
+        reached = self.finder.tick_reached_by_catch_up(ticks.key) or self.finder.catch_up_tick_before(ticks)
         if reached is None:  # neither the job nor one that it runs after is catching up
-            return (), ()
-        awaited, faulty = self.of_waits([reached], None)
+            return Edges()
+        awaited, faulty = self.of_waits([reached], run=None)
         inputs = tuple(self._future_inputs(ticks, reached))
-        return _unique(awaited + inputs), _unique(faulty + inputs)
+        return Edges(_unique(awaited + inputs), _unique(faulty + inputs))
 
     def _future_inputs(self, ticks: Ticks, reached: Ticks) -> Iterator[int]:
         """Yield the open nodes for which undecided ticks will wait once a catch-up gets past the tick `reached`."""
@@ -157,11 +158,11 @@ class WaitGraph(WaitNodes):
             until_ms = self.finder.now_ms if is_build else ticks.last_ms
             candidates += self._newest_open("/".join(upstream), until_ms)
 
-        previous_ms = self.finder.timelines.before_ms(ticks.key, ticks.first_ms)
+        previous_ms = self.finder.timelines.span_start_ms(ticks.key, ticks.first_ms)
         since_previous = tuple(number for number in candidates if self.last_ms(number) > previous_ms)
         if since_previous:
             return since_previous
-        if past.is_needed(table, ticks.key):
+        if past.job_depends_on_past(table, ticks.key):
             candidates += self._newest_open(ticks.key, ticks.first_ms - 1)
         candidates.sort(key=self.last_ms)
         return tuple(candidates[-1:])
@@ -214,6 +215,6 @@ def reachable(starts: Iterable[int], edges: Callable[[int], Iterable[int]]) -> S
 
 def open_below(graph: WaitGraph, roots: Sequence[int]) -> Steps[list[int]]:
     """Return the open nodes that some roots hold up, the nearest first."""
-    with_roots = yield from reachable(roots, graph.under)
+    with_roots = yield from reachable(roots, graph.held_up_by)
     below = with_roots[len(roots) :]
     return [number for number in below if graph.nodes[number].why_open is not None]

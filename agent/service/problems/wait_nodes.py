@@ -11,7 +11,7 @@ import msgspec
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.problems.endings import EndedRun, Ending, Endings
+from agent.service.problems.endings import EndedRun, Ending, Endings, ForgottenRun, RunEnd
 from agent.service.problems.open_kinds import OpenKind, OpenTicks
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.run_causes import first_failed
@@ -41,6 +41,7 @@ class Node(msgspec.Struct, gc=False):
     Attributes:
         why_open: None = they are not open.
         run_id: of the last tick; "" = none is known.
+        has_later_success: a later tick of the job has succeeded.
         ending: how that run ended. If it is unknown, that of the next known run.
         awaited: what they wait for, or have ended for. None = not looked at yet.
         above: those of `awaited` that are at fault. A node without any is a root.
@@ -50,7 +51,7 @@ class Node(msgspec.Struct, gc=False):
     why_open: OpenKind | None
     run_id: str = ""
     ending: Ending | None = None
-    older: bool = False
+    has_later_success: bool = False
     ended_run: EndedRun | None = None
     awaited: tuple[int, ...] | None = None
     above: tuple[int, ...] = ()
@@ -79,7 +80,7 @@ class WaitNodes:
         self.nodes: list[Node] = []
         self.unread: dict[EndedRun, int] = {}
         self._endings = endings
-        self._apart = apart
+        self._own_nodes_max = apart
         self._ended_by_job: dict[str, tuple[int, ...]] = {}
         self._open_by_job: dict[str, tuple[int, ...]] = {}
         self._by_ticks: dict[Ticks, tuple[int, ...]] = {}
@@ -143,14 +144,14 @@ class WaitNodes:
 
         If a part of its run has failed, the node gets that cause now. So its group stays the same when the run ends.
         """
-        tick = self.finder.unfinished(ticks)
+        tick = self.finder.decided_tick(ticks)
         run = tick.run
         if run is None or not self.reach.has(run.project, run.namespace):  # it has no run that the caller may read
             return self._add(Node(ticks, tick.why_open))
         node = Node(ticks, tick.why_open, run.id)
         failed = first_failed(run) if tick.why_open is OpenKind.FAILED else None
         if failed is not None:
-            node.ended_run = (run.id, failed.since_ms)
+            node.ended_run = RunEnd(run.id, failed.since_ms)
             node.ending = self._known_ending(node.ended_run, newer_count=0)
         return self._add(node)
 
@@ -159,12 +160,16 @@ class WaitNodes:
         if key not in self._ended_by_job:
             numbers = []
             for ticks in self.finder.ended(key):
-                numbers += self._add_range(ticks, ticks.kind, older=ticks.older)
+                numbers += self._add_range(ticks, ticks.kind, has_later_success=ticks.has_later_success)
             self._ended_by_job[key] = tuple(numbers)
         return self._ended_by_job[key]
 
     def _cover_ended(self, ticks: Ticks) -> Iterator[int]:
-        """Yield the nodes for a range without unfinished runs: the job's open nodes, and others for the gaps."""
+        """Yield the nodes for a range without unfinished runs: the job's open nodes, and others for the gaps.
+
+        A run awaits 1 to 5 March, and only 3 March is open. The result is a node for 1 and 2 March, the open node of 3
+        March, and a node for 4 and 5 March.
+        """
         open_nodes = self._ended_nodes(ticks.key)
         first = bisect_left(open_nodes, ticks.first_ms, key=self.last_ms)
         covered_ms = ticks.first_ms - 1
@@ -187,13 +192,13 @@ class WaitNodes:
         parts = self.finder.gaps.without_queued(gap)
         if is_whole_range and parts == [gap]:  # nothing is cut off, so create the nodes here
             has_later_success = gap.last_ms < self.finder.succeeded_ms(gap.key)
-            return self._add_range(gap, None, older=has_later_success)
+            return self._add_range(gap, why_open=None, has_later_success=has_later_success)
         numbers: list[int] = []
         for part in parts:
             numbers += self.of_ticks(part)  # a smaller range can have its nodes already
         return numbers
 
-    def _add_range(self, ticks: Ticks, kind: OpenKind | None, *, older: bool) -> list[int]:
+    def _add_range(self, ticks: Ticks, why_open: OpenKind | None, *, has_later_success: bool) -> list[int]:
         """Add the nodes of a range, and return them oldest first.
 
         Ticks that can differ in their cause get a node each, up to the limit, and the older rest shares one. A tick
@@ -203,9 +208,9 @@ class WaitNodes:
         state = ticks.state
         # The state itself is the cause, as for missed ticks, or the caller may not see it.
         if state not in _WITH_OWN_CAUSE or self.is_hidden_from_caller(key):
-            return [self._add(Node(ticks, kind, older=older))]
+            return [self._add(Node(ticks, why_open, has_later_success=has_later_success))]
 
-        newest_first = self.finder.timelines.newest(ticks, self._apart + 1) or (ticks.last_ms,)
+        newest_first = self.finder.timelines.newest(ticks, self._own_nodes_max + 1) or (ticks.last_ms,)
         numbers = []
         later_ending = None
         for newer_count, tick_ms in enumerate(newest_first):
@@ -213,10 +218,10 @@ class WaitNodes:
                 part = Ticks(key, ticks.first_ms, tick_ms, ticks.count - newer_count, state)
             else:
                 part = one_tick(key, tick_ms, state)
-            node = Node(part, kind, older=older)
+            node = Node(part, why_open, has_later_success=has_later_success)
             if state in ENDED_BY_RUN:
                 self._fill_in_run(node, newer_count)
-            has_cause = node.ending is not None and node.ending.how
+            has_cause = node.ending is not None and node.ending.has_cause
             if not has_cause and later_ending is not None:
                 node.ending = later_ending
             later_ending = node.ending
@@ -235,9 +240,9 @@ class WaitNodes:
         run_id, _state = tick_run(table, project, job, ticks.last_ms) or ("", None)
         finished = table.rows.finished.get(run_id)
         if finished is None:  # only the history knows it
-            node.ended_run = (project, job, ticks.last_ms, ENDED_AS[ticks.state])
+            node.ended_run = ForgottenRun(project, job, ticks.last_ms, ENDED_AS[ticks.state])
         else:
-            node.ended_run = (run_id, finished.finished_at_ms)
+            node.ended_run = RunEnd(run_id, finished.finished_at_ms)
         node.ending = self._known_ending(node.ended_run, newer_count)
         if not run_id and node.ending is not None:
             run_id = node.ending.run_id

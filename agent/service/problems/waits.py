@@ -24,7 +24,7 @@ from agent.runtable.ticks.awaited_ticks import (
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 
-_GOOD: Final = RUN_SUCCESSFUL | {NoRun.SUPERSEDED}
+_SUCCESSFUL_OR_SUPERSEDED: Final = RUN_SUCCESSFUL | {NoRun.SUPERSEDED}
 _ENDED: Final = RUN_FINAL | {NoRun.MISSED, NoRun.FORGOTTEN}
 _STRANDED: Final[dict[str, TickState]] = {
     NoRun.EARLIER: TickState.EARLIER,
@@ -64,8 +64,8 @@ def holders_of(table: Table, run: Run) -> list[Ticks]:
             if previous is not None and not previous.done:
                 holders.append(one_tick(key, previous.tick_ms, previous.state))
 
-    # With `max_active_runs: 1`, a queued run waits for that of the previous tick. One that has lent its place waits for
-    # the borrower instead.
+    # With `max_active_runs: 1`, a queued (`held`) run waits for the run of the previous tick. That is not so if it has
+    # lent its place to another run while it awaited its dependencies (`lends`), and now waits to get it back.
     waits_for_only_place = run.held and run.max_active == 1 and not run.lends
     if waits_for_only_place and run.previous_ms is not None:
         previous_runs = table.awaiting.runs_of(run.project, run.job, run.previous_ms)
@@ -84,7 +84,11 @@ def strict_gates(run: Run) -> Iterator[GatePlan]:
 
 
 def _unmet_ticks(table: Table, plan: GatePlan) -> Iterator[Ticks]:
-    """Yield the upstream ticks that keep the gate of one dependency shut."""
+    """Yield the upstream ticks that keep the gate of one dependency shut.
+
+    A weekly report awaits the loads of 2 to 8 March. Those of 3 and 4 March have failed, and that of 8 March is
+    running. The result is one range for 3 and 4 March, and a single tick for 8 March.
+    """
     awaited = counted_ticks(table, plan)
     if not awaited:
         return
@@ -110,7 +114,7 @@ def _unmet_ticks(table: Table, plan: GatePlan) -> Iterator[Ticks]:
             one_by_one = recorded in UNFINISHED or record is None
             for part, at_gate in _parts_by_state(table, plan, times, one_by_one=one_by_one):
                 # It has succeeded, was skipped or superseded, or the gate does without it.
-                if at_gate in _GOOD or is_met(plan, at_gate):
+                if at_gate in _SUCCESSFUL_OR_SUPERSEDED or is_met(plan, at_gate):
                     continue
                 if tolerates_ended and at_gate in _ENDED:
                     continue

@@ -37,8 +37,8 @@ def below_input(planning: Planning, reader: PlannedTick, upstream: Tick, relatio
 def name_of_input(plan: RepairPlan, reader: PlannedTick, upstream: Tick) -> str:
     """Return the job and the day of an upstream tick. Its project is named only if the reader has another one."""
     project, job, tick_ms = upstream
-    name = relative_name(reader.key[0], (project, job))
-    return f"{name} for {plan.words((project, job), tick_ms)}"
+    name = relative_name(reader.project, (project, job))
+    return f"{name} for {plan.day_in_words((project, job), tick_ms)}"
 
 
 def _obstacle(planning: Planning, reader: PlannedTick, upstream: Tick) -> _Obstacle:
@@ -73,7 +73,7 @@ def _wider_backfill(planning: Planning, reader: PlannedTick, upstream: Tick) -> 
     project, job, tick_ms = upstream
     days = planning.rules.backfill
     assert days is not None
-    if (project, job) not in planning.selection.times:  # the backfill does not have the upstream job
+    if (project, job) not in planning.selection.periods:  # the backfill does not have the upstream job
         return "add --upstream"
     windows = planning.plan.windows
     needed = data_of(windows.get((project, job)), tick_ms)

@@ -47,7 +47,7 @@ class AutomaticRepairs:
         self._context = context
         self._repairs = repairs
         self._stale = stale
-        self._in_vain: dict[Place, object] = {}  # the situation in which a namespace last had nothing to run
+        self._fruitless_tries: dict[Place, object] = {}  # the situation in which a namespace last had nothing to run
 
     async def run_forever(self) -> None:
         """Start automatic repairs while this agent leads. Ends when cancelled."""
@@ -69,7 +69,7 @@ class AutomaticRepairs:
             return False
         places = await self._stale_jobs()
         # Forget the fruitless tries of the namespaces that have no stale jobs now.
-        self._in_vain = {place: seen for place, seen in self._in_vain.items() if place in places}
+        self._fruitless_tries = {place: seen for place, seen in self._fruitless_tries.items() if place in places}
         is_done = True
         for place, jobs in places.items():
             details = {"namespace": "/".join(place)}
@@ -87,7 +87,7 @@ class AutomaticRepairs:
         """Return by namespace the jobs that have stale ticks, and run them by themselves."""
         table = self._context.replica.table
         jobs = AutomaticJobs(table)
-        stale = [job_links.job_of(key) for key, record in table.rows.records.items() if record.stale.ends]
+        stale = [job_links.job_of(key) for key, record in table.rows.records.items() if not record.stale.is_empty]
         found: dict[Place, list[JobKey]] = {}
         async for key in in_slices(stale):
             if jobs.runs_by_itself(key):
@@ -101,12 +101,12 @@ class AutomaticRepairs:
         # A job waits while another repair still changes the job that has made it stale.
         ready = [key async for key in in_slices(stale_jobs) if jobs.may_run(key) and not jobs.awaits_root(key)]
         situation = [_situation(table, key) async for key in in_slices(ready)]
-        if self._in_vain.get(place) == situation:  # the last try found nothing to run, and nothing has changed
+        if self._fruitless_tries.get(place) == situation:  # nothing has changed since a try that ran no tick
             return
 
         due = await self._due_ticks(table, ready)
         if not due or not await self._start(place, due):
-            self._in_vain[place] = situation
+            self._fruitless_tries[place] = situation
 
     async def _due_ticks(self, table: Table, jobs: Sequence[JobKey]) -> dict[JobKey, list[TickRange]]:
         """Return the ticks that get an automatic run now, for each of some jobs that has any."""

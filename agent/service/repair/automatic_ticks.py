@@ -193,7 +193,7 @@ class DueTicks:
 
         After a revision on 6 March, the lookback of 7 March still loads its three days, and their readers follow.
         """
-        if self._record.dismissed.at(tick_ms) is not TickState.NONE:
+        if self._record.dismissed.covers(tick_ms):
             return True
         revised_ms = self._revised_ms(tick_ms)
         if revised_ms == NEVER:  # no revision has outdated it
@@ -207,7 +207,7 @@ class DueTicks:
         ran_ms = tick_ms if run is None else run.finished_at_ms  # the table may have dropped the run
         found = NEVER
         for entry in self._record.stale_by:  # each job that has made ticks of this one stale
-            if entry.ticks.at(tick_ms) is TickState.NONE:  # but not this tick
+            if not entry.ticks.covers(tick_ms):  # but not this tick
                 continue
             root = job_of(job_names.meant(self._table, entry.root))
             for former in _record(self._table, root).revisions:

@@ -54,7 +54,7 @@ async def _select_job(catalog: Catalog, key: JobKey, ticks: _DayTicks, selection
     """Add the ticks of one scheduled job to a selection. Raises ValueError if its window cannot be computed."""
     windows = DataWindows.of(await catalog.timing(*key))
     if needs_first_load(catalog.table, key):  # a job with state that has never run gets one run
-        selection.times[key] = ticks.newest_due(key, windows)
+        selection.periods[key] = ticks.newest_due(key, windows)
         selection.first_loads.add(key)
         return
     periods = ticks.of(key, windows)
@@ -62,7 +62,7 @@ async def _select_job(catalog: Catalog, key: JobKey, ticks: _DayTicks, selection
     # job has run.
     if not windows.has_length and not windows.latest:
         periods = await with_batches(catalog, key, periods)
-    selection.times[key] = periods
+    selection.periods[key] = periods
 
 
 @dataclass(slots=True)

@@ -34,8 +34,8 @@ def tick_for_readers(finder: OpenTickFinder, key: JobKey, *, also_after_run: boo
     tick_ms = finder.timelines.of(path).latest_ms(finder.now_ms)
     if tick_ms is None or is_to_come(table, *key, tick_ms):
         return None
-    # Else only if it has had no run.
-    if also_after_run or state_of(table, *key, tick_ms) in {TickState.NONE, TickState.DISABLED}:
+    has_had_no_run = state_of(table, *key, tick_ms) in {TickState.NONE, TickState.DISABLED}
+    if also_after_run or has_had_no_run:
         return tick_ms
     return None
 
@@ -45,8 +45,8 @@ def planned_builds(plan: RepairPlan, above: TickInputs) -> list[PlannedTick]:
     builds = []
     for read in above.reads:
         job = plan.jobs.get(read.job)
-        if job is not None and job.writing and job.key in above.reader.builds:
-            builds.append(job.writing[-1])
+        if job is not None and job.writing_ticks and job.key in above.reader.builds:
+            builds.append(job.writing_ticks[-1])
     return builds
 
 
@@ -79,18 +79,18 @@ def _input_from_build(build: PlannedJob, read: Read, *, reads_all: bool) -> Plan
     The failed build of March 5 is an input of the report of March 5, which waits for it. A successful build that runs
     again for a late load of March 3 is not: it outdates only readers of all earlier days (`reads_all`).
     """
-    last = build.writing[-1] if build.writing else build.ticks[max(build.ticks)]  # prefer the last tick whose task runs
+    # Prefer the last tick whose task runs.
+    last = build.writing_ticks[-1] if build.writing_ticks else build.ticks[max(build.ticks)]
     if reads_all:
         return last if last.tick_ms <= read.until_ms else None
-    # `repeats_fresh`: a dbt job that is not stale runs again for the sake of its models.
-    only_ends_staleness = last.state is TickState.STALE and not last.repeats_fresh
+    only_ends_staleness = last.state is TickState.STALE and not last.only_for_models
     is_awaited = last.tick_ms in read.ticks and not only_ends_staleness
     return last if is_awaited else None
 
 
 def _last_written(job: PlannedJob, until_ms: int) -> PlannedTick | None:
     """Return the last planned tick of a job up to a time whose task runs."""
-    for tick in reversed(job.writing):
+    for tick in reversed(job.writing_ticks):
         if tick.tick_ms <= until_ms:
             return tick
     return None

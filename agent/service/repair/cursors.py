@@ -29,8 +29,8 @@ def gates_on_first_loads(table: Table, reader: Reader) -> Iterator[GatePlan]:
 
     The backfill of a report of March 1 thus waits for today's first load of the customers, also behind a build.
     """
-    for key in reader.needed:  # the upstream jobs whose failure blocks the reader
-        link = reader.links.get(key) or reader.behind.get(key)
+    for key in reader.blocking_upstreams:
+        link = reader.links.get(key) or reader.behind_builds.get(key)
         if link is None or not needs_first_load(table, key):
             continue
         due_ms = link.timeline.latest_ms(table.rows.time_ms)
@@ -48,7 +48,7 @@ async def select_batch_readers(catalog: Catalog, selection: Selection) -> None:
         for path in job_names.all_followers(catalog.table, "/".join(key)):
             follower = job_of(path)
             if follower not in queue and await _takes_followed_value(catalog, follower):
-                selection.times[follower] = selection.times[key]
+                selection.periods[follower] = selection.periods[key]
                 selection.first_loads.add(follower)
                 queue.append(follower)
 
@@ -78,7 +78,7 @@ async def _takes_followed_value(catalog: Catalog, key: JobKey) -> bool:
     if row is None:
         return False
     job = (await catalog.job_blob(row)).job
-    followed_name = job.schedule.after.rpartition("/")[2]
+    _project, _, followed_name = job.schedule.after.rpartition("/")
     return followed_name in (job.inputs or ())
 
 

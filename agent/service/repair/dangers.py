@@ -74,17 +74,20 @@ class Dangers:
         advice = f"to run this one first, use `{command} cancel {replay_id}`"
         return Exclusion(LeftOut.SUPERSEDED, f"a later run in {replay_id} covers it", advice)
 
-    def risks(self, case: Candidate, *, repeats: bool) -> list[Risk]:
-        """Return the risks of a run that the request has not accepted. repeats: a successful task would run again."""
+    def risks(self, case: Candidate, *, repeats_success: bool) -> list[Risk]:
+        """Return the risks of a run that the request has not accepted.
+
+        With `repeats_success`, a task that has succeeded would run again.
+        """
         tick = case.tick
         risks = []
         doubt = self._why_only_if_named(case)  # for example, it was cancelled or dismissed
         if doubt and not self._planning.is_named(tick):
             option = "--again" if self._rules.is_backfill else self._planning.plan.option_for(tick.key, tick.tick_ms)
             risks.append(Risk(LeftOut.NAMED, doubt, option))
-        elif repeats and self._is_once_only(case):
+        elif repeats_success and self._is_protected_by_ignore(case):
             risks.append(Risk(LeftOut.NAMED, "its job has `on_stale: ignore`", f"the job's name {case.job.name}"))
-        if repeats and not self._may_repeat(case.job):
+        if repeats_success and not self._may_repeat(case.job):
             risks.append(Risk(LeftOut.STALE, _why_repeated(tick.state), "--stale"))
         if self.is_overtaken(case):  # a later tick has run, and this one could overwrite its data
             risks.append(Risk(LeftOut.OLDER, _OLDER, "--older"))
@@ -108,7 +111,7 @@ class Dangers:
             return True
         return has_newer_data(self._table, *job.key, tick.tick_ms)
 
-    def _is_once_only(self, case: Candidate) -> bool:
+    def _is_protected_by_ignore(self, case: Candidate) -> bool:
         """Return whether `on_stale: ignore` protects the successful work of a tick. A mark as failed ends that."""
         return case.tick.state is not TickState.MARKED_FAILED and self._planning.must_not_repeat(case.tick)
 
@@ -116,9 +119,9 @@ class Dangers:
         """Return whether a job's successful task may run again: by request, or because it replaces all its data.
 
         The request permits it with `--stale`. A build needs no option, nor does a job that needs only its latest tick
-        and gets new input from a backfill (`renewed`).
+        and gets new input from a backfill.
         """
-        return self._rules.stale or job.renewed or job.is_build
+        return self._rules.stale or job.gets_backfilled_input or job.is_build
 
     def _why_only_if_named(self, case: Candidate) -> str:
         """Return why a tick runs only if the request names it, or "" if it needs no naming."""
@@ -153,7 +156,7 @@ class Dangers:
             # A repair lists a withheld tick only to keep it from starting.
             is_withheld = repair is not None and (position, last_ms) in repair.withheld
             if not is_withheld:
-                found.append((last_ms, replay.parts[0]))
+                found.append((last_ms, replay.public_id))
         return max(found, default=(NEVER, ""))
 
     def _unfinished_runs(self, key: JobKey) -> list[Run]:

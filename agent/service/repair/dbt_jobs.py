@@ -32,7 +32,7 @@ class WrongDays(NamedTuple):
     refreshable: bool
     readers: frozenset[JobKey]
 
-    def reach(self, key: JobKey, reader: Reader) -> bool:
+    def are_read_by(self, key: JobKey, reader: Reader) -> bool:
         """Return whether a job reads these models, directly or through a further build."""
         return key in self.readers or not self.readers.isdisjoint(reader.builds)
 
@@ -44,7 +44,7 @@ class DbtRun:
     Attributes:
         in_request: the request selects it or writes one of its sources, so that `--full-refresh` applies to it.
         config: what its run gets in addition to the job's own.
-        why_forced: why its newest tick runs even if that is a fresh success; "" = it does not.
+        why_models_need_run: why its newest tick runs even if that is a fresh success; "" = it does not.
         corrected: what its planned run puts right.
         remaining: what is still out of date after the plan.
     """
@@ -52,7 +52,7 @@ class DbtRun:
     standing: Standing
     in_request: bool = False
     config: dict[str, str] = field(default_factory=dict)
-    why_forced: str = ""
+    why_models_need_run: str = ""
     corrected: Sequence[WrongDays] = ()
     remaining: Sequence[WrongDays] = ()
 
@@ -74,10 +74,10 @@ class DbtJobs:
         if not can_have_ledger(self._planning.table, key):
             return False
         selection = self._planning.selection
-        is_named = key in selection.named_jobs or key in selection.named
-        if is_named or selection.times.get(key):
+        is_named = key in selection.named_jobs or key in selection.named_ticks
+        if is_named or selection.periods.get(key):
             return True
-        return any(upstream.writing for upstream in above)  # the plan runs the task of an upstream tick
+        return any(upstream.writing_ticks for upstream in above)  # the plan runs the task of an upstream tick
 
     async def examine(self, key: JobKey, above: Sequence[PlannedJob]) -> DbtRun | None:
         """Return what a run of a job must do after the planned jobs `above`; None = it has no incremental models."""
@@ -92,26 +92,26 @@ class DbtJobs:
         if days is not None:  # a backfill gives its days to microbatch models
             run.standing = await self._standing(key, above, days) or standing
             run.config |= days_config(days)
-            run.why_forced = "its microbatch models get these days"
+            run.why_models_need_run = "its microbatch models get these days"
         # `--full-refresh` applies to this job, and some of its models need a refresh or batches.
         if self._rules.full_refresh and run.in_request and run.standing.refresh_ids:
             run.config |= refresh_config(run.standing.refresh_ids)
             if corrected_tables(run.standing, full_refresh=True):  # so even a fresh success must run again
-                run.why_forced = "it has out-of-date models"
+                run.why_models_need_run = "it has out-of-date models"
         return run
 
-    def settle(self, job: PlannedJob) -> None:
+    def note_corrected_models(self, job: PlannedJob) -> None:
         """Note which models of a dbt job will be right, now that the plan has decided whether the job runs."""
         run = self._runs.get(job.key)
         if run is None:  # it has no incremental models
             return
         corrected: set[str] = set()
-        if job.writing:  # its task runs
+        if job.writing_ticks:  # its task runs
             corrected = corrected_tables(run.standing, full_refresh=self._is_refreshed(job, run))
         run.corrected = _wrong_days(run.standing, corrected)
         run.remaining = _wrong_days(run.standing, run.standing.outdated.keys() - corrected)
 
-    def describe(self) -> None:
+    def add_models_to_plan(self) -> None:
         """Enter the models of the caller's dbt jobs into the finished plan, with notes.
 
         For a job whose task runs, the plan shows what that run does for each model. For another, it shows the models
@@ -132,21 +132,28 @@ class DbtJobs:
     async def _standing(
         self, key: JobKey, above: Sequence[PlannedJob], days: ledger_rows.Backfill | None = None
     ) -> Standing | None:
-        """Return the state of a job's models after the planned loads and refreshes above it, and with some `days`."""
+        """Return which models of a dbt job will be out of date once the planned jobs `above` it have run.
+
+        `days` are those that a backfill gives to its microbatch models. The result is None without incremental models.
+        """
         loads = {}
         refreshed = {}
         for upstream in above:
-            if upstream.writing:
-                loads[upstream.key] = [tick.tick_ms for tick in upstream.writing]
+            if upstream.writing_ticks:
+                loads[upstream.key] = [tick.tick_ms for tick in upstream.writing_ticks]
             run = self._runs.get(upstream.key)
             if run is not None and run.corrected:
                 refreshed[upstream.key] = run.standing
         return await self._ledgers.of_job(key, loads=loads, refreshed=refreshed, backfill=days)
 
     def _backfilled_days(self, key: JobKey, standing: Standing) -> ledger_rows.Backfill | None:
-        """Return the days of a backfill, if they give batches to a job's models below sources that no job writes."""
+        """Return the days of a backfill if a dbt job must be told to build them, or else None.
+
+        A backfill of 3 March usually reaches a microbatch model through the load of 3 March. If no job writes the
+        source of a model, there is no such load, and so the dbt run itself gets the days.
+        """
         backfill = self._rules.backfill
-        if backfill is None or not self._planning.selection.times.get(key):  # no backfill selects the job
+        if backfill is None or not self._planning.selection.periods.get(key):  # no backfill selects the job
             return None
         # With `INCREMENTAL: show`, only `--full-refresh` adds batches.
         if standing.mode is Incremental.SHOW and not self._rules.full_refresh:
@@ -168,9 +175,12 @@ class DbtJobs:
         start_ms, end_ms = run.standing.job.reader.own.period(backfill.first, backfill.last)
         outdated: set[JobKey] = set()
         for wrong in run.corrected:  # each group of models that the run puts right
-            # No days stand for all days.
-            is_within_backfill = bool(wrong.days) and not periods.without(wrong.days, ((start_ms, end_ms),))
-            outdated |= wrong.readers - self._plan.jobs.keys() if is_within_backfill else wrong.readers
+            has_known_days = bool(wrong.days)  # otherwise all its days were wrong
+            is_within_backfill = has_known_days and not periods.without(wrong.days, ((start_ms, end_ms),))
+            if is_within_backfill:  # the readers in the plan run these days again
+                outdated |= wrong.readers - self._plan.jobs.keys()
+            else:
+                outdated |= wrong.readers
         names = sorted(key[1] for key in outdated if self._planning.caller_may_run(key))
         if names:
             yield f"more days of {listed(names)} will be stale after this; then run `prime repair --stale`"
@@ -204,7 +214,7 @@ class DbtJobs:
         """Return the planned ticks of dbt jobs that correct rows which one tick of a job reads."""
         corrections = self._corrected_for(key, reader)
         jobs = {wrong.job for wrong in corrections if has_days(reader.own, tick_ms, wrong.days)}
-        return [self._plan.jobs[job].writing[-1] for job in sorted(jobs)]
+        return [self._plan.jobs[job].writing_ticks[-1] for job in sorted(jobs)]
 
     def wrong_input(self, key: JobKey, reader: Reader, tick_ms: int) -> WrongDays | None:
         """Return models that a tick would read while they are out of date. With `INCREMENTAL: show` it may do so."""
@@ -212,7 +222,7 @@ class DbtJobs:
             if run.standing.mode is Incremental.SHOW:
                 continue
             for wrong in run.remaining:
-                if wrong.reach(key, reader) and has_days(reader.own, tick_ms, wrong.days):
+                if wrong.are_read_by(key, reader) and has_days(reader.own, tick_ms, wrong.days):
                     return wrong
         return None
 
@@ -230,7 +240,7 @@ class DbtJobs:
     def _corrected_for(self, key: JobKey, reader: Reader) -> Iterator[WrongDays]:
         """Yield what the plan corrects among the models that a job reads."""
         for run in self._above(reader):
-            yield from (wrong for wrong in run.corrected if wrong.reach(key, reader))
+            yield from (wrong for wrong in run.corrected if wrong.are_read_by(key, reader))
 
     def _above(self, reader: Reader) -> Iterator[DbtRun]:
         """Yield the dbt jobs with incremental models among the builds that a job reads."""

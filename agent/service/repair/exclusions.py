@@ -33,7 +33,7 @@ from agent.service.repair.plan import (
     Including,
     LeftOut,
     PlannedTick,
-    Unread,
+    WithoutReaders,
 )
 from agent.service.repair.planning import Candidate, Planning, Tick
 
@@ -51,25 +51,29 @@ class Exclusions:
         self._dangers = Dangers(planning)
         self._inputs = MissingInputs(planning, other_work)
 
-    def decide(self, case: Candidate, *, repeats: bool) -> None:
-        """Leave a tick out if there is a reason. repeats: a task that has succeeded would run again."""
+    def decide(self, case: Candidate, *, repeats_success: bool) -> None:
+        """Leave a tick out if there is a reason. repeats_success: a task that has succeeded would run again."""
         tick = case.tick
         tick.stale_input = self._inputs.first_stale(case)
         missing = self._inputs.first_missing(case)
-        reason = self._first_reason(case, missing, repeats=repeats)
+        reason = self._first_reason(case, missing, repeats_success=repeats_success)
         if reason is not None:
             self._leave_out(case, reason, lacks_input=missing is not None)
             tick.unloaded_source = self._unloaded_source(case, missing)
             return
-        # `why_forced` is set for a dbt job whose models need a run.
-        request_allows_repeats = self._rules.stale or self._rules.is_backfill or bool(case.job.why_forced)
+        request_allows_repeats = self._rules.stale or self._rules.is_backfill or bool(case.job.why_models_need_run)
         # Only a build gets here with a repeat that was not requested. If none of its readers runs, it needs
         # `--stale` like any other job.
-        if repeats and not request_allows_repeats and tick.if_no_reader_runs is Unread.RUNS:
-            tick.if_no_reader_runs = Unread.NEEDS_STALE
+        if repeats_success and not request_allows_repeats and tick.if_no_reader_runs is WithoutReaders.RUNS:
+            tick.if_no_reader_runs = WithoutReaders.NEEDS_STALE
 
-    def _first_reason(self, case: Candidate, missing: Tick | None, *, repeats: bool) -> Exclusion | None:
-        """Return the weightiest reason to leave a tick out, or None. missing: an input of it that nothing runs."""
+    def _first_reason(self, case: Candidate, missing: Tick | None, *, repeats_success: bool) -> Exclusion | None:
+        """Return the weightiest reason to leave a tick out, or None.
+
+        Args:
+            missing: an input of the tick that nothing runs.
+            repeats_success: a task that has succeeded would run again.
+        """
         tick = case.tick
         if reason := self._taken_by_other_work(case):
             return reason
@@ -79,9 +83,9 @@ class Exclusions:
             return reason
         if reason := self._dangers.superseded(case):
             return reason
-        if reason := self._would_read_outdated_model(case, repeats=repeats):
+        if reason := self._would_read_outdated_model(case, repeats_success=repeats_success):
             return reason
-        if reason := self._too_risky(case, repeats=repeats):
+        if reason := self._too_risky(case, repeats_success=repeats_success):
             return reason
         if missing is not None:
             return below_input(self._planning, tick, missing, "it needs")
@@ -94,10 +98,10 @@ class Exclusions:
         tick = case.tick
         replay = next(self._other_work.replays_with(case), None)
         if replay is not None:
-            replay_id = replay.parts[0]
+            replay_id = replay.public_id
             needs_run = tick.is_open or self._planning.runs_input_of(tick)
             if needs_run and self._planning.caller_may_run(tick.key):
-                self._plan.others[replay_id] = None
+                self._plan.other_replays[replay_id] = None  # an ordered set
             return Exclusion(LeftOut.IN_REPAIR, f"the {replay.kind} {replay_id} runs it")
         run = case.unfinished_run
         if run is None or run.only_waits:  # the repair can replace a run that has not begun
@@ -113,12 +117,11 @@ class Exclusions:
         tick = case.tick
         if self._rules.is_retry and self._follows_retry(case):
             return Exclusion(LeftOut.RUNNING, "it follows the retry by itself")
-        # Its dbt models need a run, or the plan runs one of its inputs.
-        if case.job.why_forced or self._planning.runs_input_of(tick):
+        if case.job.why_models_need_run or self._planning.runs_input_of(tick):
             return None
         run = case.unfinished_run
         if run is not None:
-            new_run_would_differ = tick.job_changed or _awaits_other_ticks(run, case.above.gates)
+            new_run_would_differ = tick.job_changed or _awaits_other_ticks(run, case.upstream.gates)
             if not new_run_would_differ:
                 return Exclusion(LeftOut.RUNNING, "its run waits, and a repair would not help it")
         is_asked_for = self._rules.is_backfill or self._planning.is_named(tick)
@@ -146,7 +149,7 @@ class Exclusions:
 
     def _behind_stopped_catch_up(self, tick: PlannedTick) -> Exclusion | None:
         """Return a reason if a schedule cannot reach a tick, because it waits at an earlier one that nothing runs."""
-        stopped_at = self._planning.finder.stopped_before(one_tick(tick.path, tick.tick_ms, tick.state))
+        stopped_at = self._planning.finder.catch_up_tick_before(one_tick(tick.path, tick.tick_ms, tick.state))
         if stopped_at is None:  # no catch-up stands before it
             return None
         obstacle = (*job_of(stopped_at.key), stopped_at.last_ms)
@@ -165,12 +168,12 @@ class Exclusions:
             has_succeeded = state_of(self._table, *tick.key, tick.tick_ms) is TickState.SUCCESS
             is_first_load = tick.key in self._planning.selection.first_loads
             if has_succeeded or (self._rules.is_backfill and not is_first_load):
-                return Exclusion(LeftOut.EXCEPTED, why_not_repeated(tick.key[1]))
+                return Exclusion(LeftOut.EXCEPTED, why_not_repeated(tick.job_name))
         if tick.key in self._planning.selection.excepted or not self._planning.caller_may_run(tick.key):
             return Exclusion(LeftOut.EXCEPTED, "you have excluded its job")
         return None
 
-    def _would_read_outdated_model(self, case: Candidate, *, repeats: bool) -> Exclusion | None:
+    def _would_read_outdated_model(self, case: Candidate, *, repeats_success: bool) -> Exclusion | None:
         """Return a reason if a tick would read a dbt model that lacks data of its day, and that the plan leaves so.
 
         A tick that the request names runs anyway. So does a build, which also serves other days.
@@ -178,12 +181,12 @@ class Exclusions:
         tick = case.tick
         if case.job.is_build or self._planning.is_named(tick):
             return None
-        wrong = self._dbt.wrong_input(tick.key, case.above.reader, tick.tick_ms)
+        wrong = self._dbt.wrong_input(tick.key, case.upstream.reader, tick.tick_ms)
         if wrong is None:
             return None
         reason = LeftOut.OUTDATED_MODEL
         path = "/".join(wrong.job)
-        cause = f"it would read an out-of-date model of {relative_name(tick.key[0], wrong.job)}"
+        cause = f"it would read an out-of-date model of {relative_name(tick.project, wrong.job)}"
         if not self._planning.caller_may_run(wrong.job):
             return Exclusion(reason, f"{cause}; {ask_owner(self._table, wrong.job)}")
         if not wrong.refreshable:
@@ -191,14 +194,14 @@ class Exclusions:
             return Exclusion(reason, f"{cause}; {obstacle}", f"see `prime problems --job {path}`")
         if not self._dbt.would_refresh(wrong.job):  # adding `--full-refresh` to this request would not help
             return Exclusion(reason, cause, f"first run `prime repair {path} --full-refresh --stale`")
-        risks = self._dangers.risks(case, repeats=repeats)
+        risks = self._dangers.risks(case, repeats_success=repeats_success)
         flags = " ".join(["--full-refresh", *(risk.option for risk in risks)])
         options = (Including.FULL_REFRESH, *(INCLUDED_BY[risk.reason] for risk in risks))
         return Exclusion(reason, cause, f"add {flags} to run it", options)
 
-    def _too_risky(self, case: Candidate, *, repeats: bool) -> Exclusion | None:
+    def _too_risky(self, case: Candidate, *, repeats_success: bool) -> Exclusion | None:
         """Return a reason if a run could damage data. It names all options that the operator must add to run anyway."""
-        risks = self._dangers.risks(case, repeats=repeats)
+        risks = self._dangers.risks(case, repeats_success=repeats_success)
         if not risks:
             return None
         flags = " ".join(risk.option for risk in risks)
@@ -273,7 +276,7 @@ class Exclusions:
         project, job, _tick_ms = missing
         key = project, job
         has_no_run = state_of(self._table, *missing) in WITHOUT_RUN
-        if has_no_run and key in case.above.reader.behind:
+        if has_no_run and key in case.upstream.reader.behind_builds:
             return key
         return key if needs_first_load(self._table, key) else None
 
@@ -297,11 +300,14 @@ class Exclusions:
             tick.add_to_cause("its waiting run goes on by itself, with the job as it was")
 
     def _would_write_old_data(self, case: Candidate) -> bool:
-        """Return whether a waiting run would follow a later tick, read a wrong model, or have old spec and input."""
+        """Return whether the waiting run of a left-out tick would do harm once its input arrives.
+
+        The run of 3 March would if it could overwrite the data of 5 March, or would read an out-of-date dbt model. With
+        `--stale`, it also would if it has an earlier version of the job and one of its inputs stays stale.
+        """
         tick = case.tick
         if tick.why_left_out in {LeftOut.SUPERSEDED, LeftOut.OUTDATED_MODEL} or self._dangers.is_overtaken(case):
             return True
-        # The applied job differs from that of the run, and an input stays stale. That counts only with `--stale`.
         is_outdated = bool(tick.job_changed) and tick.stale_input is not None
         return self._rules.stale and is_outdated
 

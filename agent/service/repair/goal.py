@@ -88,6 +88,7 @@ class GoalWriter:
         prepared = job.prepared
         assert prepared is not None
         ticks = [tick for tick in job.ticks.values() if tick.in_goal]
+        # The leader completes this command for each tick.
         run = prepared.command(self._context, self._caller, Origin.REPLAY, overlap=prepared.overlap_of_operator)
         one_by_one = job.must_run_in_order or run.depends_on_past
         periods = tuple(stretches(prepared.bundle.timeline, ticks))
@@ -116,7 +117,7 @@ class GoalWriter:
             ordered=_jobs_where(jobs, lambda job: job.must_run_in_order),
             latest=_jobs_where(jobs, lambda job: job.needs_only_latest),
             builds=_jobs_where(jobs, lambda job: job.is_build),
-            awaited=_jobs_where(jobs, lambda job: job.awaited),  # new scheduled runs wait for the repair's older ticks
+            awaited=_jobs_where(jobs, lambda job: job.delays_schedule),
             withheld=_ticks_where(jobs, lambda tick: tick.hold is Hold.WITHHOLD),  # these get no run at all
             dismissed=_ticks_where(jobs, lambda tick: _runs_although_dismissed(tick, finder)),
         )

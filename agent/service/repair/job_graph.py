@@ -55,9 +55,9 @@ class JobGraph:
         plan = self._planning.plan
         may_run = self._planning.caller_may_run
         of_others = {tick.key for tick in plan.left_out if not may_run(tick.key)}
-        plan.stopped = [key for key in plan.jobs if key in of_others and self._is_at_border(key)]
+        plan.jobs_of_other_teams = [key for key in plan.jobs if key in of_others and self._is_at_border(key)]
         plan.jobs = {key: job for key, job in plan.jobs.items() if may_run(key)}
-        plan.notes += stopped_at(self._table, plan.stopped)
+        plan.notes += stopped_at(self._table, plan.jobs_of_other_teams)
 
     def _relevant_to_caller(self, ordered: list[JobKey]) -> list[JobKey]:
         """Return the caller's jobs, and those of other teams that lie above or directly below them.

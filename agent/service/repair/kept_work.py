@@ -133,7 +133,11 @@ def _hooks_before_task(plans: Sequence[InstancePlan]) -> set[tuple[str, Instance
 
 
 def _has_changed_task(run: Run, old: Bundle, new: Bundle) -> bool:
-    """Return whether the work of a task differs. If items of a function have failed, new files are its correction."""
+    """Return whether the single task of a job would do other work with a new bundle than it did in a run.
+
+    New files usually count as other work. But if some items of a Python function have failed, new files are taken as
+    the fix for those, so that its successful items need not run again.
+    """
     if work_of(old, old.job.task) != work_of(new, new.job.task):
         return True
     if old.assets != new.assets:

@@ -7,7 +7,7 @@ from typing import Final
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import TickState
-from agent.service.repair.plan import Exclusion, Hold, Including, LeftOut, PlannedJob, Unread
+from agent.service.repair.plan import Exclusion, Hold, Including, LeftOut, PlannedJob, WithoutReaders
 from agent.service.repair.planning import Planning
 
 _UNREAD: Final = Exclusion(
@@ -41,9 +41,9 @@ def spare_needless_ticks(planning: Planning) -> None:
 def _spare_unread_build(job: PlannedJob) -> None:
     """Take back the runs of a build that were allowed only for the sake of its readers, none of which runs."""
     for tick in job.ticks_to_run:
-        if tick.if_no_reader_runs is Unread.DROPPED:  # the plan had added it only for them
+        if tick.if_no_reader_runs is WithoutReaders.DROPPED:  # the plan had added it only for them
             del job.ticks[tick.tick_ms]
-        elif tick.if_no_reader_runs is Unread.NEEDS_STALE:  # it would repeat a success without `--stale`
+        elif tick.if_no_reader_runs is WithoutReaders.NEEDS_STALE:  # it would repeat a success without `--stale`
             tick.exclusion = _UNREAD
 
 
@@ -69,7 +69,7 @@ def _spare_older_ticks(planning: Planning, job: PlannedJob, awaited_ms: set[int]
 
     missing_ms = {tick.tick_ms for tick in ticks if tick.state is not TickState.STALE}
     # Planned ticks wait for a missing tick of this job. Unless it has a written `needs_ticks: latest`, its new
-    # scheduled runs must let the repair go first (`awaited`).
+    # scheduled runs must let the repair go first.
     if missing_ms & awaited_ms:
         later_success_suffices = planning.table.rows.schedules[job.path].terms.supersedes
-        job.awaited = not later_success_suffices
+        job.delays_schedule = not later_success_suffices

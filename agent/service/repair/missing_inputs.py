@@ -33,7 +33,7 @@ class MissingInputs:
 
         That is an upstream tick, else a build that must run first, else the job's previous tick with `depends_on_past`.
         """
-        for gate in case.above.needs:
+        for gate in case.upstream.needs:
             missing = self._missing_at_gate(gate)
             if missing is not None:
                 return missing
@@ -100,10 +100,10 @@ class MissingInputs:
 
         If March 3 is loaded again, its report needs a build that begins after that load.
         """
-        reader = case.above.reader
+        reader = case.upstream.reader
         running = {build.key for build in case.tick.builds}  # the builds that the plan runs first
         idle: list[Tick] = []
-        for key, build in reader.upwards:  # all builds above the tick
+        for key, build in reader.builds_nearest_first:  # all builds above the tick
             if key in running:
                 continue
             timeline = build.own.timeline
@@ -132,7 +132,7 @@ class MissingInputs:
 
     def _missing_past(self, tick: PlannedTick) -> Tick | None:
         """Return the earlier tick that a tick with `depends_on_past` waits for, if nothing runs that one."""
-        if not past.is_needed(self._table, tick.path):
+        if not past.job_depends_on_past(self._table, tick.path):
             return None
         previous_ms = self._planning.timeline(tick.key).previous_ms(tick.tick_ms)
         missing_ms = missing_past(self._table, *tick.key, tick.tick_ms, previous_ms)

@@ -65,18 +65,27 @@ def work_of_run(standing: Standing, now_ms: int, *, full_refresh: bool) -> Itera
         may_refresh = flow.may_refresh(table)
         # With `INCREMENTAL: show`, only `--full-refresh` adds batches.
         adds_batches = standing.mode is not Incremental.SHOW or (full_refresh and may_refresh)
-        needed = standing.batches.get(table, ())
-        batches = _beyond_usual(model, needed, now_ms)
-        if outdated is not None:
-            # Its wrong days count even if dbt builds them anyway, as it does the current batch of a yearly model.
-            other_days = periods.without(needed, outdated.days)
-            batches = periods.union(batches, periods.without(needed, other_days))
+        batches = _batches_to_show(standing, table, now_ms)
         if batches and adds_batches:
             yield ModelWork(model, ModelAction.BATCHES, cause, batches, may_refresh)
         if outdated is not None and table not in corrected:  # it stays out of date
             yield ModelWork(model, ModelAction.NONE, cause, outdated.days, outdated.refreshable)
         elif batches and not adds_batches:  # it becomes out of date, because the run leaves out needed batches
             yield ModelWork(model, ModelAction.NONE, OutdatedCause.LATE, batches, may_refresh)
+
+
+def _batches_to_show(standing: Standing, table: str, now_ms: int) -> Periods:
+    """Return the batches that a model needs, as far as they are older than dbt's usual ones or have wrong data.
+
+    On 10 March, a daily model needs 3, 9 and 10 March. dbt builds the last two anyway, so the result is 3 March. A
+    yearly model that lacks late rows of 3 March shows the current year, although dbt builds that anyway too.
+    """
+    needed = standing.batches.get(table, ())
+    older = _beyond_usual(standing.model(table), needed, now_ms)
+    outdated = standing.outdated.get(table)
+    if outdated is None:
+        return older
+    return periods.union(older, periods.common(needed, outdated.days))
 
 
 def work_without_run(standing: Standing) -> Iterator[ModelWork]:

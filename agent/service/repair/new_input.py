@@ -9,7 +9,7 @@ from agent.lineage.builds import changed_inputs
 from agent.lineage.changes import is_undated, may_have_forgotten
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Run
-from agent.runtable.rows.tick_rows import WROTE, TickRecord, TickState
+from agent.runtable.rows.tick_rows import WROTE, TickRecord
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.stale_ticks import filled_index, read_index
@@ -18,7 +18,13 @@ from agent.service.repair.kept_work import has_worked
 
 
 def has_new_input(
-    table: Table, run: Run, inputs: TickInputs, own_past: Sequence[GatePlan], *, renewed: bool = False, began: int = 0
+    table: Table,
+    run: Run,
+    inputs: TickInputs,
+    own_past: Sequence[GatePlan],
+    *,
+    input_runs_again: bool = False,
+    failed_start_index: int = 0,
 ) -> bool:
     """Return whether an input has changed after the successful work of a run began, or may have.
 
@@ -30,14 +36,14 @@ def has_new_input(
         run: the earlier run of a tick.
         inputs: what the tick takes from upstream jobs.
         own_past: the earlier ticks of its own job on which it builds.
-        renewed: an input is about to run again.
-        began: the log index at which a failed instance began, if its work counts instead of the successful one.
+        input_runs_again: an input is about to run again.
+        failed_start_index: the log index at which a failed dbt task began, if its work is to be kept; else 0.
     """
-    if not began and not any(has_worked(instance) for instance in run.instances):  # it has no work to keep
+    if not failed_start_index and not any(has_worked(instance) for instance in run.instances):  # it has no work to keep
         return False
-    if renewed:
+    if input_runs_again:
         return True
-    task_index = began or read_index(run)  # 0 if only hooks have succeeded
+    task_index = failed_start_index or read_index(run)  # 0 if only hooks have succeeded
     # Else take the start of the hooks that filled the workspace, or else the end of the run.
     work_index = task_index or filled_index(run) or ended_at(table.rows.finished.get(run.id))
     for gate in own_past:
@@ -59,7 +65,7 @@ def _may_have_unrecorded_change(
     """
     path = job_names.known_as(table, f"{run.project}/{run.job}", run.created_at_ms)
     record = table.rows.records.get(path, TickRecord())
-    is_flagged_stale = record.stale.at(run.scheduled_at_ms) is not TickState.NONE
+    is_flagged_stale = record.stale.covers(run.scheduled_at_ms)
     if record.states.at(run.scheduled_at_ms) in WROTE:  # its whole task has succeeded
         if not is_flagged_stale:
             return False
@@ -75,4 +81,4 @@ def _has_stale_data(table: Table, project: str, job: str, tick_ms: int) -> bool:
     """Return whether the task of a tick has written data, and that data is stale."""
     record = table.rows.records.get(f"{project}/{job}", TickRecord())
     has_written = record.states.at(tick_ms) in WROTE
-    return has_written and record.stale.at(tick_ms) is not TickState.NONE
+    return has_written and record.stale.covers(tick_ms)

@@ -41,14 +41,14 @@ class OtherWork:
             return planned.gets_result and not planned.runs  # the plan has left it to other work
         state = state_of(self._table, project, job, tick_ms)
         tick = one_tick(f"{project}/{job}", tick_ms, state)
-        if state in UNDER_WAY and not self._finder.unfinished(tick).is_blocked:
+        if state in UNDER_WAY and not self._finder.decided_tick(tick).is_blocked:
             return True
         replays = [replay for replay, _position in claimants(self._table, project, job, tick_ms)]
         if replays:  # these replays or repairs have yet to come to it
             return any(not self._stands_still(replay) for replay in replays)
         is_scheduled = is_to_come(self._table, project, job, tick_ms)
         # A schedule that is behind will reach it, unless its catch-up is blocked or the tick is open.
-        return is_scheduled and not self._finder.holds(None, tick)
+        return is_scheduled and not self._finder.is_blocked_by(run=None, ticks=tick)
 
     def replays_with(self, case: Candidate) -> Iterator[Replay]:
         """Yield the unfinished replays and repairs that may still start a tick, or that have made its present run."""
@@ -58,7 +58,7 @@ class OtherWork:
         for replay_id, position in positions.items():
             replay = replays[replay_id]
             has_tick = replay.plan.jobs[position].has(tick.tick_ms)
-            if has_tick and is_ahead(replay, (position, tick.tick_ms)):
+            if has_tick and is_ahead(replay, (position, tick.tick_ms)):  # the replay has not come to it yet
                 yield replay
         run = case.unfinished_run
         maker = None if run is None else replays.get(run.replay)
@@ -114,4 +114,4 @@ class OtherWork:
     def _waits_for_open_tick(self, run: Run) -> bool:
         """Return whether a run waits for a tick that `prime problems` lists as missing."""
         tick = one_tick(f"{run.project}/{run.job}", run.scheduled_at_ms, TickState.RUNNING)
-        return self._finder.unfinished(tick).is_blocked
+        return self._finder.decided_tick(tick).is_blocked

@@ -36,7 +36,7 @@ from prime._dbt_contract import ABSENT, KEPT, RESULTS, SELECT
 RUNS_MAX: Final = 50  # P12: since the failed one
 
 
-class _InDoubt(Exception):
+class _MustBuildAll(Exception):
     """A repair must build all models. The message is the reason."""
 
 
@@ -104,43 +104,44 @@ class PartialBuilds:
             try:
                 self._check_run(run, failed, old, new)
                 return await self._remaining(run, failed, old, new.bundle)
-            except _InDoubt as reason:
+            except _MustBuildAll as reason:
                 doubt = str(reason)
         listing = await self._listings.of_bundle(new.bundle)
         return Rebuild(f"builds all {len(listing.of)} models, because {doubt}")
 
     def _check_run(self, run: Run, failed: Instance, old: Bundle, new: NewRun) -> None:
-        """Raise _InDoubt unless the new dbt task has the same input, config and surroundings as the failed one."""
+        """Raise _MustBuildAll unless the new dbt task has the same input, config and surroundings as the failed one."""
         table = self._context.replica.table
         job = new.bundle.job
-        if len(_dbt_tasks(run, new.bundle)) > 1 or len(dbt_models.asking_tasks(job)) > 1:
-            raise _InDoubt("several steps or items run dbt")
+        dbt_steps = dbt_models.asking_tasks(job)
+        if len(_dbt_tasks(run, new.bundle)) > 1 or len(dbt_steps) > 1:
+            raise _MustBuildAll("several steps or items run dbt")
         if failed.reason is Reason.MARKED:
-            raise _InDoubt("its run was marked")
-        if has_new_input(table, run, new.above, new.own_past, began=failed.read_index):
-            raise _InDoubt("an input has changed")
+            raise _MustBuildAll("its run was marked")
+        if has_new_input(table, run, new.above, new.own_past, failed_start_index=failed.read_index):
+            raise _MustBuildAll("an input has changed")
         if old.job.revision != job.revision:
-            raise _InDoubt("the job has a new revision")
+            raise _MustBuildAll("the job has a new revision")
         if not has_same_work(old, new.bundle, failed.plan.in_job):
-            raise _InDoubt("its config or its variables have changed")
+            raise _MustBuildAll("its config or its variables have changed")
         if _follows_repeated_work(failed.plan.name, new):
-            raise _InDoubt("a step or a hook before it runs again")
+            raise _MustBuildAll("a step or a hook before it runs again")
         if run.workspace is not None:
-            raise _InDoubt("it has a workspace")
+            raise _MustBuildAll("it has a workspace")
 
     async def _remaining(self, run: Run, failed: Instance, old: Bundle, new: Bundle) -> Rebuild:
-        """Return a build that skips the models which are still right. Raises _InDoubt if prime cannot tell which."""
+        """Return a build that skips the models which are still right. Raises _MustBuildAll if these are unknown."""
         outcome = await self._outcomes.of(run, failed.left)  # dbt's results in the last attempt
         if outcome is None or not outcome.results.resumable:
-            raise _InDoubt("its run has left no results that a retry could rely on")
+            raise _MustBuildAll("its run has left no results that a retry could rely on")
         old_graph = (await self._listings.of_bundle(old)).graph
         new_graph = (await self._listings.of_bundle(new)).graph
         if not all(model.checksum for model in (*old_graph.models, *new_graph.models)):
-            raise _InDoubt("prime cannot compare the files of its project")
+            raise _MustBuildAll("prime cannot compare the files of its project")
         # The failed run had itself replaced an earlier one (`repeats`), and had kept some of its models.
         was_partial_repair = run.repeats and KEPT in outcome.results.states
         if was_partial_repair and old.files == new.files:
-            raise _InDoubt("a repair of only some models has failed, and no file has changed since")
+            raise _MustBuildAll("a repair of only some models has failed, and no file has changed since")
         began_ms = min(attempt.assigned_at_ms for attempt in failed.current)
         touched = await self._nodes_run_since(run, began_ms)
         await self._check_files(old, new, {*old_graph.files, *new_graph.files})
@@ -148,7 +149,7 @@ class PartialBuilds:
         return await asyncio.to_thread(_partial_rebuild, failed, old_graph, new_graph, outcome, touched)
 
     async def _check_files(self, old: Bundle, new: Bundle, of_nodes: Collection[str]) -> None:
-        """Raise _InDoubt if a file has changed that belongs to no single model or test, such as a macro.
+        """Raise _MustBuildAll if a file has changed that belongs to no single model or test, such as a macro.
 
         `of_nodes` has the files of single models and tests. The assets in which prime lists the models do not count
         either.
@@ -157,10 +158,10 @@ class PartialBuilds:
         paths = {change.path for change in changes if change.path not in of_nodes}
         paths |= changed_assets(old, new).difference(dbt_models.ASSETS)
         if paths:
-            raise _InDoubt(f"{min(paths)} has changed")
+            raise _MustBuildAll(f"{min(paths)} has changed")
 
     async def _check_secrets(self, bundle: Bundle, since_ms: int) -> None:
-        """Raise _InDoubt if a secret that the job names was set since a time. It can lead to another database."""
+        """Raise _MustBuildAll if a secret that the job names was set since a time. It can lead to another database."""
         names = self._secrets_set_since(bundle, since_ms)
         if not names:
             return
@@ -170,16 +171,17 @@ class PartialBuilds:
                 texts.append(await self._context.load(digest))
         for name in names:
             if any(name.encode() in text for text in texts):
-                raise _InDoubt(f"the secret {name} has changed")
+                raise _MustBuildAll(f"the secret {name} has changed")
 
     def _secrets_set_since(self, bundle: Bundle, since_ms: int) -> list[str]:
         """Return the sorted names of the stored secrets that a job can read, and that were set since a time."""
         table = self._context.replica.table
         names = []
         for name, sealed in encrypted_secrets(table, bundle.project, bundle.namespace).items():
-            if not isinstance(sealed, tuple):  # a stored secret is a tuple that begins with the key of its row
+            if not isinstance(sealed, tuple):  # it comes from an external store
                 continue
-            row = table.rows.secrets[sealed[0]]
+            row_key, _ciphertext = sealed
+            row = table.rows.secrets[row_key]
             if row.updated_at_ms >= since_ms:
                 names.append(name)
         return sorted(names)
@@ -187,14 +189,14 @@ class PartialBuilds:
     async def _nodes_run_since(self, run: Run, since_ms: int) -> set[str]:
         """Return the dbt models and tests that the job's other runs have run since a time.
 
-        Raises _InDoubt if unknown.
+        Raises _MustBuildAll if unknown.
         """
         ended_since = RunFilter(project=run.project, job=run.job, ended_since_ms=since_ms)
         page = await self._queries.page(ended_since, RUNS_MAX)
         if len(page.runs) >= RUNS_MAX:
-            raise _InDoubt("many other runs have followed")
-        if self._context.replica.table.concurrency.active((run.project, run.job)):  # as `kept_instances.py` finds
-            raise _InDoubt("another run is under way")
+            raise _MustBuildAll("many other runs have followed")
+        if self._context.replica.table.concurrency.active((run.project, run.job)):
+            raise _MustBuildAll("another run is under way")
         nodes: set[str] = set()
         for other in page.runs:
             if other.id != run.id:
@@ -204,7 +206,7 @@ class PartialBuilds:
     async def _selected_nodes(self, run: Run, since_ms: int) -> set[str]:
         """Return the ids of the dbt models and tests that a run has run, or none if all its work ended before a time.
 
-        Raises _InDoubt unless the run has ended, has left results, and differs from the job only by a `--select`.
+        Raises _MustBuildAll unless the run has ended, has left results, and differs from the job only by a `--select`.
         """
         workers = [instance for instance in run.instances if instance.plan.sensor is None]
         attempts = [attempt for instance in workers for attempt in instance.attempts]
@@ -213,7 +215,7 @@ class PartialBuilds:
         of_attempts = [await self._outcomes.of(run, attempt.outputs) for attempt in attempts]
         outcomes = [outcome for outcome in of_attempts if outcome]
         if not outcomes or not await self._is_ended_selection(run):
-            raise _InDoubt("another run has begun since")
+            raise _MustBuildAll("another run has begun since")
         nodes = set()
         for outcome in outcomes:
             for node, place in outcome.places.of.items():

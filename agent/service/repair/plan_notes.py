@@ -22,7 +22,7 @@ _RUN_ELSEWHERE_OR_SUPERSEDED: Final = LEFT_TO_OTHER_WORK | {LeftOut.SUPERSEDED} 
 def notes_on(planning: Planning) -> Iterator[str]:
     """Yield the notes on a plan whose ticks are all decided."""
     plan = planning.plan
-    need_older = dict.fromkeys(tick.key[1] for tick in plan.left_out if Including.OLDER in tick.cured_by)
+    need_older = dict.fromkeys(tick.job_name for tick in plan.left_out if Including.OLDER in tick.cured_by)
     if need_older:
         cure = "write `needs_ticks: all` under `behavior`, and its older days are no longer left out"
         yield f"{listed(need_older)}: if each run writes only its own day, {cure}"
@@ -53,7 +53,7 @@ def notes_on_retry(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[s
     left = [plan.name_of(tick) for tick in plan.left_out if tick.why_left_out not in _RUN_ELSEWHERE_OR_SUPERSEDED]
     if left:
         yield f"these do not follow it: {listed(left)}; `prime repair --dry-run` shows why"
-    yield from stopped_at(table, plan.stopped)
+    yield from stopped_at(table, plan.jobs_of_other_teams)
 
 
 def _notes_on_unloaded_sources(planning: Planning) -> Iterator[str]:
@@ -72,7 +72,7 @@ def _notes_on_unloaded_sources(planning: Planning) -> Iterator[str]:
 def _notes_on_new_ticks(plan: RepairPlan, finder: OpenTickFinder) -> Iterator[str]:
     """Name the jobs whose next scheduled ticks wait for the repair, cut it short, or may be skipped during it."""
     jobs = plan.jobs.values()
-    waiting = [job.path for job in jobs if job.awaited]
+    waiting = [job.path for job in jobs if job.delays_schedule]
     if waiting:
         risk = "if you cancel the repair, these days can no longer run"
         yield f"scheduled runs of {listed(waiting)} wait until the older days are repaired; {risk}"
@@ -110,6 +110,6 @@ def _may_skip_new_ticks(job: PlannedJob, finder: OpenTickFinder) -> bool:
 
 def _asks_for_approval(job: PlannedJob) -> bool:
     """Return whether a job has an approval, and the task of one of its planned ticks runs."""
-    if job.prepared is None or not job.writing:
+    if job.prepared is None or not job.writing_ticks:
         return False
     return any(instance.kind is InstanceKind.APPROVAL for instance in job.prepared.plans)

@@ -28,20 +28,20 @@ class Candidate:
 
     Attributes:
         run: the tick's present run, if that has not succeeded and its record still exists.
-        above: what a new run would take from upstream jobs.
+        upstream: what a new run would take from upstream jobs.
         own_past: with `depends_on_past`, the earlier ticks of its own job on which it builds, in the form of gates.
     """
 
     job: PlannedJob
     tick: PlannedTick
     run: Run | None
-    above: TickInputs
+    upstream: TickInputs
     own_past: Sequence[GatePlan]
 
     @property
     def inputs(self) -> Sequence[Tick]:
         """The ticks whose data it reads. If one of them is stale, its own result is stale too."""
-        return (*self.above.ticks(), *awaited(self.own_past))
+        return (*self.upstream.ticks(), *awaited(self.own_past))
 
     @property
     def unfinished_run(self) -> Run | None:

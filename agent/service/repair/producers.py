@@ -47,10 +47,10 @@ class Producers:
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
-        self._read_in: dict[NamedTick, str] = {}  # each examined producer, with the namespace of its first reader
+        self._reader_namespaces: dict[NamedTick, str] = {}  # for each examined producer, that of its first reader
         self._gone: dict[NamedTick, _Gone] = {}
         self._marked: set[NamedTick] = set()
-        self._has_made_room = False
+        self._has_estimated_room = False
 
     async def plan(self, make: MakePlan, selection: Selection, rules: Rules, parallel: int) -> RepairPlan:
         """Return the plan that `make` gives, with notes on gone values. With `stale`, it also runs their producers."""
@@ -69,7 +69,7 @@ class Producers:
         """Add the producers of gone values to the selection and plan again, until no planned tick lacks a value."""
         while True:
             for tick in self._gone:
-                selection.named.setdefault(tick.key, set()).add(tick.tick_ms)
+                selection.named_ticks.setdefault(tick.key, set()).add(tick.tick_ms)
                 selection.gone.add((tick.key, tick.tick_ms))
             plan = await make()
             count_before = len(self._gone)
@@ -99,12 +99,12 @@ class Producers:
 
     async def _examine(self, plan: RepairPlan, producer: NamedTick, namespace: str) -> None:
         """Record if the value of a tick is gone, unless the plan runs that tick anyway. namespace: of its reader."""
-        if producer in self._read_in:  # it was examined before
+        if producer in self._reader_namespaces:  # it was examined before
             return
         planned = plan.find(*producer)
         if planned is not None and planned.writes:
             return
-        self._read_in[producer] = namespace
+        self._reader_namespaces[producer] = namespace
         found = await gone_tick(self._context, *producer)
         if found is None:  # no value of it is gone
             return
@@ -131,9 +131,9 @@ class Producers:
         so March 8 to 10 must run again too. This is estimated once for a request.
         """
         values = self._context.values
-        if values is None or self._has_made_room:  # this agent stores no large values, or the estimate is made
+        if values is None or self._has_estimated_room:  # None = this agent stores no large values
             return
-        self._has_made_room = True
+        self._has_estimated_room = True
         store = values.local
         first_read_ms = min((held.tick_ms for held in store.stored if self._is_read(held)), default=0)
         least_bytes, most_bytes = _room_needed(plan, store.stored, first_read_ms, parallel)
@@ -150,8 +150,8 @@ class Producers:
     def _is_read(self, held: Held) -> bool:
         """Return whether a tick of the plan reads a stored value, and the plan does not produce it again."""
         tick = _tick_of(held)
-        # `_read_in` has the namespace of each producer's reader, which must be that of the value.
-        return self._read_in.get(tick) == held.namespace and tick not in self._gone
+        is_read_in_own_namespace = self._reader_namespaces.get(tick) == held.namespace
+        return is_read_in_own_namespace and tick not in self._gone
 
     def _explain(self, plan: RepairPlan, rules: Rules) -> None:
         """Give the producers that a plan runs their reason, and name the others in its notes."""
@@ -161,7 +161,7 @@ class Producers:
             if planned is not None and planned.runs:
                 planned.why = f"its value is gone, so it is marked as failed and runs again: {gone.cause}"
             else:
-                by_cause[gone.cause].append(f"{tick.job} {plan.words(tick.key, tick.tick_ms)}")
+                by_cause[gone.cause].append(f"{tick.job} {plan.day_in_words(tick.key, tick.tick_ms)}")
         cure = "they are left out" if rules.stale else "--stale marks them as failed and runs them first"
         for cause, names in by_cause.items():
             plan.notes.append(f"the values of {listed(names)} are gone, so their readers fail: {cause}; {cure}")

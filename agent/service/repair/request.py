@@ -112,8 +112,8 @@ class Selection:
     """The ticks at which a repair begins, as far as they are open or stale. A backfill takes all of them.
 
     Attributes:
-        times: by job.
-        named: by job, the ticks that the operator has named.
+        periods: by job, the selected ranges of scheduled times.
+        named_ticks: by job, the ticks that the operator has named.
         gone: named ticks whose value is gone. They count as marked as failed (`producers.py`).
         reach: the jobs that may run. The planner treats others as excepted, and the plan does not have them.
         notes: for the plan.
@@ -121,8 +121,8 @@ class Selection:
         first_loads: the jobs with state that a backfill runs for the first time, and the jobs that take their batch.
     """
 
-    times: dict[JobKey, Times] = field(default_factory=dict)
-    named: dict[JobKey, set[int]] = field(default_factory=dict)
+    periods: dict[JobKey, Times] = field(default_factory=dict)
+    named_ticks: dict[JobKey, set[int]] = field(default_factory=dict)
     excepted: set[JobKey] = field(default_factory=set)
     gone: set[tuple[JobKey, int]] = field(default_factory=set)
     reach: Reach = UNLIMITED
@@ -133,22 +133,22 @@ class Selection:
     @property
     def jobs(self) -> set[JobKey]:
         """The jobs that have selected periods or named ticks."""
-        return self.times.keys() | self.named.keys()
+        return self.periods.keys() | self.named_ticks.keys()
 
     def has_job(self, key: JobKey) -> bool:
         """Return whether a job has selected periods or named ticks."""
-        return key in self.times or key in self.named
+        return key in self.periods or key in self.named_ticks
 
     def has(self, key: JobKey, tick_ms: int) -> bool:
         """Return whether a tick is named, or lies in a selected period."""
         if self.names(key, tick_ms):
             return True
-        periods = self.times.get(key, ())
+        periods = self.periods.get(key, ())
         return any(first_ms <= tick_ms <= last_ms for first_ms, last_ms in periods)
 
     def names(self, key: JobKey, tick_ms: int) -> bool:
         """Return whether the operator has named a tick."""
-        return tick_ms in self.named.get(key, ())
+        return tick_ms in self.named_ticks.get(key, ())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -158,7 +158,7 @@ class Rules:
     Args:
         stale, older, full_refresh, backfill, automatic: as in `RepairRequest`.
         retried: a tick that a retry runs again. The plan then has the ticks below it, and ends no waiting run.
-        failed: with `retried`, also ticks that have failed on their own. Otherwise only those that it has held up.
+        takes_own_failures: False = of the ticks below `retried`, it takes only those that this tick has held up.
     """
 
     stale: bool = False
@@ -167,7 +167,7 @@ class Rules:
     automatic: bool = False
     backfill: Backfill | None = None
     retried: NamedTick | None = None
-    failed: bool = True
+    takes_own_failures: bool = True
 
     @property
     def is_backfill(self) -> bool:
@@ -226,13 +226,17 @@ def named_jobs(table: Table, request: RepairRequest) -> set[JobKey]:
 def narrow(selection: Selection, key: JobKey, days: DaySpan, windows: JobWindows, now_ms: int) -> None:
     """Narrow the selected times of a job to its ticks with data of some days. Raises Refusal("invalid")."""
     period = windows.ticks("/".join(key), days, now_ms)
-    selection.times[key] = _intersection(selection.times[key], [period]) if period else []
+    selection.periods[key] = _intersection(selection.periods[key], [period]) if period else []
 
 
 def _requested_times(
     table: Table, request: RepairRequest, of_problems: Mapping[str, Sequence[Ticks]], reach: Reach
 ) -> dict[JobKey, Times]:
-    """Return by job the periods that a request selects with its jobs, ranges and problems, within since and until."""
+    """Return by job the periods that a request selects with its jobs, ranges and problems, within since and until.
+
+    `of_problems` has the ticks of the problems that it names, and `reach` the jobs that the caller may run. The result
+    includes the jobs of `--except`, so that the plan can list their ticks as left out.
+    """
     readable = Reach.of(request.rights)
     choice = request.choice
     limits = _since_until(request)

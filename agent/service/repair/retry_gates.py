@@ -48,6 +48,7 @@ class RetryGates:
             return ()
         scheduled = run.origin is Origin.SCHEDULE
         at = moment(run.scheduled_at_ms)
+        # `strict` refuses a dependency with too many ticks. A scheduled run then awaits only its own time instead.
         return await ticks_gates(self._catalog, bundle, at, strict=not scheduled, scheduled=scheduled)
 
     async def _in_replay(self, run: Run, bundle: Bundle, *, waits: bool) -> tuple[GatePlan, ...]:

@@ -26,7 +26,7 @@ from agent.service.repair.kept_work import ONCE_SUCCESSFUL, repeats_task
 from agent.service.repair.new_input import has_new_input
 from agent.service.repair.other_work import OtherWork
 from agent.service.repair.partial_builds import NewRun, PartialBuilds
-from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairAction, Unread
+from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairAction, WithoutReaders
 from agent.service.repair.planning import Candidate, Planning
 from agent.service.repair.tick_inputs import inputs_at
 from agent.service.repair.tick_search import FoundTicks
@@ -79,7 +79,7 @@ class TickPlanner:
                     await self._add_tick(case)
                 # The tick of a build, which is dropped again if none of its readers runs.
                 elif tick_ms == found.for_readers_ms:
-                    case.tick.if_no_reader_runs = Unread.DROPPED
+                    case.tick.if_no_reader_runs = WithoutReaders.DROPPED
                     await self._add_tick(case)
         job.ticks = dict(sorted(job.ticks.items()))
 
@@ -121,7 +121,7 @@ class TickPlanner:
 
         March 5 builds on March 4. If the job's last planned tick before it is March 2, that one counts too.
         """
-        if not past.is_needed(self._table, job.path):
+        if not past.job_depends_on_past(self._table, job.path):
             return ()
         previous_ms = self._planning.timeline(job.key).previous_ms(tick_ms)
         gates = list(past.as_input(self._table, *job.key, previous_ms))
@@ -172,9 +172,8 @@ class TickPlanner:
         if has_waiting_run or self._planning.starts_as_follower(tick):  # it would start when its input arrives
             return tick.is_open or any(upstream.gets_result for upstream in inputs)
         state = state_of(self._table, *tick.key, tick.tick_ms)
-        # `failed` is False only for a retry without `--downstream`.
-        if not self._rules.failed and state not in _NO_OWN_FAILURE:
-            return False  # a plain retry takes along only the ticks that it has held up
+        if not self._rules.takes_own_failures and state not in _NO_OWN_FAILURE:
+            return False  # a retry without `--downstream` takes only the ticks that it has held up
         if tick.is_open:
             return True
         if not has_data(self._table, tick.key, tick.tick_ms, state):
@@ -201,13 +200,23 @@ class TickPlanner:
         if is_fresh and self._planning.must_not_repeat(tick):  # `on_stale: ignore`, and it is not named
             self._plan.not_repeated.add(job.key)
             return
+        await self._run_or_leave_out(case, why_anyway, stays_fresh=stays_fresh)
 
+    async def _run_or_leave_out(self, case: Candidate, why_anyway: str, *, stays_fresh: bool) -> None:
+        """Enter a tick into the plan, decide whether it runs, and give it the words that explain this.
+
+        Args:
+            why_anyway: why it should run although it is a fresh success; "" = it has no such reason.
+            stays_fresh: it is a fresh success, and the plan outdates none of its inputs.
+        """
+        job = case.job
+        tick = case.tick
         job.ticks[tick.tick_ms] = tick
-        tick.repeats_fresh = stays_fresh and bool(job.why_forced)  # it runs only for its dbt models
+        tick.only_for_models = stays_fresh and bool(job.why_models_need_run)
         tick.job_changed = _has_job_changed(case)
         kept = await self._kept(case)
-        repeats = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept)
-        self._exclusions.decide(case, repeats=repeats)
+        repeats_success = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept)
+        self._exclusions.decide(case, repeats_success=repeats_success)
         edits = await self._words_on_edited_steps(case)
         if tick.runs:
             tick.why = why_anyway or _why_it_runs(tick.state, edits)
@@ -220,11 +229,11 @@ class TickPlanner:
 
     def _why_fresh_tick_runs(self, job: PlannedJob) -> str:
         """Return why a job's success runs again although it is not stale, or "" if there is no reason."""
-        if job.renewed:  # it needs only its latest tick, and a backfill writes one of its upstream jobs
+        if job.gets_backfilled_input:
             return "it gets new input"
         if self._rules.again:  # `backfill --again`
             return "it runs again"
-        return job.why_forced  # set for a dbt job whose incremental models need a run
+        return job.why_models_need_run
 
     def _note_fresh(self, job: PlannedJob, tick: PlannedTick) -> None:
         """Record that a requested tick needs no run. A repair names the tick, and a backfill counts it."""
@@ -252,8 +261,8 @@ class TickPlanner:
         # A tick that has succeeded, even if it was marked as failed since, runs again as a whole.
         if case.run is None or case.tick.state in ONCE_SUCCESSFUL:
             return ()
-        renewed = self._gets_new_input(case.tick)
-        if has_new_input(self._table, case.run, case.above, case.own_past, renewed=renewed):
+        input_runs_again = self._gets_new_input(case.tick)
+        if has_new_input(self._table, case.run, case.upstream, case.own_past, input_runs_again=input_runs_again):
             return ()
         return await self._earlier.kept(case.run, prepared.bundle, prepared.plans)
 
@@ -290,13 +299,13 @@ class TickPlanner:
             tick.why += "; it will be stale, because it reads stale data"
         tick.relies_on = self._input_left_to_other_work(case)
         if tick.relies_on is not None:
-            tick.why += f"; it waits for a run of {relative_name(tick.key[0], tick.relies_on)} outside this plan"
+            tick.why += f"; it waits for a run of {relative_name(tick.project, tick.relies_on)} outside this plan"
 
     def _input_left_to_other_work(self, case: Candidate) -> JobKey | None:
         """Return the job of a tick's first input that another run, replay or schedule has yet to deliver."""
         inputs = list(case.inputs)
-        if case.above.reader.builds:  # `case.inputs` lacks the ticks of builds
-            inputs += awaited(case.above.gates)
+        if case.upstream.reader.builds:  # `case.inputs` lacks the ticks of builds
+            inputs += awaited(case.upstream.gates)
         for project, job, tick_ms in inputs:
             if self._other_work.will_run(project, job, tick_ms):
                 return project, job
@@ -308,17 +317,18 @@ class TickPlanner:
         # There is no failed work to continue without a run, or if that had succeeded.
         if case.run is None or prepared is None or case.tick.state in ONCE_SUCCESSFUL:
             return ""
-        new = NewRun(prepared.bundle, prepared.plans, kept, case.above, case.own_past)
+        new = NewRun(prepared.bundle, prepared.plans, kept, case.upstream, case.own_past)
         rebuild = await self._builds.of(case.run, new, self._why_all_models(case))
         return "" if rebuild is None else f"; it {rebuild.text}"  # None: no dbt task has failed
 
     def _why_all_models(self, case: Candidate) -> str:
         """Return what else in the plan keeps a dbt run from continuing where it has failed, or ""."""
-        if case.job.why_forced:  # its incremental models get a refresh or further days
-            return case.job.why_forced
+        if case.job.why_models_need_run:  # its incremental models get a refresh or further days
+            return case.job.why_models_need_run
         if self._gets_new_input(case.tick):
             return "an input runs again"
-        earlier_ticks = islice(reversed(case.job.ticks.values()), 1, AT_ONCE)  # the last one is this tick
+        # The newest tick of the job is this one. Only a bounded number of those before it is searched.
+        earlier_ticks = islice(reversed(case.job.ticks.values()), 1, AT_ONCE)
         if any(tick.runs for tick in earlier_ticks):
             return "an earlier day runs first"
         return ""

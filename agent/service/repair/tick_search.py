@@ -67,9 +67,9 @@ class TickSearch:
     def selected(self, key: JobKey) -> set[int]:
         """Return the selected ticks of a job. A backfill takes all in its periods, and a repair only the open ones."""
         selection = self._planning.selection
-        periods = selection.times.get(key, [])
+        periods = selection.periods.get(key, [])
         ticks_in = self._all_ticks if self._planning.rules.is_backfill else self._open_ticks
-        named = selection.named.get(key, ())
+        named = selection.named_ticks.get(key, ())
         return set(self._counted(chain(named, ticks_in(key, periods))))
 
     async def add_below(self, found: FoundTicks, job: PlannedJob, reader: Reader, above: Sequence[PlannedJob]) -> None:
@@ -79,8 +79,7 @@ class TickSearch:
         """
         now_ms = self._finder.now_ms
         periods = self._reading_periods(job, reader, above, found.selected)
-        # A job that rebuilds all its data has read every earlier day, so the plan can outdate its newest success. NEVER
-        # = it does not.
+        # A job that rebuilds all its data has read every earlier day, so the plan can outdate its newest success.
         success_ms = self._outdated_success_ms(job, reader, above)
         if success_ms != NEVER:
             periods = _merged([*periods, (success_ms, now_ms)])
@@ -117,7 +116,7 @@ class TickSearch:
             periods += self._dbt.corrected_periods(job.key, reader)
         affected = [*selected, *job.ticks]
         affected += (first_ms for first_ms, _last_ms in periods)
-        if affected and past.is_needed(self._planning.table, job.path):
+        if affected and past.job_depends_on_past(self._planning.table, job.path):
             return [(min(affected), now_ms)]
         return _merged(periods)
 
@@ -126,7 +125,7 @@ class TickSearch:
 
         A new load of March 3 outdates the build of March 10, because that build has read March 3 too.
         """
-        if reader.reads_all_earlier and any(upstream.writing for upstream in above):
+        if reader.reads_all_earlier and any(upstream.writing_ticks for upstream in above):
             return self._finder.succeeded_ms(job.path)
         return NEVER
 
@@ -196,9 +195,10 @@ def _merged(periods: Times) -> Times:
     """Return periods in order, joined where they overlap: March 1 to 5 and March 4 to 9 become March 1 to 9."""
     merged = Times()
     for first_ms, last_ms in sorted(periods):
-        if merged and first_ms <= merged[-1][1]:
-            earlier_first_ms, earlier_last_ms = merged.pop()
-            merged.append((earlier_first_ms, max(earlier_last_ms, last_ms)))
-        else:
-            merged.append((first_ms, last_ms))
+        if merged:
+            earlier_first_ms, earlier_last_ms = merged[-1]
+            if first_ms <= earlier_last_ms:
+                merged[-1] = (earlier_first_ms, max(earlier_last_ms, last_ms))
+                continue
+        merged.append((first_ms, last_ms))
     return merged

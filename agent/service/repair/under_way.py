@@ -32,14 +32,14 @@ async def repeated_repairs(
         if not any(key in below for key in _jobs_with_work(table, replays)):
             continue
         if any(_has_selected_tick(table, selection, job) for job in _jobs(replays)):
-            repair_ids.append(replays[0].parts[0])  # a repair has the id of its first replay
+            repair_ids.append(replays[0].public_id)
     return repair_ids
 
 
 def jobs_in_repair(table: Table) -> set[JobKey]:
     """Return the jobs of the unfinished repairs. Backfills do not count."""
     keys: set[JobKey] = set()
-    for parts in _unfinished(table, None):
+    for parts in _unfinished(table, days=None):
         keys.update((job.project, job.job) for job in _jobs(parts))
     return keys
 
@@ -52,7 +52,7 @@ def _unfinished(table: Table, days: Backfill | None) -> list[list[Replay]]:
         if replay.final or terms is None:
             continue
         if _has_days(terms, days):
-            by_repair_id[replay.parts[0]] = replay
+            by_repair_id[replay.public_id] = replay
     return [parts_of(table, replay) for replay in by_repair_id.values()]
 
 
@@ -88,8 +88,8 @@ def _has_selected_tick(table: Table, selection: Selection, job: ReplayJob) -> bo
     key = job.project, job.job
     if key in selection.excepted or not selection.reach.has_job(table, key):
         return False
-    for from_ms, to_ms in selection.times.get(key, ()):
+    for from_ms, to_ms in selection.periods.get(key, ()):
         for first_ms, last_ms in job.stretches:
             if from_ms <= last_ms and first_ms <= to_ms:
                 return True
-    return any(job.has(tick_ms) for tick_ms in selection.named.get(key, ()))
+    return any(job.has(tick_ms) for tick_ms in selection.named_ticks.get(key, ()))

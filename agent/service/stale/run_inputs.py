@@ -94,7 +94,7 @@ class RunInputs:
 
         Builds are left out. A stale build concerns a run only if the sources of the run's own day have changed.
         """
-        upstreams = {*job.links, *job.behind}  # read directly, and through builds
+        upstreams = {*job.links, *job.behind_builds}  # read directly, and through builds
         if not of_all_jobs:
             upstreams = {key for key in upstreams if self._draft.has_stale_ticks("/".join(key))}
         if not upstreams:
@@ -107,7 +107,7 @@ class RunInputs:
         tick_ms = self._result.tick_ms
         previous_ms: int | None = self._result.after_ms
         is_unknown = previous_ms == tick_ms - 1  # the run was created without the time of the previous tick
-        if is_unknown and past.is_needed(self._table, self._key):  # the job has `depends_on_past`
+        if is_unknown and past.job_depends_on_past(self._table, self._key):
             job = await self._links.job(self._key)
             previous_ms = None if job is None else job.own.timeline.previous_ms(tick_ms)
         # This passes over skipped ticks, and is empty without `depends_on_past`.

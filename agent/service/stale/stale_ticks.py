@@ -91,7 +91,7 @@ class StaleTicks:
             for span in starts:
                 await collect(span)
         # Only a lookback can have outdated its own ticks. With `depends_on_past`, the walk visits these anyway.
-        elif not past.is_needed(table, root):
+        elif not past.job_depends_on_past(table, root):
             await collect(starts[0])
         await links.walk(starts, matters_after=lambda _key, _after_ms: True, visit=collect, cause=Cause.CHANGED)
         return {key: list(parts(ticks)) for key, ticks in found.items() if not ticks.is_empty}

@@ -131,7 +131,7 @@ class TickLinks:
         while queue:
             changed, cause = queue.popleft()
             jobs_below = self._jobs_below(changed.key)
-            depends_on_past = past.is_needed(self._table, changed.key)
+            depends_on_past = past.job_depends_on_past(self._table, changed.key)
             if depends_on_past and matters_after(changed.key, changed.after_ms + 1):
                 for times in await self._later_ticks(changed):
                     await visit_once(changed.key, times)
@@ -201,7 +201,7 @@ class TickLinks:
         """
         upstream = job_of(changed.key)
         path: Hashable = job.links.get(upstream)
-        if upstream in job.behind:  # it is read through builds, so the result depends on these too
+        if upstream in job.behind_builds:  # it is read through builds, so the result depends on these too
             path = (upstream, job.own.latest, *job.links, *job.builds)
         cache_key = (job.own, job.waits_for_window, path, changed.times)
 

@@ -129,7 +129,7 @@ class Upstreams:
             if gates_left > 0 and 0 < len(ticks) <= ticks_left:
                 gates_left = gates_left - 1
                 ticks_left = ticks_left - len(ticks)
-                first = own[self.reader.needed[read.job]]
+                first = own[self.reader.blocking_upstreams[read.job]]
                 plan = GatePlan(GateKind.TICKS, *read.job, ticks_ms=ticks, rule=TriggerRule.NONE_FAILED, on_source=True)
                 terms = replace(plan, on_failure=first.on_failure, timeout_ms=first.timeout_ms)
                 yield _from_last_tick(replace(terms, disabled=WhenDisabled.MET), at_ms)

@@ -11,7 +11,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.views.run_progress import ASKING, asking_ticks
 from agent.service.auth.reach import Reach
 from agent.service.problems.doubt_entries import doubt_in_words
-from agent.service.problems.endings import Ending, Endings
+from agent.service.problems.endings import Ending, Endings, RunEnd
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problems import PATIENCE_S
 from agent.service.problems.run_causes import cause
@@ -48,7 +48,7 @@ class LastTicks:
         open_ticks = without(finder, missing, spared)
         runs = await look.shared.runs.runs([(key, tick_ms) for tick_ms, _range in ticks], reach)
         rows = await _rows(look, key, entry, runs)
-        failed = {run.id: (run.id, run.finished_at_ms) for run in runs.values() if run.state in RUN_UNSUCCESSFUL}
+        failed = {run.id: RunEnd.of(run) for run in runs.values() if run.state in RUN_UNSUCCESSFUL}
         await self._endings.read(list(failed.values()), TICKS, PATIENCE_S)
         windows = await look.shared.ends.windows(finder, key)
         found = []
@@ -86,7 +86,7 @@ class LastTicks:
 
     def _ending(self, run: Run, reach: Reach) -> Ending:
         """Return how a run has failed. Its record says most of that if its log is not read yet."""
-        return self._endings.get((run.id, run.finished_at_ms), reach) or Ending(cause(run)[1])
+        return self._endings.get(RunEnd.of(run), reach) or Ending(cause(run)[1])
 
 
 async def _rows(look: Look, key: str, entry: Entry, runs: Mapping[Tick, Run]) -> dict[Tick, int | None]:

@@ -156,7 +156,7 @@ class Look:
         if built_ms is None:
             return parts
         if (parts, built_ms) not in self._read_at:
-            ends = ((key, one, self.finder.timelines.before_ms(key, built_ms + 1)) for key, one in parts)
+            ends = ((key, one, self.finder.timelines.span_start_ms(key, built_ms + 1)) for key, one in parts)
             self._read_at[parts, built_ms] = frozenset(
                 (key, Progress(one.state, one.through_ms and min(one.through_ms, end_ms))) for key, one, end_ms in ends
             )

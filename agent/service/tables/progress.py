@@ -59,7 +59,7 @@ def progress_of(finder: OpenTickFinder, key: str, spared: Sequence[int] = ()) ->
     if job is None or record is None or not job.interval:
         return Progress(TableState.UNSCHEDULED)
     missing = finder.open_ticks(project, name)
-    going = finder.going(key)
+    going = finder.unfinished_ticks(key)
     outdated = [*finder.stale_ticks(project, name), *(one for one in going if _is_stale(finder, one))]
     open_ticks = without(finder, missing, spared)
     stale = without(finder, outdated, spared)
@@ -71,7 +71,7 @@ def progress_of(finder: OpenTickFinder, key: str, spared: Sequence[int] = ()) ->
     through_ms = max(
         (*islice(_fresh_before(finder, key, lacking_ms), 1), *(one for one in spared if one < lacking_ms)), default=None
     )
-    if stale and not finder.needs(project, name).all:  # its stale run has replaced the data of all earlier ones
+    if stale and not finder.needs(project, name).all_ticks:  # its stale run has replaced the data of all earlier ones
         through_ms = None
     if open_ticks or stale:
         return Progress(TableState.OPEN if open_ticks else TableState.STALE, through_ms)
@@ -84,7 +84,7 @@ def without(finder: OpenTickFinder, ranges: Sequence[Ticks], spared: Sequence[in
     if not (ranges and spared):
         return ranges
     gaps = [*pairwise((NEVER, *sorted(spared), FOR_EVER))]
-    gaps = gaps if finder.needs(*job_of(ranges[0].key)).all else gaps[-1:]
+    gaps = gaps if finder.needs(*job_of(ranges[0].key)).all_ticks else gaps[-1:]
     parts = (finder.timelines.cut(ticks, after_ms + 1, until_ms - 1) for ticks in ranges for after_ms, until_ms in gaps)
     return [*filter(None, parts)]
 

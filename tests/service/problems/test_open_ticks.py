@@ -19,7 +19,7 @@ from tests.runtable.builders import HOUR_MS
 from tests.runtable.hourly import FIRST_MS, Hourly, at, on
 from tests.runtable.repairing import Repairing, repaired
 
-LATEST = Needs(all=False, by_window=False)
+LATEST = Needs(all_ticks=False, by_window=False)
 
 
 def opened(d: Hourly, job: str, **needs: Needs) -> list[tuple[int, int, str]]:
@@ -41,7 +41,11 @@ def test_a_later_success_closes_earlier_ticks_only_if_the_job_needs_the_latest()
     d.ran("load", 3)
     d.cancel(d.accept("load", 5))
     assert opened(d, "load") == [(1, 2, "failed"), (4, 1, "failed"), (5, 1, "cancelled")]
-    assert [one.older for one in OpenTickFinder(d.table, {}, d.now_ms).open_ticks("p", "load")] == [True, False, False]
+    assert [one.has_later_success for one in OpenTickFinder(d.table, {}, d.now_ms).open_ticks("p", "load")] == [
+        True,
+        False,
+        False,
+    ]
     assert opened(d, "load", load=LATEST) == [(4, 1, "failed"), (5, 1, "cancelled")]
 
 
