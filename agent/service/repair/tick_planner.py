@@ -294,6 +294,8 @@ class TickPlanner:
         elif case.job.needs_only_latest and (self._rules.is_backfill or tick.only_for_readers):
             tick.why += "; one run covers all days"
             tick.covers_all_days = True
+        elif case.job.is_build and tick.state is TickState.STALE:  # new input of any day has outdated it
+            tick.covers_all_days = True
         tick.why += await self._words_on_models(case, kept)
         if tick.ends_stale:
             tick.why += "; it will be stale, because it reads stale data"
