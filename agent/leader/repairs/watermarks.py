@@ -14,6 +14,7 @@ from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
 from agent.runtable.ticks.claims import time_ahead
 
 
@@ -42,8 +43,9 @@ class MovingWork:
         for number in range(self._listed_through + 1, rows.results_count + 1):
             result = rows.results.get(number)
             if result is not None:
-                known_ms = self._unexamined_ms.get(result.key, FOR_EVER)
-                self._unexamined_ms[result.key] = min(known_ms, result.tick_ms)
+                present_key = job_names.known_as(self._table, result.key, result.at_ms)
+                known_ms = self._unexamined_ms.get(present_key, FOR_EVER)
+                self._unexamined_ms[present_key] = min(known_ms, result.tick_ms)
         self._listed_through = rows.results_count
         return self._unexamined_ms.get("/".join(key), FOR_EVER)
 

@@ -15,7 +15,7 @@ from weakref import ref
 from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.handlers.tick_commands import SPANS_MAX
-from agent.runtable.rows.tick_rows import Ranges, StaleEdit, TickRecord
+from agent.runtable.rows.tick_rows import Ranges, StaleEdit, TickRecord, TickState
 from agent.runtable.runs import past
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
@@ -81,7 +81,8 @@ class StaleTicks:
                 if job_names.meant(table, entry.root) != root:
                     continue
                 for part in entry.ticks.within(span.after_ms, span.through_ms):
-                    found[span.key] = found.get(span.key, Ranges()).put(part)
+                    if part.state is not TickState.NONE:  # a renamed root has an entry for each name
+                        found[span.key] = found.get(span.key, Ranges()).put(part)
             return [span.times]
 
         starts = [JobSpan(root, after_ms, through_ms)]

@@ -121,3 +121,16 @@ async def test_results_without_consequence_leave_the_queue_together_p12(
         index, rows = agent.replica.applied_index, agent.replica.table.rows
         monkeypatch.setattr(stale_ticks, "KEPT_MAX", len(rows.results))
         assert (await stale(agent), rows.results, agent.replica.applied_index) == ({}, {}, index + 1)
+
+
+@in_loop
+async def test_the_ticks_below_a_renamed_root_include_those_of_its_former_name(tmp_path):
+    async with prime(tmp_path) as agent:
+        await loaded(agent)
+        await ran(agent, replay(1, 1))
+        await stale(agent)
+        await agent.ok("POST", "/api/v1/projects/p/jobs/load/rename", {"name": "ingest"})
+        await ran(agent, replay(3, 3, job="ingest"))
+        assert (await stale(agent))["p/facts"] == [1, 3]
+        below = await agent.service.stale.below("p/ingest", day(0), day(3))
+        assert below["p/facts"] == [(day(0), day(1)), (day(2), day(3))]
