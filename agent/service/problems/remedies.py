@@ -19,6 +19,7 @@ from agent.service.data_days import JobWindows
 from agent.service.day_options import tick_option
 from agent.service.problems.closed_remedies import add_lost_inputs, remedy_of_closed
 from agent.service.problems.groups import Group
+from agent.service.problems.open_kinds import ONLY_NAMED
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.repair_options import (
     Remedy,
@@ -37,19 +38,6 @@ from agent.util.pacing import Steps
 
 NAMED_MAX: Final = 3  # ticks in a command
 RESUMED_MAX: Final = 10  # cancelled ticks whose replay is looked for
-_RUN_ONLY_IF_NAMED: Final = frozenset(
-    {
-        TickState.CANCELLED,
-        TickState.CANCELLED_AFTER_TASK,
-        TickState.OVERLAP_CANCELLED,
-        TickState.RESTORED,
-        TickState.LATE,
-        TickState.STARTED_LATE,
-        TickState.FAILED_ELSEWHERE,
-        TickState.LOST,
-    }
-)
-"""The states of the ticks that a repair runs only if `--tick` names them."""
 _NO_RUN: Final = WITHOUT_RUN | {TickState.FAILED_ELSEWHERE}
 CHANGED_TASK: Final = "only a hook has failed. If you have changed the task too, add --stale to run it again"
 _NO_FILES: Final = "the files of its successful task are gone. Add --stale to run that task again"
@@ -122,7 +110,7 @@ def remedy_of(
         remedy.project = selected.project
         remedy.add_options(remedy.options)
 
-        to_name = [ticks for ticks in work.to_run.values() if ticks.state in _RUN_ONLY_IF_NAMED]
+        to_name = [ticks for ticks in work.to_run.values() if ticks.state in ONLY_NAMED]
         _name_ticks(remedy, finder, to_name, windows)
         remedy.advice += _about_obstacles(work, starts)
         yield from _advise_resume(remedy, finder.table, to_name)

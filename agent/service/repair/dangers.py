@@ -11,20 +11,9 @@ from agent.runtable.rows.model import NEVER, Run
 from agent.runtable.rows.tick_rows import UNDER_WAY, TickState
 from agent.runtable.ticks.awaited_ticks import is_under_way
 from agent.runtable.ticks.tick_data import has_newer_data
+from agent.service.problems.open_kinds import ONLY_NAMED
 from agent.service.repair.plan import Exclusion, LeftOut, PlannedJob
 from agent.service.repair.planning import Candidate, Planning
-
-ONLY_NAMED: Final = {
-    TickState.CANCELLED: "it was cancelled",
-    TickState.CANCELLED_AFTER_TASK: "it was cancelled",
-    TickState.OVERLAP_CANCELLED: "a later run has cancelled it (behavior.overlap), perhaps halfway",
-    TickState.RESTORED: "it may have run before the cluster was restored",
-    TickState.LATE: "its job forbids a late start (behavior.start_within)",
-    TickState.STARTED_LATE: "its job forbids a late start (behavior.start_within)",
-    TickState.FAILED_ELSEWHERE: "another scheduler ran it, and may run it again",
-    TickState.LOST: "its run was lost, and may have finished or may still be at work",
-}
-"""The states in which a tick runs only if the request names it, each with the reason."""
 
 _OLDER: Final = "a later day has run, and old data might replace its data"
 _UNDECIDED: Final = UNDER_WAY | {TickState.NONE}

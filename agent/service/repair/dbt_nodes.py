@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from agent.jobspec.tables.dbt_models import Graph, Model, Node
+from agent.lineage.model_flow import reached
 from prime._dbt_contract import DONE, ERROR, FAILED
 
 StateOf = Callable[[Model | Node], str]  # returns the letter for a node's result in the failed run
@@ -30,9 +31,9 @@ def nodes_to_run(old: Graph, new: Graph, state: StateOf, touched: Collection[str
             children[parent].append(table)
 
     due = _without_valid_result(old, new, state, touched)
-    first_tables = _reached(_tables_of_failed_tests(old, state), parents)
+    first_tables = reached(_tables_of_failed_tests(old, state), parents)
     first_tables.update(model.table.lower() for model in new.models if model.id in due)
-    tables = _reached(first_tables, children)
+    tables = reached(first_tables, children)
     models = {model.id for model in new.models if model.table.lower() in tables}
     tests = {test.id for test in new.tests if not tables.isdisjoint(_input_tables(test))}
     return due | models | tests
@@ -67,14 +68,3 @@ def _nodes(graph: Graph) -> Sequence[Model | Node]:
 def _input_tables(node: Model | Node) -> list[str]:
     """Return the tables that a node reads or runs after, in lower case."""
     return [table.lower() for table in (*node.reads, *node.after)]
-
-
-def _reached(starts: Iterable[str], links: Mapping[str, Sequence[str]]) -> set[str]:
-    """Return some tables, and all tables to which a chain of links leads from them."""
-    found = set(starts)
-    queue = list(found)
-    for table in queue:  # grows in the loop
-        new = set(links.get(table, ())) - found
-        found |= new
-        queue += new
-    return found

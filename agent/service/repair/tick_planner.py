@@ -16,9 +16,9 @@ from agent.runtable.runs import past
 from agent.runtable.ticks.tick_data import awaited, is_stale, last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.jobs.dependencies import relative_name
+from agent.service.problems.open_kinds import ONLY_NAMED
 from agent.service.repair.builds import HELD_UP, planned_builds, planned_inputs
 from agent.service.repair.cursors import needs_first_load
-from agent.service.repair.dangers import ONLY_NAMED
 from agent.service.repair.dbt_jobs import DbtJobs
 from agent.service.repair.exclusions import Exclusions
 from agent.service.repair.inheritance import EarlierRuns
