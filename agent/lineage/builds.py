@@ -156,8 +156,8 @@ def _starts_of_builds(
 ) -> dict[JobKey, int]:
     """Return for each build above a reader the log index at which the run began whose data the reader gets.
 
-    Take `staging -> marts -> report`, and a report that began at index 90. It has read the last run of marts that
-    ended before 90. If that began at 70, it has read the last run of staging that ended before 70.
+    Take `staging -> marts -> report`, and a report that began at index 90. It has read the last success of marts that
+    ended before 90. If that began at 70, it has read the last success of staging that ended before 70.
 
     Args:
         read_at: the index at which the reader reads each direct dependency, or FOR_EVER for a run in the future.

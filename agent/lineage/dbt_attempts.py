@@ -152,7 +152,8 @@ class DbtAttempt:
     def _work(self, results: Results, revision: int) -> Work:
         """Return what this attempt has done to each of its tables, from dbt's result for each model and test.
 
-        `results` names these nodes by their place in the listing. `revision` is the one that the job has now.
+        `results` names these nodes by their position in the listing. A table is built `from_nothing` by its first build
+        or by a full refresh. `revision` is the one that the job has now.
         """
         state_by_node = dict(zip(self.listing.order, results.states, strict=True))
         built = {}
@@ -164,23 +165,28 @@ class DbtAttempt:
                 failed.add(table)
 
         table_of = {model.id: table for table, model in self._models.items()}
-        table_at = {place: table_of[node] for place, node in enumerate(self.listing.order) if node in table_of}
-        from_nothing = {table_at[place] for place in results.from_nothing if place in table_at}
-        batches = {table_at[place]: periods.union(days) for place, days in results.batches.items() if place in table_at}
+        table_at = {position: table_of[node] for position, node in enumerate(self.listing.order) if node in table_of}
+        from_nothing = {table_at[position] for position in results.from_nothing if position in table_at}
+        batches = {
+            table_at[position]: periods.union(days)
+            for position, days in results.batches.items()
+            if position in table_at
+        }
         return Work(
             built=built,
             failed=failed,
             from_nothing=from_nothing,
             batches=batches,
-            undone=() if self._has_done_all(results) else self._undone(state_by_node),
-            can_mend=not self.has_own_config and self.revision == revision,
+            not_passed=() if self._has_done_all(results) else self._not_passed(state_by_node),
+            # With overrides of the config, or with older code, the attempt may have written other rows.
+            can_fill_gaps=not self.has_own_config and self.revision == revision,
         )
 
     def _has_done_all(self, results: Results) -> bool:
         """Return whether this attempt has all models of its job, and no model or test is left to run again."""
         return len(self._models) == len(self.listing.graph.models) and set(results.states) <= set(DONE)
 
-    def _undone(self, state_by_node: Mapping[str, str]) -> set[str]:
+    def _not_passed(self, state_by_node: Mapping[str, str]) -> set[str]:
         """Return the tables that the run has not built, or that have a failed or skipped test in this attempt.
 
         `state_by_node` has the result of each node by its id.

@@ -40,16 +40,16 @@ class Work:
         failed: those that have ended with an error.
         from_nothing: those for which it has begun a first build or a refresh.
         batches: the event times that it has tried to build, for microbatch models.
-        undone: the tables that its run has not built so far, or whose tests have not passed.
-        can_mend: False = it had its own config or an earlier revision, and so mends nothing.
+        not_passed: the tables that its run has not built so far, or whose tests have not passed.
+        can_fill_gaps: False = it had its own config or an earlier revision, and so mends nothing.
     """
 
     built: Mapping[str, Model] = field(default_factory=dict)
     failed: Collection[str] = ()
     from_nothing: Collection[str] = ()
     batches: Mapping[str, Periods] = field(default_factory=dict)
-    undone: Collection[str] = ()
-    can_mend: bool = False
+    not_passed: Collection[str] = ()
+    can_fill_gaps: bool = False
 
 
 class Draft:
@@ -254,7 +254,7 @@ class Draft:
         # A microbatch table that was emptied, and whose build has not succeeded, is incomplete.
         self._outdate((microbatch & work.from_nothing) - work.built.keys(), _INTERRUPTED)
         self._outdate_models_below()
-        if not work.can_mend:  # it had its own config or an earlier revision, and so mends nothing
+        if not work.can_fill_gaps:  # it had its own config or an earlier revision, and so mends nothing
             return {}
 
         for table in work.built.keys() & self.tables.keys():
@@ -264,7 +264,7 @@ class Draft:
         for gap, tables in _by_gap(self._until_rebuilt).items():
             self._note_new_data(self._flow.strictly_below(tables) & work.built.keys(), gap)
         self._outdate_models_below()
-        return self._settle(work.undone)  # a mended model is corrected once all below it is done
+        return self._settle(work.not_passed)  # a mended model is corrected once all below it is done
 
     def _mend(self, table: str, work: Work, began_ms: int) -> None:
         """Update what an incremental model lacks after its successful build, which began at `began_ms`.
@@ -285,14 +285,14 @@ class Draft:
             entry = _after_batches(entry, built, began_ms)
         self.tables[table] = entry
 
-    def _settle(self, undone: Collection[str]) -> dict[str, Gap]:
+    def _settle(self, not_passed: Collection[str]) -> dict[str, Gap]:
         """Declare the mended models right, and return them by table, each with the data that it had lacked.
 
         A model is mended once a build has given it that data. It keeps waiting if it lacks other data (`gap`), or if it
-        or a table below it is `undone`: not built, or with a test that has not passed.
+        or a table below it is `not_passed`: not built, or with a test that has not passed.
         """
         mended = {table: entry.mended for table, entry in self.tables.items() if entry.mended and not entry.gap}
-        waiting = self._flow.above(undone) if mended else set()
+        waiting = self._flow.above(not_passed) if mended else set()
         settled = {table: gap for table, gap in mended.items() if table not in waiting}
         for table in settled:
             self.tables[table] = replace(self.tables[table], mended=None)

@@ -51,7 +51,9 @@ class Chain:
     def build(self, day: int, only: str = "abcdef", **work: Any) -> dict[str, Gap]:
         self.begin(day)
         built = {name: model for name, model in self.models.items() if name in only}
-        return self.draft.end(KEY, replace(Work(built, undone=self.models.keys() - built, can_mend=True), **work))
+        return self.draft.end(
+            KEY, replace(Work(built, not_passed=self.models.keys() - built, can_fill_gaps=True), **work)
+        )
 
     @property
     def gaps(self) -> dict[str, Gap]:

@@ -131,7 +131,7 @@ class ExpectedEnds:
         return End(start_ms + runs * self._usual[key], if_repaired)
 
     def _estimate(self, number: int) -> End | None:
-        """Return the expected end of a node, from the ends above it. Ended ticks are assumed to be repaired now.
+        """Return the expected end of a node, from the ends above it. Failed ticks are assumed to be repaired now.
 
         Three failed days of a job that takes ten minutes, and runs one day at a time, end 30 minutes after their
         inputs. The result is None if nothing will start the ticks, or if a duration is unknown.

@@ -93,7 +93,7 @@ class OpenTickFinder:
             return found
 
         found += self._backlog(key)  # due ticks behind a blocked catch-up
-        for tick in map(self.decided_tick, gaps.unfinished):
+        for tick in map(self.traced_tick, gaps.unfinished):
             if tick.why_open is None:
                 continue
             run_id = tick.run.id if tick.run is not None else ""
@@ -205,19 +205,22 @@ class OpenTickFinder:
         return self._unrecorded.blocked_after(key, after_ms)
 
     def _blocked_catch_up(self, key: str) -> Ticks | None:
-        """Return the blocked tick at which the catch-up of a job stands, or that of a job which it runs after."""
+        """Return the blocked tick at which the catch-up of a job stands, or that of a job which it runs after.
+
+        If the run of 3 March waits for a failed load, the catch-up never reaches 4 March, and no follower does either.
+        """
         for job in (key, *followed_jobs(self.table, key)):
             schedule = self.table.rows.schedules.get(job)
-            if schedule is None or not schedule.runs:
+            if schedule is None or not schedule.runs:  # this job starts no tick, whatever happens above it
                 return None
             reached = self.tick_reached_by_catch_up(job)
-            if reached is not None and self.decided_tick(reached).is_blocked:
+            if reached is not None and self.traced_tick(reached).is_blocked:
                 return reached
         return None
 
     # -- whether an unfinished tick is blocked -------------------------------------------------------------------------
 
-    def decided_tick(self, ticks: Ticks) -> Unfinished:
+    def traced_tick(self, ticks: Ticks) -> Unfinished:
         """Return a single tick that runs or waits, after deciding whether it is blocked."""
         tick = self.tick(ticks)
         if not tick.decided:
@@ -271,7 +274,7 @@ class OpenTickFinder:
             if not (waits_in_replay and self.replay_of(ticks)):
                 return True
         earlier = self.catch_up_tick_before(ticks)
-        if earlier is not None and self.decided_tick(earlier).is_blocked:
+        if earlier is not None and self.traced_tick(earlier).is_blocked:
             return True
         return any(ticks.overlaps(open_ticks) for open_ticks in self.ended(ticks.key))
 

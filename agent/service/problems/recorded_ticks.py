@@ -239,11 +239,11 @@ class RecordedTicks:
         return [one_tick(ticks.key, tick_ms, ticks.state) for tick_ms in times]
 
 
-def uncovered_parts(marks: Ranges, after_ms: int, through_ms: int) -> list[tuple[int, int]]:
+def uncovered_parts(ranges: Ranges, after_ms: int, through_ms: int) -> list[tuple[int, int]]:
     """Return the parts (after, through) of a period in which some ranges have no state."""
-    if marks.is_empty:
+    if ranges.is_empty:
         return [(after_ms, through_ms)]
-    spans = marks.within(after_ms, through_ms)
+    spans = ranges.within(after_ms, through_ms)
     return [(span.after_ms, span.through_ms) for span in spans if span.state is TickState.NONE]
 
 

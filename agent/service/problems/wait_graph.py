@@ -73,7 +73,7 @@ class WaitGraph(WaitNodes):
         faulty: dict[int, None] = {}
         for ticks in holders:
             if ticks.state in UNFINISHED:
-                blocks = self.finder.decided_tick(ticks).is_blocked
+                blocks = self.finder.traced_tick(ticks).is_blocked
             else:
                 blocks = ended_without_success(ticks) and self.finder.is_blocked_by(run, ticks)
             for number in self.of_ticks(ticks):

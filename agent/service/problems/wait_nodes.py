@@ -144,7 +144,7 @@ class WaitNodes:
 
         If a part of its run has failed, the node gets that cause now. So its group stays the same when the run ends.
         """
-        tick = self.finder.decided_tick(ticks)
+        tick = self.finder.traced_tick(ticks)
         run = tick.run
         if run is None or not self.reach.has(run.project, run.namespace):  # it has no run that the caller may read
             return self._add(Node(ticks, tick.why_open))

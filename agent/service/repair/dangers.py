@@ -135,7 +135,7 @@ class Dangers:
         return _WaitingTicks(max(marked, default=NEVER), max(queued, default=NEVER))
 
     def _find_last_replayed(self, key: JobKey) -> tuple[int, str]:
-        """Return the newest tick of a job that a replay or repair runs or may run, with the id of that; else NEVER."""
+        """Return the newest tick of a job that a replay or repair may run, and that replay's id, or (NEVER, "")."""
         found = [(run.scheduled_at_ms, run.replay) for run in self._unfinished_runs(key) if run.replay]
         positions = self._table.replaying.of_jobs.get(key, {})
         for replay_id, position in positions.items():

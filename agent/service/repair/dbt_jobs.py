@@ -38,7 +38,7 @@ class WrongDays(NamedTuple):
 
 
 @dataclass(slots=True)
-class DbtRun:
+class PlannedDbtJob:
     """A dbt job with incremental models, as it will be when the loads of the plan have run.
 
     Attributes:
@@ -65,7 +65,7 @@ class DbtJobs:
         self._plan = planning.plan
         self._rules = planning.rules
         self._ledgers = ledgers
-        self._runs: dict[JobKey, DbtRun | None] = {}
+        self._dbt_jobs: dict[JobKey, PlannedDbtJob | None] = {}
 
     # -- the dbt job itself --------------------------------------------------------------------------------------------
 
@@ -79,37 +79,37 @@ class DbtJobs:
             return True
         return any(upstream.writing_ticks for upstream in above)  # the plan runs the task of an upstream tick
 
-    async def examine(self, key: JobKey, above: Sequence[PlannedJob]) -> DbtRun | None:
+    async def examine(self, key: JobKey, above: Sequence[PlannedJob]) -> PlannedDbtJob | None:
         """Return what a run of a job must do after the planned jobs `above`; None = it has no incremental models."""
         if not can_have_ledger(self._planning.table, key):
             return None
         standing = await self._standing(key, above)  # which models will be out of date
         if standing is None:
             return None
-        run = DbtRun(standing, self.is_in_request(key, above))
-        self._runs[key] = run
+        dbt_job = PlannedDbtJob(standing, self.is_in_request(key, above))
+        self._dbt_jobs[key] = dbt_job
         days = self._backfilled_days(key, standing)
         if days is not None:  # a backfill gives its days to microbatch models
-            run.standing = await self._standing(key, above, days) or standing
-            run.config |= days_config(days)
-            run.why_models_need_run = "its microbatch models get these days"
+            dbt_job.standing = await self._standing(key, above, days) or standing
+            dbt_job.config |= days_config(days)
+            dbt_job.why_models_need_run = "its microbatch models get these days"
         # `--full-refresh` applies to this job, and some of its models need a refresh or batches.
-        if self._rules.full_refresh and run.in_request and run.standing.refresh_ids:
-            run.config |= refresh_config(run.standing.refresh_ids)
-            if corrected_tables(run.standing, full_refresh=True):  # so even a fresh success must run again
-                run.why_models_need_run = "it has out-of-date models"
-        return run
+        if self._rules.full_refresh and dbt_job.in_request and dbt_job.standing.refresh_ids:
+            dbt_job.config |= refresh_config(dbt_job.standing.refresh_ids)
+            if corrected_tables(dbt_job.standing, full_refresh=True):  # so even a fresh success must run again
+                dbt_job.why_models_need_run = "it has out-of-date models"
+        return dbt_job
 
     def note_corrected_models(self, job: PlannedJob) -> None:
         """Note which models of a dbt job will be right, now that the plan has decided whether the job runs."""
-        run = self._runs.get(job.key)
-        if run is None:  # it has no incremental models
+        dbt_job = self._dbt_jobs.get(job.key)
+        if dbt_job is None:  # it has no incremental models
             return
         corrected: set[str] = set()
         if job.writing_ticks:  # its task runs
-            corrected = corrected_tables(run.standing, full_refresh=self._is_refreshed(job, run))
-        run.corrected = _wrong_days(run.standing, corrected)
-        run.remaining = _wrong_days(run.standing, run.standing.outdated.keys() - corrected)
+            corrected = corrected_tables(dbt_job.standing, full_refresh=self._is_refreshed(job, dbt_job))
+        dbt_job.corrected = _wrong_days(dbt_job.standing, corrected)
+        dbt_job.remaining = _wrong_days(dbt_job.standing, dbt_job.standing.outdated.keys() - corrected)
 
     def add_models_to_plan(self) -> None:
         """Enter the models of the caller's dbt jobs into the finished plan, with notes.
@@ -119,15 +119,17 @@ class DbtJobs:
         """
         plan = self._plan
         now_ms = self._planning.finder.now_ms
-        for key, run in self._runs.items():
-            if run is None or not run.in_request or not self._planning.caller_may_run(key):
+        for key, dbt_job in self._dbt_jobs.items():
+            if dbt_job is None or not dbt_job.in_request or not self._planning.caller_may_run(key):
                 continue
             job = plan.jobs.get(key)
             if job is not None and any(tick.writes for tick in job.ticks.values()):
-                plan.models[key] = list(work_of_run(run.standing, now_ms, full_refresh=self._is_refreshed(job, run)))
-                plan.notes += self._notes_on_readers(run)
+                plan.models[key] = list(
+                    work_of_run(dbt_job.standing, now_ms, full_refresh=self._is_refreshed(job, dbt_job))
+                )
+                plan.notes += self._notes_on_readers(dbt_job)
             else:
-                plan.models[key] = list(work_without_run(run.standing))
+                plan.models[key] = list(work_without_run(dbt_job.standing))
 
     async def _standing(
         self, key: JobKey, above: Sequence[PlannedJob], days: ledger_rows.Backfill | None = None
@@ -141,9 +143,9 @@ class DbtJobs:
         for upstream in above:
             if upstream.writing_ticks:
                 loads[upstream.key] = [tick.tick_ms for tick in upstream.writing_ticks]
-            run = self._runs.get(upstream.key)
-            if run is not None and run.corrected:
-                refreshed[upstream.key] = run.standing
+            dbt_job = self._dbt_jobs.get(upstream.key)
+            if dbt_job is not None and dbt_job.corrected:
+                refreshed[upstream.key] = dbt_job.standing
         return await self._ledgers.of_job(key, loads=loads, refreshed=refreshed, backfill=days)
 
     def _backfilled_days(self, key: JobKey, standing: Standing) -> ledger_rows.Backfill | None:
@@ -163,18 +165,18 @@ class DbtJobs:
         days = ledger_rows.Backfill((past_period,), backfill.again)
         return days if standing.backfilled(days) else None
 
-    def _is_refreshed(self, job: PlannedJob, run: DbtRun) -> bool:
+    def _is_refreshed(self, job: PlannedJob, dbt_job: PlannedDbtJob) -> bool:
         """Return whether `--full-refresh` takes effect for a job. A run outside the plan does not have the option."""
-        return self._rules.full_refresh and run.in_request and bool(job.ticks_to_run)
+        return self._rules.full_refresh and dbt_job.in_request and bool(job.ticks_to_run)
 
-    def _notes_on_readers(self, run: DbtRun) -> Iterator[str]:
+    def _notes_on_readers(self, dbt_job: PlannedDbtJob) -> Iterator[str]:
         """Name the readers that a backfill outdates without running them: other jobs, or other days than its own."""
         backfill = self._rules.backfill
         if backfill is None:
             return
-        start_ms, end_ms = run.standing.job.reader.own.period(backfill.first, backfill.last)
+        start_ms, end_ms = dbt_job.standing.job.reader.own.period(backfill.first, backfill.last)
         outdated: set[JobKey] = set()
-        for wrong in run.corrected:  # each group of models that the run puts right
+        for wrong in dbt_job.corrected:  # each group of models that the run puts right
             has_known_days = bool(wrong.days)  # otherwise all its days were wrong
             is_within_backfill = has_known_days and not periods.without(wrong.days, ((start_ms, end_ms),))
             if is_within_backfill:  # the readers in the plan run these days again
@@ -190,14 +192,14 @@ class DbtJobs:
     async def read_builds_of(self, reader: Reader) -> None:
         """Read the present state of the dbt jobs above a reader that are not in the plan."""
         for key in reader.builds:
-            if key in self._runs:
+            if key in self._dbt_jobs:
                 continue
             standing = await self._ledgers.of_job(key)
             if standing is None:  # it has no incremental models
-                self._runs[key] = None
+                self._dbt_jobs[key] = None
             else:
                 # It does not run, so all its out-of-date models stay so.
-                self._runs[key] = DbtRun(standing, remaining=_wrong_days(standing, standing.outdated))
+                self._dbt_jobs[key] = PlannedDbtJob(standing, remaining=_wrong_days(standing, standing.outdated))
 
     def corrected_periods(self, key: JobKey, reader: Reader) -> Times:
         """Return the periods of a job's ticks that have read what the plan corrects.
@@ -217,11 +219,14 @@ class DbtJobs:
         return [self._plan.jobs[job].writing_ticks[-1] for job in sorted(jobs)]
 
     def wrong_input(self, key: JobKey, reader: Reader, tick_ms: int) -> WrongDays | None:
-        """Return models that a tick would read while they are out of date. With `INCREMENTAL: show` it may do so."""
-        for run in self._above(reader):
-            if run.standing.mode is Incremental.SHOW:
+        """Return models that a tick reads, and that will still be out of date after the plan.
+
+        Those of a job with `INCREMENTAL: show` do not count, because they hold back no reader.
+        """
+        for dbt_job in self._above(reader):
+            if dbt_job.standing.mode is Incremental.SHOW:
                 continue
-            for wrong in run.remaining:
+            for wrong in dbt_job.remaining:
                 if wrong.are_read_by(key, reader) and has_days(reader.own, tick_ms, wrong.days):
                     return wrong
         return None
@@ -232,22 +237,22 @@ class DbtJobs:
         It would not if the request has the option already, or excepts the job. The job must have incremental models,
         and the request must select it or write one of its sources.
         """
-        run = self._runs[key]
+        dbt_job = self._dbt_jobs[key]
         if self._rules.full_refresh or key in self._planning.selection.excepted:
             return False
-        return run is not None and run.in_request
+        return dbt_job is not None and dbt_job.in_request
 
     def _corrected_for(self, key: JobKey, reader: Reader) -> Iterator[WrongDays]:
         """Yield what the plan corrects among the models that a job reads."""
-        for run in self._above(reader):
-            yield from (wrong for wrong in run.corrected if wrong.are_read_by(key, reader))
+        for dbt_job in self._above(reader):
+            yield from (wrong for wrong in dbt_job.corrected if wrong.are_read_by(key, reader))
 
-    def _above(self, reader: Reader) -> Iterator[DbtRun]:
+    def _above(self, reader: Reader) -> Iterator[PlannedDbtJob]:
         """Yield the dbt jobs with incremental models among the builds that a job reads."""
         for key in reader.builds:
-            run = self._runs.get(key)
-            if run is not None:
-                yield run
+            dbt_job = self._dbt_jobs.get(key)
+            if dbt_job is not None:
+                yield dbt_job
 
 
 def _wrong_days(standing: Standing, tables: Iterable[str]) -> list[WrongDays]:

@@ -41,7 +41,7 @@ class OtherWork:
             return planned.gets_result and not planned.runs  # the plan has left it to other work
         state = state_of(self._table, project, job, tick_ms)
         tick = one_tick(f"{project}/{job}", tick_ms, state)
-        if state in UNDER_WAY and not self._finder.decided_tick(tick).is_blocked:
+        if state in UNDER_WAY and not self._finder.traced_tick(tick).is_blocked:
             return True
         replays = [replay for replay, _position in claimants(self._table, project, job, tick_ms)]
         if replays:  # these replays or repairs have yet to come to it
@@ -114,4 +114,4 @@ class OtherWork:
     def _waits_for_open_tick(self, run: Run) -> bool:
         """Return whether a run waits for a tick that `prime problems` lists as missing."""
         tick = one_tick(f"{run.project}/{run.job}", run.scheduled_at_ms, TickState.RUNNING)
-        return self._finder.decided_tick(tick).is_blocked
+        return self._finder.traced_tick(tick).is_blocked

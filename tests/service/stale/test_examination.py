@@ -240,7 +240,8 @@ def test_a_result_follows_its_job_through_a_rename(d: Jobs) -> None:
     d.now_ms += 1
     row, d.sizes["ingest"] = d.table.rows.jobs["p"]["load"], 1
     assert d.say(c.RenameJob(d.now_ms, "p", "load", "ingest", row, JobResources(), HOURLY, By())).ok
-    assert MovingWork(d.table, examined=0).earliest_ms(("p", "ingest")) == at(1)  # a repair waits for the examination
+    if not d.prompt:  # a repair waits for the examination
+        assert MovingWork(d.table, examined=0).earliest_ms(("p", "ingest")) == at(1)
     assert d.stale() == {"facts": [1], "week": [1]}
 
 
