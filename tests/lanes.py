@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import atexit
 import os
+import pkgutil
 import shutil
 import signal
 import sys
@@ -18,6 +19,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from importlib import import_module
 from pathlib import Path
 from typing import Final
 
@@ -26,6 +28,7 @@ import pytest
 
 from tests.batches import Batch, batches_of
 
+CORE: Final = ("agent/jobspec", "agent/runtable")  # what the gate of coverage is about
 MEMORY: Final = Path("/dev/shm")
 MEMORY_FREE_MIN: Final = 4 * 2**30
 FILLER_TIMEOUT_S: Final = 1800  # such a test can wait long for a processor
@@ -145,8 +148,7 @@ class Worker:
         if batch.group.is_filler:
             for test in batch.tests:
                 test.add_marker(pytest.mark.timeout(FILLER_TIMEOUT_S), append=False)
-        if not batch.group.is_measured:
-            self._stop_measuring()
+        self._start_measuring()
         self._redirect_output(config)
         session.items = batch.tests
         session.testscollected = len(batch.tests)
@@ -166,9 +168,12 @@ class Worker:
         capture.start_global_capturing()
         capture.suspend_global_capture()
 
-    def _stop_measuring(self) -> None:
-        if self._measurement is not None:
-            self._measurement.stop()
+    def _start_measuring(self) -> None:
+        if self._measurement is None:
+            return
+        if self._started.batch.group.is_measured:
+            self._measurement.start()
+        else:
             self._measurement = None
             os.environ.pop("COVERAGE_PROCESS_CONFIG", None)  # it has subprocesses measured
 
@@ -219,6 +224,16 @@ def _memory_has_room() -> bool:
     return shutil.disk_usage(MEMORY).free >= MEMORY_FREE_MIN
 
 
+def _measure_imports(measurement: coverage.Coverage) -> None:
+    """Record the lines that the import of the core runs. Measuring the whole collection would double its time."""
+    measurement.start()
+    for folder in CORE:
+        package = import_module(folder.replace("/", "."))
+        for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
+            import_module(module.name)
+    measurement.stop()
+
+
 def _show(text: str) -> None:
     print(text, flush=True)  # noqa: T201
 
@@ -237,8 +252,8 @@ def main() -> int:
         earlier.unlink()
     measurement = None
     if options.measure:
-        measurement = coverage.Coverage(results / "coverage", source=["agent/jobspec", "agent/runtable"])
-        measurement.start()  # before the collection, which imports the core
+        measurement = coverage.Coverage(results / "coverage", source=list(CORE))
+        _measure_imports(measurement)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     code = pytest.main(["-q", "--color=no", *for_pytest], [Lanes(options.lanes, results, measurement)])
     if measurement is not None and coverage.Coverage.current() is measurement:
