@@ -19,6 +19,7 @@ from agent.client import Client
 from tests.e2e.agents import EQUAL_TASKS, PROGRAM, SLOW_ELECTIONS
 from tests.e2e.documents.machine import Machine, impossible, without_machines
 from tests.e2e.documents.reader import Shell
+from tests.e2e.documents.warm_commands import warm_commands
 from tests.e2e.ports import free_ports
 from tests.kubernetes_cluster import NoCluster, own_cluster, without_cluster
 from tests.plugins.real_packages import CACHE
@@ -71,20 +72,33 @@ def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agents]:
         dev.wait(WAIT_S)
 
 
+@pytest.fixture(scope="package")
+def warm_environment(agents: Agents) -> Iterator[Mapping[str, str]]:
+    """The environment of a terminal whose `prime` has loaded its modules already."""
+    with warm_commands() as folder:
+        yield {**agents.environment, "PATH": f"{folder}:{agents.environment['PATH']}"}
+
+
 @pytest.fixture
 def shell(agents: Agents) -> Iterator[Shell]:
     """A terminal in the examples."""
-    yield from _terminal(agents, agents.examples)
+    yield from _terminal(agents.examples, agents.environment)
 
 
 @pytest.fixture
-def empty(agents: Agents, tmp_path: Path) -> Iterator[Shell]:
+def empty(warm_environment: Mapping[str, str], tmp_path: Path) -> Iterator[Shell]:
     """A terminal in an empty folder."""
-    yield from _terminal(agents, tmp_path)
+    yield from _terminal(tmp_path, warm_environment)
 
 
-def _terminal(agents: Agents, folder: Path) -> Iterator[Shell]:
-    shell = Shell(folder, agents.environment)
+@pytest.fixture
+def cold(agents: Agents, tmp_path: Path) -> Iterator[Shell]:
+    """A terminal in an empty folder, in which each command starts as it does for users."""
+    yield from _terminal(tmp_path, agents.environment)
+
+
+def _terminal(folder: Path, environment: Mapping[str, str]) -> Iterator[Shell]:
+    shell = Shell(folder, environment)
     try:
         yield shell
     finally:

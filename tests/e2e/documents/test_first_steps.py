@@ -12,16 +12,16 @@ from tests.e2e.ports import free_ports
 pytestmark = [pytest.mark.timeout(600)]
 
 
-def test_the_readme_repairs_a_failed_day(empty: Shell) -> None:
+def test_the_readme_repairs_a_failed_day(cold: Shell) -> None:
     """`make pages` also types the commands of the clone. The examples have a project `shop` already."""
     readme = document("README.md").replace("shop", "cart")
     # The shared `prime dev` watches another folder, so the test applies what the reader's own one would.
     for command in ("prime backfill", "prime repair"):
         readme = readme.replace(f"$ {command}", f"$ prime job apply\n$ {command}")
-    follow(readme.partition("```console")[0] + section(readme, "Repair a failed day"), empty)
+    follow(readme.partition("```console")[0] + section(readme, "Repair a failed day"), cold)
 
 
-def test_the_tutorial_builds_backfills_and_repairs_a_pipeline(empty: Shell, tmp_path: Path) -> None:
+def test_the_tutorial_builds_backfills_and_repairs_a_pipeline(cold: Shell, tmp_path: Path) -> None:
     (port,) = free_ports(1)
     text = document("docs/tutorial.md").partition(IN_CLONE)[2]
-    follow(text.replace("/tmp/cafe", str(tmp_path / "data")).replace("8899", str(port)), empty)
+    follow(text.replace("/tmp/cafe", str(tmp_path / "data")).replace("8899", str(port)), cold)
