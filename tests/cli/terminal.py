@@ -6,7 +6,7 @@ import json
 import os
 import pty
 import sys
-from contextlib import chdir, suppress
+from contextlib import chdir, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Thread
@@ -15,6 +15,7 @@ from typing import Any
 from click.testing import CliRunner
 
 from agent.cli.main import cli
+from tests.e2e.preloaded_guardian import forking
 
 DATA = Path(__file__).parent / "data"
 SHOP = DATA / "shop"
@@ -39,11 +40,19 @@ class Answer:
 
 
 def prime(
-    *words: str | Path, folder: Path | None = None, stdin: str | bytes | None = None, env: dict[str, str] | None = None
+    *words: str | Path,
+    folder: Path | None = None,
+    stdin: str | bytes | None = None,
+    env: dict[str, str] | None = None,
+    is_cold: bool = False,
 ) -> Answer:
-    """Run a command. Whatever else is raised than what a terminal would be told is a failure of the test."""
+    """Run a command. Whatever else is raised than what a terminal would be told is a failure of the test.
+
+    is_cold: `prime test` starts its agent as a new program, as it does for users.
+    """
     environment = {"PRIME_HOST": None, "PRIME_ENVIRONMENT": None, "NO_COLOR": None, **(env or {})}
-    with chdir(folder or Path.cwd()):
+    forks = "test" in words and not is_cold
+    with chdir(folder or Path.cwd()), forking() if forks else nullcontext():
         done = CliRunner().invoke(
             cli, [os.fspath(word) for word in words], input=stdin, env=environment, prog_name="prime"
         )

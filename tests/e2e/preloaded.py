@@ -33,6 +33,7 @@ class Forked:
     def __init__(self, pid: int) -> None:
         self.pid = pid
         self.returncode: int | None = None
+        self.stdin: IO[bytes] | None = None  # of a guardian
         self.ended = threading.Event()
 
     def poll(self) -> int | None:
@@ -68,11 +69,11 @@ class Nursery:
         self._changed = threading.Condition()
         threading.Thread(target=self._listen, daemon=True).start()
 
-    def start(self, arguments: Sequence[str], out: IO[bytes], env: Mapping[str, str], cwd: Path) -> Forked:
-        """Start an agent. One thread at a time."""
+    def start(self, arguments: Sequence[str], streams: list[int], env: Mapping[str, str], cwd: Path) -> Forked:
+        """Start an agent. One thread at a time. streams: its output, and for a guardian also its input."""
         order = json.dumps([list(arguments), dict(env), str(cwd)]).encode()
         with self._changed:
-            socket.send_fds(self._ours, [order], [out.fileno()])
+            socket.send_fds(self._ours, [order], streams)
             assert self._changed.wait_for(lambda: self._born, 200), "no agent was forked"
             return self._born.pop()
 
@@ -93,9 +94,18 @@ class Nursery:
 _nursery = functools.cache(Nursery)
 
 
-def start(arguments: Sequence[str], out: IO[bytes], env: Mapping[str, str], cwd: Path) -> Forked:
-    """Start `prime` with these arguments."""
-    return _nursery(env.get("LD_PRELOAD", "")).start(arguments, out, env, cwd)
+def start(
+    arguments: Sequence[str], out: IO[bytes], env: Mapping[str, str], cwd: Path, *, is_guardian: bool = False
+) -> Forked:
+    """Start `prime` with these arguments, or the guardian of `prime test` with a pipe as its input."""
+    nursery = _nursery(env.get("LD_PRELOAD", ""))
+    if not is_guardian:
+        return nursery.start(arguments, [out.fileno()], env, cwd)
+    reading, writing = os.pipe()
+    guardian = nursery.start(arguments, [out.fileno(), reading], env, cwd)
+    os.close(reading)
+    guardian.stdin = os.fdopen(writing, "wb")
+    return guardian
 
 
 # -- in the process that forks -----------------------------------------------------------------------------------------
@@ -137,22 +147,24 @@ def _serve(orders: socket.socket) -> None:
                 os.close(ready)
                 orders.send(f"ended {pid} {os.waitstatus_to_exitcode(status)}".encode())
                 continue
-            data, outs, _flags, _address = socket.recv_fds(orders, 1_000_000, 1)
+            data, streams, _flags, _address = socket.recv_fds(orders, 1_000_000, 2)
             if not data:  # the tests have ended
                 return
             pid = os.fork()
             if not pid:
                 for descriptor in agents:
                     os.close(descriptor)
-                _become(orders, outs[0], *json.loads(data))
-            os.close(outs[0])
+                _become(orders, streams, *json.loads(data))
+            for stream in streams:
+                os.close(stream)
             agents[open_pidfd(pid)] = pid
             orders.send(f"born {pid} 0".encode())
 
 
-def _become(orders: socket.socket, out: int, arguments: list[str], env: dict[str, str], cwd: str) -> Any:
+def _become(orders: socket.socket, streams: list[int], arguments: list[str], env: dict[str, str], cwd: str) -> Any:
     """Run the program, and never return."""
     code = 1
+    out, *inputs = streams
     try:
         orders.close()
         os.dup2(out, 1)
@@ -168,6 +180,13 @@ def _become(orders: socket.socket, out: int, arguments: list[str], env: dict[str
             known_executors.cache_clear()
         time.tzset()
         signal.signal(signal.SIGINT, signal.default_int_handler)
+        if inputs:
+            from tests.e2e.preloaded_guardian import guard
+
+            os.dup2(inputs[0], 0)
+            os.close(inputs[0])
+            sys.stdin = os.fdopen(0, closefd=False)
+            sys.exit(guard(*arguments))
         sys.argv = ["prime", *arguments]
         from agent.cli.main import main
 

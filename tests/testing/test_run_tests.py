@@ -448,7 +448,7 @@ def test_modules_in_the_project_folder_do_not_replace_those_of_prime(tmp_path: P
     (folder / "executors").mkdir()
     for name in ("agent.py", "transport.py", "executors/__init__.py", "calendar.py"):
         (folder / name).write_text("raise SystemExit(9)\n")
-    done = prime("test", folder=folder)
+    done = prime("test", folder=folder, is_cold=True)
     assert done.code == 0, done.err
 
 
