@@ -51,7 +51,7 @@ SAID = {  # of bugs in what users ask for
 }
 
 
-@pytest.mark.parametrize("seed", effort(short=[0, 5, 8], long=[0, 1, 2, 5, 8]))
+@pytest.mark.parametrize("seed", effort(short=[0, 5], long=[0, 1, 2, 5, 8]))
 def test_no_seed_breaks_a_promise(seed: int) -> None:
     assert run(make(seed, 60.0)).failure is None, REPLAY
 

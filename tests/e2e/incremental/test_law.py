@@ -95,7 +95,7 @@ async def rename(shop: Shop) -> None:
 LATE = (failed_load, reload, older_backfill, missed_nights, load_during_a_build, rename)
 INCIDENTS = (*LATE, changed_sql, revision, failed_batch, lost_attempt)
 OLDER, NEWER = "duckdb", "postgres"  # with dbt 1.10 and 1.12
-SAMPLE = [(reload, OLDER, "repair"), (failed_batch, NEWER, "repair")]
+SAMPLE = [(reload, OLDER, "repair"), (failed_batch, OLDER, "repair")]
 ALL = [*product(INCIDENTS, (OLDER, NEWER), ["repair"]), (missed_nights, OLDER, "show")]
 only_long = pytest.mark.skipif(effort(short=True, long=False), reason="it starts dbt often; `make long` runs it")
 

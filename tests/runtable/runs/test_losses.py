@@ -23,6 +23,7 @@ from agent.runtable.rows.model import (
     RunState,
 )
 from agent.runtable.table import Table
+from tests.effort import effort
 from tests.runtable.builders import HOUR_MS, NO_RETRY, START_MS, Driver, hook, mentions, task
 
 S = InstanceState
@@ -527,7 +528,9 @@ def test_every_order_of_loss_return_start_end_cancel_and_time_out_p1_p3(
     beginning.submit(task(on_agent_lost=choice), timeout_ms=10 * HOUR_MS)
     beginning.plan()
     image = beginning.table.dump()
-    for order in permutations(("lost", "up", "started", "ended", "cancel", "timeout")):
+    orders = list(permutations(("lost", "up", "started", "ended", "cancel", "timeout")))
+    stride = effort(short=5, long=1)  # every fifth order still has each choice of the first three events
+    for order in orders[::stride]:
         driver = Driver(Table.load([image]), START_MS, beginning.index)
         expected = Expected(choice, failure, fenceable)
         for number, event in enumerate(order):
