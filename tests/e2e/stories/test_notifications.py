@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-
-import pytest
+from contextlib import contextmanager
 
 from agent.client import path
 from tests.e2e.cluster import Cluster, submit, wait_final
@@ -26,21 +25,25 @@ task:
 ONCE = 'schedule: {start_date: "2024-01-02", interval: "@once"}\n'
 
 
-@pytest.fixture
-def endpoint() -> Iterator[Endpoint]:
-    with taking() as one:
-        yield one
-
-
 def waiting(three: Cluster, *jobs: str) -> set[str]:
     """Return the keys of the notifications that wait for delivery."""
     events = three.client().get("/api/v1/events", consistent=True)["events"]
     return {one["id"] for one in events if one["job"] in jobs and one["state"] == "waiting"}
 
 
-def test_a_leader_that_dies_between_an_event_and_its_delivery_loses_none_r23(
-    three: Cluster, endpoint: Endpoint
-) -> None:
+def test_a_new_leader_loses_no_event_and_announces_no_problem_again_r23(three: Cluster) -> None:
+    with (
+        taking() as for_problems,
+        taking() as for_events,
+        announced_problem(three, for_problems),
+        undelivered_events(three, for_events),
+    ):
+        three.replace_leader()
+
+
+@contextmanager
+def undelivered_events(three: Cluster, endpoint: Endpoint) -> Iterator[None]:
+    """Hold back the delivery of ten events. Check afterwards that each arrives."""
     spec = {"path": "told/job.yaml", "yaml": JOB.format(url=endpoint.url)}
     client = three.client()
     client.post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]}, key="apply")
@@ -51,7 +54,7 @@ def test_a_leader_that_dies_between_an_event_and_its_delivery_loses_none_r23(
         assert endpoint.asked.acquire(timeout=60)  # it has been sent, and is not known to have come
     before = waiting(three, "told")
     assert len(before) == 10
-    three.replace_leader()
+    yield
     endpoint.opened.set()
     until(lambda: not waiting(three, "told"), "everything is delivered")
     assert {key for _path, key in endpoint.taken} == before
@@ -63,7 +66,10 @@ def test_a_leader_that_dies_between_an_event_and_its_delivery_loses_none_r23(
             assert [one["state"] for one in told] == ["delivered"] * 2
 
 
-def test_a_new_leader_does_not_announce_a_problem_again_and_reports_its_end(three: Cluster, endpoint: Endpoint) -> None:
+@contextmanager
+def announced_problem(three: Cluster, endpoint: Endpoint) -> Iterator[None]:
+    """Have a problem announced. Check afterwards that it is not announced again, and that its end is."""
+
     def apply(name: str, error: str) -> None:
         text = JOB.format(url=endpoint.url).replace("on: success", "on: problem").replace("told", name)
         text = text.replace("behavior:", f"{ONCE}behavior:\n  catch_up: true\n  retry: {{count: 0}}")
@@ -76,7 +82,7 @@ def test_a_new_leader_does_not_announce_a_problem_again_and_reports_its_end(thre
     endpoint.opened.set()
     apply("first", "no such table")
     until(lambda: len(endpoint.taken) == 2 and not waiting(three, "first", "second"), "both endpoints know the problem")
-    three.replace_leader()
+    yield
     apply("second", "permission denied")  # its message shows that the new leader has looked at both
     until(lambda: ("second", "open") in told(), "the new leader announces another problem")
     three.client().post("/api/v1/problems/dismiss", {"project": "p", "jobs": ["first"], "reason": "not needed"})
