@@ -7,6 +7,7 @@ import inspect
 import os
 import random
 import sys
+import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -182,6 +183,7 @@ def test_a_pipeline_gives_the_value_of_its_plain_calls(
     ok(ask, "job", "apply", "--python", sys.executable)
     ok(ask, "job", "run", "second", "--upstream", "--wait")
 
+    monkeypatch.setattr(tempfile, "tempdir", str(folder.parent))  # the caller of `value` owns the copies of files
     for path in (folder, folder / "jobs"):
         monkeypatch.syspath_prepend(path)
     try:

@@ -91,9 +91,11 @@ def shop(tmp_path_factory):
         project.agent.leave()
 
 
-def test_large_items_and_a_file_pass_between_steps_and_into_job_exec(shop, capfd):
+def test_large_items_and_a_file_pass_between_steps_and_into_job_exec(shop, capfd, tmp_path, monkeypatch):
     run_id = shop.client.run("export")
-    value = shop.client.value(run_id)
+    with monkeypatch.context() as patch:
+        patch.setattr("tempfile.tempdir", str(tmp_path))  # the caller of `value` owns the copies of files
+        value = shop.client.value(run_id)
     assert (value["day"], value["file"].path.read_text()) == (date(2025, 3, 1), "[('orders', 5242880), ('items', 1)]")
     assert shop.client.result(run_id) == {"day": "2025-03-01", "file": "sizes.txt"}
     tables = shop.values(run_id)["tables"]
