@@ -90,6 +90,15 @@ def test_a_failed_day_has_one_date_in_every_command(days: Prime, root: Path) -> 
 
 
 @pytest.mark.e2e
+def test_marking_a_day_changes_the_run_of_its_tick_and_names_a_later_manual_run(days: Prime) -> None:
+    assert days("backfill", "load", "--from", DAY, "--to", DAY, "--yes", "--wait").code == 0
+    manual = days("job", "run", "load", "--day", DAY, "--wait", "-o", "json").json()["run"]["id"]
+    marked = days("run", "mark", "load", "failed", "--day", DAY, "--reason", "late")
+    assert (marked.code, manual in marked.err) == (0, True), marked
+    assert days("run", "wait", manual).code == 0
+
+
+@pytest.mark.e2e
 def test_a_day_selects_its_tick_for_a_run_and_for_an_import(days: Prime) -> None:
     def time_of(*words: str) -> str:
         return str(days(*words, "--day", DAY, "-o", "json").json()["run"]["scheduled_at"])
