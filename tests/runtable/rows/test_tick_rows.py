@@ -18,6 +18,11 @@ def spelled(spans: list[Span]) -> dict[int, TickState]:
     return {at: state for after, through, state in spans for at in range(after + 1, through + 1)}
 
 
+def test_ranges_cover_the_end_of_a_span_and_not_its_start() -> None:
+    ranges = Ranges().put(Span(2, 4, TickState.FAILED))
+    assert [at for at in range(END) if ranges.covers(at)] == [3, 4]
+
+
 @given(st.lists(st.tuples(BOUNDS, STATES), max_size=12), BOUNDS)
 def test_ranges_have_the_last_state_of_each_time_in_the_fewest_rows(
     writes: list[tuple[list[int], TickState]], asked: list[int]
