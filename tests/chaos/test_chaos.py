@@ -84,7 +84,7 @@ def test_clocks_that_jump_make_nothing_early_and_a_wrong_time_is_mended_without_
     assert outcome.counts["AcceptClock ok"] >= 2
 
 
-@pytest.mark.parametrize("plan", [make(1, 20.0), led_anew(1, 20.0)])
+@pytest.mark.parametrize("plan", effort(short=[led_anew(1, 20.0)], long=[make(1, 20.0), led_anew(1, 20.0)]))
 def test_a_seed_is_the_same_run_each_time(plan: Chaos) -> None:
     one, other = (run(plan, traced=True) for _ in range(2))
     assert one.trace == other.trace

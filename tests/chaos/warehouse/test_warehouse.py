@@ -71,13 +71,14 @@ def test_a_run_that_waits_behind_a_repair_keeps_a_deadline_p1() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(effort(short=True, long=False), reason="`make long` runs it")
 def test_a_seed_is_the_same_story_each_time() -> None:
     one, other, _summary = warehouse("--everything", "--seeds", 0, 0).split("\n\n")
     assert one == other
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", effort(short=list(MUTANTS)[:3:2], long=list(MUTANTS)))
+@pytest.mark.parametrize("name", effort(short=list(MUTANTS)[:1], long=list(MUTANTS)))
 def test_a_fault_whose_mend_is_taken_out_is_found(name: str) -> None:
     (failure,) = (line for line in warehouse("--bug", name).splitlines() if line.startswith("seed "))
     assert MUTANTS[name].finding in failure

@@ -10,11 +10,14 @@ import pytest
 
 from tests.e2e.documents.conftest import ROOT
 from tests.e2e.documents.reader import Shell, document, follow
+from tests.effort import effort
 
 pytestmark = pytest.mark.timeout(300)
+BENCHMARKS = "docs/performance.md"
+SIMULATIONS = "docs/design/verification.md"  # tests/chaos runs the same simulations
 
 
-@pytest.mark.parametrize("page", ["docs/performance.md", "docs/design/verification.md"])
+@pytest.mark.parametrize("page", effort(short=[BENCHMARKS], long=[BENCHMARKS, SIMULATIONS]))
 def test_a_tool_does_what_its_page_shows(page: str) -> None:
     shell = Shell(ROOT, os.environ)
     try:
