@@ -15,6 +15,7 @@ from agent.util.timestamps import milliseconds, moment
 DAYS_MAX: Final = 28
 TICKS_MAX: Final = 31  # that one new tick outdates (P12)
 DAY_MS: Final = 86_400_000
+AGE_MAX_MS: Final = 31 * DAY_MS  # older stale ticks are left to an operator (P12)
 _DAYS_AND_REST: Final = re.compile(r"([0-9]{1,6})([dw])([0-9].*)?")
 
 
@@ -37,15 +38,18 @@ def length_ms(text: str) -> int:
 
 
 def ticks_before(timeline: Timeline, tick_ms: int, lookback_ms: int) -> list[int]:
-    """Return the earlier ticks within the lookback of a tick, newest first. Raises ValueError for an unknown zone.
+    """Return the earlier ticks that a tick loads again, newest first. Raises ValueError for an unknown zone.
 
-    With `3d`, those of 6 March at 02:00 are 5, 4 and 3 March at 02:00. That also holds if one of these days has 25
-    hours, because the clocks have changed.
+    These are the ticks whose lookback had not ended at the previous tick, so rows may have arrived since. With `3d`,
+    those of 6 March at 02:00 are 5, 4 and 3 March at 02:00. That also holds if the schedule has just moved to 02:40.
+    With `1d` and ticks only on weekdays, Monday's tick loads that of Friday again.
     """
-    start_ms = tick_ms - lookback_ms
-    if lookback_ms % DAY_MS == 0:
-        local = moment(tick_ms).astimezone(load_location(timeline.location))
-        same_time_of_day = local - timedelta(milliseconds=lookback_ms)
-        start_ms = min(start_ms, milliseconds(same_time_of_day))
-    newest_first = timeline.within(start_ms - 1, tick_ms - 1, reverse=True)
+    previous_ms = timeline.latest_ms(tick_ms - 1)
+    if previous_ms is None:
+        return []
+    complete_through_ms = previous_ms - lookback_ms
+    if lookback_ms % DAY_MS == 0:  # a day has 23 or 25 hours when the clocks change
+        local = moment(previous_ms).astimezone(load_location(timeline.location))
+        complete_through_ms = milliseconds(local - timedelta(milliseconds=lookback_ms))
+    newest_first = timeline.within(complete_through_ms, previous_ms, reverse=True)
     return list(islice(newest_first, TICKS_MAX))

@@ -14,7 +14,7 @@ from agent.jobspec.checks.lookback_checks import lookback_problems
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.jobspec import OnStale, ScheduleSpec
 from agent.jobspec.needed_ticks import needed_ticks
-from agent.jobspec.timeline import Timeline
+from agent.jobspec.timeline import Part, Timeline
 from agent.util.timestamps import milliseconds
 from tests.jobspec.specs import job
 
@@ -87,7 +87,8 @@ def severities(spec) -> list[str]:
         ("3d", "", "0 2 * * *", ["error"]),
         ("3d", "3d", "0 2 * * *", ["error"]),
         ("3h", "1d", "0 * * * *", ["error"]),
-        ("3d", "1w", "0 2 * * 1", ["warning"]),
+        ("3d", "1w", "0 2 * * 1", []),
+        ("3d", "1d", "0 2 1 * *", ["warning"]),
     ],
 )
 def test_a_lookback_must_fit_the_window_and_the_schedule(written: str, size: str, interval: str, expected) -> None:
@@ -114,6 +115,20 @@ def test_a_lookback_counts_days_on_the_clock_of_the_schedule(interval: str, tick
     timeline = Timeline.of(ScheduleSpec(interval=interval, location="Europe/Berlin", start_date="2026-01-01"))
     tick_ms = milliseconds(datetime.fromisoformat(tick))
     assert len(lookback.ticks_before(timeline, tick_ms, lookback.length_ms(written))) == count
+
+
+@pytest.mark.parametrize("written", ["6h", "1d", "36h", "2d"])
+@pytest.mark.parametrize("later", ["0 2 * * *", "40 2 * * *", "0 1 * * *", "0 2 * * 1-5", "0 2 * * 1", "0 9,17 * * *"])
+def test_exactly_one_reload_of_a_tick_follows_the_end_of_its_lookback(later, written):
+    changed_ms = milliseconds(datetime.fromisoformat("2026-01-10T00:00Z"))
+    first = ScheduleSpec(interval="0 2 * * *", start_date="2026-01-01")
+    timeline = Timeline((Part(first, through_ms=changed_ms), Part(replace(first, interval=later), after_ms=changed_ms)))
+    length_ms = lookback.length_ms(written)
+    ticks = timeline.listed(0, changed_ms + 200 * lookback.DAY_MS, 25)
+    completed = []
+    for tick_ms in ticks:
+        completed += [one for one in lookback.ticks_before(timeline, tick_ms, length_ms) if one + length_ms <= tick_ms]
+    assert sorted(completed) == [one for one in ticks if one + length_ms <= ticks[-1]]
 
 
 def test_check_rows_changes_a_job_only_if_it_is_false_and_no_dag_has_it() -> None:

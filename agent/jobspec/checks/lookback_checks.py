@@ -54,15 +54,16 @@ def _misfit(windows: DataWindows, text: str) -> tuple[str, Severity] | None:
 
     length_ms = lookback.length_ms(text)
     ticks = windows.timeline.listed(BEGINNING_MS, END_MS, _COUNTED_TICKS)
-    too_far_apart = zip(ticks, ticks[lookback.TICKS_MAX + 1 :], strict=False)
-    if any(later_ms - earlier_ms <= length_ms for earlier_ms, later_ms in too_far_apart):
+    too_far_apart = zip(ticks, ticks[lookback.TICKS_MAX :], strict=False)
+    if any(later_ms - earlier_ms < length_ms for earlier_ms, later_ms in too_far_apart):
         cure = "write a shorter lookback, or run the job less often"
         return f"each run can repeat at most {lookback.TICKS_MAX} ticks, and {text} has more; {cure}", Severity.ERROR
 
     gaps_ms = [later_ms - earlier_ms for earlier_ms, later_ms in pairwise(ticks)]
-    if gaps_ms and length_ms < min(gaps_ms):
+    if max(gaps_ms, default=0) >= lookback.AGE_MAX_MS:
+        cure = "load the older ones with `prime repair --stale`"
         return (
-            f"has no effect, because the job's ticks are more than {text} apart; write a longer one",
+            f"only ticks of the last 31 days run again by themselves, and this job runs too rarely; {cure}",
             Severity.WARNING,
         )
     return None

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from functools import cached_property
 from typing import Final
 
-from agent.jobspec.lookback import DAY_MS, ticks_before
+from agent.jobspec.lookback import AGE_MAX_MS, ticks_before
 from agent.jobspec.revisions import kept_through_ms
 from agent.leader.repairs.watermarks import MovingWork
 from agent.lineage import job_links
@@ -29,7 +29,6 @@ from agent.service.repair.request import TickRange
 from agent.service.stale.tick_links import parts
 from agent.util.pacing import in_slices
 
-AGE_MAX_MS: Final = 31 * DAY_MS  # older stale ticks are left to an operator (P12)
 _NO_RECORD: Final = TickRecord()
 _UNFINISHED_OR_FOR_OPERATOR: Final = UNDER_WAY | ONLY_NAMED.keys()
 _ENDED_WELL: Final = frozenset({TickState.SUCCESS, TickState.SKIPPED})
