@@ -80,8 +80,10 @@ def about_passwords(places: list[str]) -> str:
     """Return the message that names some places, and what to do."""
     return (
         f"there seems to be a password in {listed(places, PLACES_SHOWN)}, which every viewer could read. "
-        "Store it with `prime secret set` and read it from a variable, or list the file in .primeignore. "
-        f"If it is harmless, add the comment `{EXEMPTION}` to its line, or remove check_passwords from optimus.yaml"
+        "Store it with `prime secret set NAME`, give the job the config `NAME: '{{ .secret.NAME }}'`, and read that "
+        "environment variable. If no task needs the file, list it in .primeignore. "
+        f"If the password is harmless, add the comment `{EXEMPTION}` to its line, "
+        "or remove check_passwords from optimus.yaml"
     )
 
 

@@ -21,11 +21,15 @@ if TYPE_CHECKING:
 
 
 PLAN_S: Final = 900.0  # for the largest plan on a busy agent
-_QUESTIONS: Final[dict[Literal["older", "stale"], str]] = {
+_QUESTIONS: Final[dict[Literal["older", "full_refresh", "stale"], str]] = {
     "older": (
         "Left out: {runs} of {jobs}, because a later day has run. If the task replaces all its data, old data would "
         "replace new data. If it writes only its own day, they are safe to run: write `needs_ticks: all` under "
         "`behavior` in the job, and prime does not ask again."
+    ),
+    "full_refresh": (  # before "stale", which alone would run dbt without mending the models
+        "Left out: {runs} of {jobs}, which would read incremental dbt models that lack data. A full refresh builds "
+        "these models again from their sources. They then lose rows that the sources no longer have."
     ),
     "stale": (
         "Left out: {runs} of {jobs}, whose task has succeeded before. If the task appends rows, a second run doubles "
@@ -143,7 +147,8 @@ def _with_answers(client: api.Client, body: api.RepairBody, planned: api.RepairP
         jobs = dict.fromkeys(tick["job"] for tick in all_left_out(plan) if _is_included_by(tick, flag))
         text = unasked.pop(flag).format(runs=count(_left_out(plan, flag), "run"), jobs=listed(list(jobs)))
         formatting.note(click.wrap_text(text, 100))
-        if click.confirm(f"Include them (--{flag})?", err=True):
+        option = flag.replace("_", "-")
+        if click.confirm(f"Include them (--{option})?", err=True):
             body[flag] = True
             planned = _plan(client, body)
     return planned
@@ -157,6 +162,9 @@ def _is_included_by(tick: api.LeftOutTickView, flag: str) -> bool:
 
 
 def _left_out(plan: api.RepairPlanView, flag: str) -> int:
+    """Return the number of left-out ticks that need an option."""
+    if flag == "full_refresh":
+        return sum(_is_included_by(tick, flag) for tick in all_left_out(plan))
     return plan.get("older_total", 0) if flag == "older" else plan.get("stale_total", 0)
 
 

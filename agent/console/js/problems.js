@@ -90,12 +90,15 @@ export function staleTitle(answer) {
 /**
  * An entry's share of the number in the heading, and how many of its ticks count for another entry or project.
  * @param {{counted_ticks?: number}} one older agents do not send it @param {number} total @param {string} unit
+ * @param {{project: string, job: string}[]} ticks the entry's listed ticks
  */
-function share(one, total, unit) {
+function share(one, total, unit, ticks) {
   const counted = one.counted_ticks ?? total;
+  const jobs = new Set(ticks.map((each) => `${each.project}/${each.job}`));
+  const isSumOfDays = unit === "day" && counted > 1 && jobs.size > 1;
   return [
-    counted > 0 && el("p", { class: "quiet small" }, count(counted, unit)),
-    total > counted && el("p", { class: "quiet small" }, `${total - counted} counted elsewhere`),
+    counted > 0 && el("p", { class: "quiet small" }, count(counted, unit), isSumOfDays && ", over all its jobs"),
+    total > counted && el("p", { class: "quiet small" }, `${total - counted} counted in another entry or project`),
   ];
 }
 
@@ -267,7 +270,10 @@ export const problemLines = (answer) =>
         "div",
         { class: "since" },
         el("p", {}, (one.root_ticks > one.root_jobs || !one.data) && "Since ", tickTime(one.since, one.data)),
-        share(one, foreign || one.roots[0].closed ? one.blocked_ticks : total, missingUnit(answer)),
+        share(one, foreign || one.roots[0].closed ? one.blocked_ticks : total, missingUnit(answer), [
+          ...one.roots,
+          ...one.blocks,
+        ]),
       ),
       actions(
         one.id,
@@ -310,7 +316,7 @@ export const staleLines = (answer) =>
         "div",
         { class: "since" },
         el("p", {}, one.data ? dataText(one.data) : period(one.ticks[0])),
-        share(one, one.stale_ticks, staleUnit(answer)),
+        share(one, one.stale_ticks, staleUnit(answer), one.ticks),
       ),
       actions(
         one.id,

@@ -295,7 +295,7 @@ def _of_models(bundle: Bundle, assets: Mapping[str, bytes]) -> Resources:
     task = next(iter(listed_tasks(bundle).values()))
     key = f"{task_path(task)}.config.{dbt_models.KEY}"
     if LISTING not in assets:
-        text = "has no effect, because the request has no list of the models; `prime job apply` of 0.22.0 sends it"
+        text = "the models are not listed; correct the job's errors, and use `prime job apply` of 0.22.0 or later"
         return Resources(problems=(_warning(bundle, key, text),) if task.config[dbt_models.KEY] == "true" else ())
     try:
         graph = dbt_models.decode(assets[LISTING])

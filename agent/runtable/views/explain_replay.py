@@ -78,7 +78,7 @@ def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> Repl
         return ReplayExplanation(why if failed or blocked else "the planned work is finished", ended_ms)
     runs = [run for part in parts for run in unfinished(table, part)]
     if not runs:
-        return ReplayExplanation(_FULL if _is_full(table) else "creates its next run when its upstream work has ended")
+        return ReplayExplanation(_FULL if _is_full(table) else "its next day waits for upstream runs")
     cancelled = "" if cancelled_by is None else f"is being cancelled by {cancelled_by}: "
     why = f"{cancelled}waits for {named_runs(runs, day_of)} to end (at most {parts[0].plan.parallel} at once)"
     return ReplayExplanation(why, min(run.created_at_ms for run in runs))

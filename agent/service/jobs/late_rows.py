@@ -136,8 +136,8 @@ class LateRows:
             )
         if models := await self._late_models(reader, blob, changing):
             texts.append(
-                f"{cause} brings late rows that these incremental models of {self._name(reader)} miss: "
-                f"{listed(models)}; make each a microbatch model with the config `INCREMENTAL: repair`, give it "
+                f"{listed(models)} in {self._name(reader)} will miss the late rows that {self._name(load)} fetches; "
+                "make each a microbatch model with the config `INCREMENTAL: repair`, give it "
                 "`meta: {prime_handles_late_rows: true}` if it looks back itself, or set `INCREMENTAL: refresh`"
             )
         if reader in self._applied:

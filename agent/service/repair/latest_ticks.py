@@ -11,7 +11,7 @@ from agent.service.repair.plan import Exclusion, Hold, Including, LeftOut, Plann
 from agent.service.repair.planning import Planning
 
 _UNREAD: Final = Exclusion(
-    LeftOut.STALE, "it is out of date, and no planned run reads it", "add --stale to run it", (Including.STALE,)
+    LeftOut.STALE, "it has new input, but no planned run needs its result", "add --stale to run it", (Including.STALE,)
 )
 
 

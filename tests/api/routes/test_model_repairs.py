@@ -10,10 +10,12 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from agent.cli.commands import goals
 from agent.cli.commands.goal_plans import show_plan
 from agent.errors import Refusal
 from agent.jobspec.tables.dbt_models import Batching
@@ -178,9 +180,9 @@ async def test_a_plan_names_an_outdated_child_whose_batch_dbt_builds_anyway(tmp_
         assert list(map(timestamp, child.days[0])) == ["2024-01-01T00:00:00Z", "2025-01-01T00:00:00Z"]
 
 
-async def typed(dbt: Dbt, line: str) -> str:
+async def typed(dbt: Dbt, line: str, answers: str = "") -> str:
     host = str(dbt.house.agent.client.make_url(""))
-    done = await asyncio.to_thread(prime, "--host", host, *shlex.split(line))
+    done = await asyncio.to_thread(prime, "--host", host, *shlex.split(line), stdin=answers)
     assert done.code == 0, done.err
     return done.out
 
@@ -242,3 +244,14 @@ async def test_a_problem_has_a_first_command_only_if_its_repair_waits_for_the_mo
         assert problem["first_command"] == (dismissal if is_held_up else "")
         explained = await typed(dbt, f"run explain {problem['roots'][0]['run']}")
         assert ("--model orders" in explained) == is_held_up
+
+
+@in_loop
+async def test_a_repair_in_a_terminal_offers_the_refresh_that_its_report_needs(tmp_path, monkeypatch):
+    monkeypatch.setattr(goals, "sys", SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True)))
+    async with loaded(tmp_path, "repair") as dbt:
+        await dbt.house.act("load", "mark", 2, **BAD)
+        (problem,) = (await dbt.house.agent.ok("GET", "/api/v1/problems?consistent=true"))["problems"]
+        await typed(dbt, f"repair --problem {problem['id']} --wait", answers="y\n" * 4)
+        assert dbt.refreshed == ["orders"]
+        assert await is_right(dbt)
