@@ -38,7 +38,7 @@ def test_without_problems_the_data_equals_a_build_from_scratch_p13(shape, incide
     [
         ((reads, "_until_ms", lambda _reader, _link, tick_ms: tick_ms), "due later", "none"),
         ((reads.Reader, "reads_all_earlier", False), "plain", "load_gets_late_rows"),
-        ((reads.Reader, "behind", {}), "plain", "load_fails_in_the_backfill"),
+        ((reads.Reader, "behind_builds", {}), "plain", "load_fails_in_the_backfill"),
         ((builds, "_last_start", lambda _record, index: index), "plain", "load_ends_during_a_build"),
     ],
     ids=["rule 2", "rule 3", "rule 4", "rule 5"],
