@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from agent.jobspec.lookback import ticks_before
+from typing import Final
+
+from agent.jobspec.lookback import AGE_MAX_MS, ticks_before
 from agent.jobspec.timeline import Timeline
 from agent.lineage.changes import finished_run
 from agent.lineage.job_links import job_of
 from agent.runtable.rows.model import FinishedRow, RunState
-from agent.runtable.rows.tick_rows import TickResult, TickState
+from agent.runtable.rows.tick_rows import UNDER_WAY, TickRecord, TickResult, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_results import state_of_row
+
+_CAUSES_RELOADS: Final = UNDER_WAY | {TickState.SUCCESS, TickState.SKIPPED}
 
 
 def looks_back(table: Table, key: str, result: TickResult, *, was_stale: bool) -> bool:
@@ -48,11 +52,30 @@ def ticks_to_reload(table: Table, key: str, timeline: Timeline, tick_ms: int) ->
     the ticks of a first backfill, which all run after they were due, do not outdate each other.
     """
     record = table.rows.records[key]
+    lookback_ms = table.rows.schedules[key].terms.lookback_ms
+    own = ticks_before(timeline, tick_ms, lookback_ms)
+    left_over = _left_over(record, timeline, tick_ms, lookback_ms)
     found = []
-    for earlier_ms in ticks_before(timeline, tick_ms, table.rows.schedules[key].terms.lookback_ms):
+    for earlier_ms in sorted({*own, *left_over}, reverse=True):
         if record.dismissed.covers(earlier_ms):
             continue
         run = finished_run(table, job_of(key), earlier_ms)
         if run is None or run.finished_at_ms < tick_ms:  # a run that the table has dropped counts as old
             found.append(earlier_ms)
     return found
+
+
+def _left_over(record: TickRecord, timeline: Timeline, tick_ms: int, lookback_ms: int) -> list[int]:
+    """Return the reloads that the ticks just before this one have not caused, because they failed or got no run.
+
+    With `3d`, the tick of 5 March causes the last reload of 2 March. If the job was disabled on 5 March, nothing may
+    ever run that tick, so that of 6 March reloads 2 March too.
+    """
+    oldest_ms = tick_ms - AGE_MAX_MS
+    previous_ms = timeline.latest_ms(tick_ms - 1) or oldest_ms
+    spans = record.states.within(oldest_ms, previous_ms)
+    last_good_ms = max((span.through_ms for span in spans if span.state in _CAUSES_RELOADS), default=None)
+    if last_good_ms is None:
+        return []
+    first_bad_ms = timeline.next_ms(last_good_ms) or tick_ms  # this tick itself if the previous one was good
+    return [earlier_ms for earlier_ms in ticks_before(timeline, first_bad_ms, lookback_ms) if earlier_ms > oldest_ms]

@@ -6,9 +6,9 @@ import pytest
 
 from agent.runtable.runs import automatic_repairs
 from agent.service.stale import lookback
-from tests.chaos.days.incidents import applies
-from tests.chaos.days.late_incidents import LATE_INCIDENTS, late_story
-from tests.chaos.days.oracle import LATE_SHAPES
+from tests.chaos.days.incidents import applies, fail
+from tests.chaos.days.late_incidents import LATE_INCIDENTS, first_week, late_story, next_evening, next_tick
+from tests.chaos.days.oracle import DAY, LATE_SHAPES
 from tests.chaos.days.project import Project
 from tests.effort import effort
 
@@ -48,3 +48,15 @@ def test_a_case_fails_without_each_rule(monkeypatch, patch, incident, failure):
     project.minutes["load"] = 50  # so that a loop has few runs
     with pytest.raises(AssertionError, match=failure):
         project.play(partial(late_story, BY_NAME[incident]))
+
+
+def test_the_next_tick_makes_up_the_lookback_of_one_that_never_succeeds():
+    async def story(project):
+        await first_week(project)
+        broken = next_tick(project)
+        fail(project, "load", broken)
+        await next_evening(project)
+        ran = await next_evening(project)
+        assert sorted((tick - broken) // DAY for name, tick in ran if name == "load") == [-3, -2, -1, 1]
+
+    Project(LATE_SHAPES["plain"]).play(story)
