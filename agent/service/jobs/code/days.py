@@ -28,7 +28,7 @@ class WrittenDays(msgspec.Struct, frozen=True):
     """Some successful ticks of a job.
 
     - `ticks`: their number.
-    - `unit`: what people call them: `day` if each has the data of one day, else `tick`.
+    - `unit`: what people call them: `day` if each has a day of its own, else `tick`.
     - `label`: their data for people, such as `2026-03-01..2026-03-04`; "" if there are none.
     - `data`: the days of each range of successive ticks, oldest first; of the newest 32 ranges.
     """
@@ -76,7 +76,7 @@ def days_of(ranges: Iterable[Stretch], timeline: Timeline, windows: DataWindows 
     label = listed(labels, _LABELS_MAX)
     if len(labels) > _LABELS_MAX and (whole := data_of(windows, joined[0].first_ms, joined[-1].last_ms)):
         label = f"{len(joined)} ranges in {whole.label}"
-    is_daily = bool(joined) and _is_one_day(data_of(windows, joined[-1].last_ms))
+    is_daily = bool(newest) and all(_are_days(ticks, timeline, windows) for ticks in newest)
     return WrittenDays(count, "day" if is_daily else "tick", label, data)
 
 
@@ -89,6 +89,15 @@ def _joined(ranges: Iterable[Stretch], timeline: Timeline) -> list[Stretch]:
         else:
             joined.append(ticks)
     return joined
+
+
+def _are_days(ticks: Stretch, timeline: Timeline, windows: DataWindows | None) -> bool:
+    """Return whether each tick of a range has a day of its own. After a change of schedule, two can share a day."""
+    days = data_of(windows, *ticks)
+    if days is None or not all(_is_one_day(data_of(windows, end_ms)) for end_ms in ticks):
+        return False
+    day_count = (days.last - days.first).days + 1
+    return timeline.count(ticks.first_ms - 1, ticks.last_ms) <= day_count
 
 
 def _is_one_day(data: DataDays | None) -> bool:
