@@ -9,58 +9,45 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from agent.jobspec import bundle as bundles
 from agent.jobspec import intervals
 from agent.jobspec.checks.lookback_checks import is_rolling, lookback_problems
 from agent.jobspec.coverage import advice, gaps
 from agent.jobspec.coverage.gaps import Coverage, GapCause, Gaps
 from agent.jobspec.coverage.missing_ticks import missing_ticks
-from agent.jobspec.coverage.present_windows import ALL_TICKS, corrected_spans, for_new_runs, with_past
+from agent.jobspec.coverage.present_windows import ALL_TICKS, corrected_spans, for_new_runs
 from agent.jobspec.coverage.seams import WEEK_MS, cover_of, pattern_of
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.jobspec import ScheduleSpec, WindowSpec
+from agent.jobspec.jobspec import WindowSpec
 from agent.jobspec.reads import Link, Reader, early_readers, readers, reads
-from agent.jobspec.timeline import AddedTick, FormerWindow, Part, Timeline, WindowRule
+from agent.jobspec.timeline import AddedTick, Era, FormerWindow, Part, Timeline, WindowRule
 from agent.util.time_sets import union, without
 from agent.util.timestamps import moment
 from prime._contract import VALUES
+from tests.jobspec.changed_jobs import (
+    BERLIN,
+    DAILY,
+    DAY,
+    WAS_WEEKLY,
+    WEEK,
+    WEEKDAYS,
+    WEEKLY,
+    changed,
+    march,
+    of,
+    schedule,
+)
 from tests.jobspec.windows import DAY_MS, at, windows
 
-DAILY, WEEKLY, WEEKDAYS = "0 2 * * *", "0 2 * * MON", "0 2 * * MON-FRI"
-BERLIN = "Europe/Berlin"
-DAY, WEEK = (WindowRule(3, WindowSpec(size=size)) for size in ("1d", "1w"))
 TODAY = WindowRule(3, WindowSpec(size="1d", shift_by="1d"))
 SINCE = WindowRule(3, WindowSpec())
 WAITS = {"wait_for_window": True}
 LOAD, MARTS = ("p", "load"), ("p", "marts")
 
 
-def march(day: int, hour: int = 0) -> int:
-    """A time in March 2026, whose Mondays are the 2nd, 9th, 16th and 23rd."""
-    return at("2026-03-01T00:00") + (day - 1) * DAY_MS + hour * 3_600_000
-
-
-def schedule(interval: str, location: str = "UTC", start: str = "2026-03-01") -> ScheduleSpec:
-    return ScheduleSpec(start_date=start, interval=interval, location=location)
-
-
-def changed(old: ScheduleSpec, rule: WindowRule, new: ScheduleSpec, *added: AddedTick) -> Timeline:
-    """The ticks of a job that was changed on Thursday the 19th at noon."""
-    change_ms = march(19, 12)
-    return Timeline((Part(old, through_ms=change_ms), Part(new, change_ms)), added, (FormerWindow(change_ms, rule),))
-
-
 def added_day(day: int, earlier_ms: int = 0) -> AddedTick:
     return AddedTick(march(day + 1, 2) - earlier_ms, march(day + 1, 2), march(day), march(day + 1), "UTC")
 
 
-def of(timeline: Timeline, behavior: dict | None = None, **window: str) -> DataWindows:
-    present = timeline.parts[-1].spec
-    plain = windows(present.interval, location=present.location, behavior=behavior, **window)
-    return DataWindows.of(bundles.decode(bundles.encode(with_past(plain.bundle, timeline))))
-
-
-WAS_WEEKLY = changed(schedule(WEEKLY), WEEK, schedule(DAILY))
 WITH_ADDED = changed(schedule(WEEKLY), WEEK, schedule(DAILY), added_day(15, 1000), added_day(16), added_day(18))
 MOVED = changed(schedule(DAILY), DAY, schedule(DAILY, BERLIN))
 
@@ -157,6 +144,24 @@ def test_each_gap_has_the_first_cause_that_applies() -> None:
         GapCause.CHANGED: ((march(17), march(18)),),
         GapCause.SCHEDULE: ((march(20), march(22)),),
     }
+
+
+@pytest.mark.parametrize(
+    ("shift", "last_day", "start", "skipped"),
+    [
+        ("-3d", 10, "2026-03-01", ((march(7), march(9)),)),
+        ("-3d", 11, "2026-03-01", ((march(8), march(9)),)),
+        ("-3d", 12, "2026-03-01", ()),  # three ticks have loaded the three days
+        ("-3d", 10, "2026-03-08", ((march(8), march(9)),)),  # the present schedule never had the 7th
+        ("-1d", 10, "2026-03-01", ()),
+        ("1d", 10, "2026-03-01", ()),
+    ],
+)
+def test_a_correction_can_skip_time_before_the_first_window(shift, last_day, start, skipped) -> None:
+    timeline = Timeline.of(schedule(DAILY, start=start))
+    former = Era(march(9, 2), march(last_day, 2), WindowRule(3, WindowSpec(size="1d", shift_by=shift)))
+    assert Coverage(timeline, timeline, DAY, replaced=(former,)).skipped_before(march(9), 0) == skipped
+    assert Coverage(timeline, timeline, DAY).skipped_before(march(9), 0) == ()
 
 
 def test_a_job_without_a_schedule_has_nothing_to_load_its_gaps_with() -> None:

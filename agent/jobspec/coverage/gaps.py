@@ -16,7 +16,7 @@ from agent.jobspec.coverage.seams import cover_of, pattern_of, window_of
 from agent.jobspec.data_windows import DataDays
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, OnStale, ScheduleSpec
 from agent.jobspec.python_calls import is_dag
-from agent.jobspec.timeline import BEGINNING_MS, END_MS, Timeline, WindowRule
+from agent.jobspec.timeline import BEGINNING_MS, END_MS, Era, Part, Timeline, WindowRule
 from agent.jobspec.timing.cron import load_location
 from agent.util.time_sets import Period, Periods, common, union, without
 from agent.util.timestamps import moment
@@ -108,12 +108,14 @@ class Coverage:
         for_new_runs: the same ticks with the windows that a backfill would give them.
         present: its window now.
         idle: by cause, the spans (after, through) of the ticks that cover nothing.
+        replaced: the windows with which ticks had succeeded before a correction.
     """
 
     timeline: Timeline
     for_new_runs: Timeline
     present: WindowRule
     idle: tuple[tuple[GapCause, Periods], ...] = ()
+    replaced: tuple[Era, ...] = ()
 
     @property
     def schedule(self) -> ScheduleSpec | None:
@@ -148,6 +150,22 @@ class Coverage:
         """Return the gaps within a period, in the order of their causes. Seams count only from a time on."""
         return _uncovered(self, period, max(period[0], seams_from_ms))
 
+    def skipped_before(self, start_ms: int, seams_from_ms: int) -> Periods:
+        """Return the time that a correction has left out between the first loaded data and the first window.
+
+        A job's only tick has loaded 21 March, and loads 23 March after a correction. The result is then the 22nd,
+        unless the present schedule and window begin later.
+        """
+        if not self.replaced or self.schedule is None:
+            return ()
+        seams_within = seams_from_ms, start_ms
+        loaded = union(*(_cover_in(self.timeline.parts, era, seams_within) for era in self.replaced))
+        if not loaded or loaded[0][0] >= start_ms:
+            return ()
+        never_loaded = without(((loaded[0][0], start_ms),), loaded)
+        all_ticks = Era(BEGINNING_MS, start_ms + _AHEAD_MS, self.present)
+        return common(never_loaded, _cover_in(Timeline.of(self.schedule).parts, all_ticks, seams_within))
+
 
 @lru_cache(maxsize=4096)
 def _uncovered(coverage: Coverage, period: Period, seams_from_ms: int) -> tuple[Uncovered, ...]:
@@ -177,6 +195,13 @@ def _uncovered(coverage: Coverage, period: Period, seams_from_ms: int) -> tuple[
             found.append(claim._replace(periods=own))
             rest = without(rest, own)
     return tuple(found)
+
+
+def _cover_in(parts: tuple[Part, ...], era: Era, seams_within: Period) -> Periods:
+    """Return what the ticks of some timetables cover in one era."""
+    timeline = Timeline(parts)
+    search = _Search(Coverage(timeline, timeline, era.rule), seams_within)
+    return union(*(periods for _rule, periods in search.covers(timeline, ((era.after_ms, era.through_ms),))))
 
 
 def _of_added(timeline: Timeline, spans: Periods) -> Periods:

@@ -14,6 +14,7 @@ from agent.jobspec.timeline import (
     BEGINNING_MS,
     END_MS,
     AddedTick,
+    Era,
     FormerWindow,
     Part,
     Timeline,
@@ -52,6 +53,11 @@ def _added_ticks(rows: tuple[Added, ...]) -> tuple[AddedTick, ...]:
 def own_windows(rows: tuple[WindowUntil, ...]) -> tuple[FormerWindow, ...]:
     """Return the former windows of a tick record, as a timeline has them."""
     return tuple(FormerWindow(row.until_ms, None if row.terms is None else _rule_of(row.terms)) for row in rows)
+
+
+def replaced_eras(record: TickRecord) -> tuple[Era, ...]:
+    """Return the windows with which the ticks of a record had succeeded before a correction, oldest first."""
+    return tuple(Era(row.after_ms, row.through_ms, _rule_of(row.terms)) for row in record.replaced_windows)
 
 
 def _rule_of(terms: WindowTerms) -> WindowRule:

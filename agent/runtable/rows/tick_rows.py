@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from agent.runtable.rows.base_row import NEVER, Count, FrozenRow
 from agent.runtable.rows.schedule_rows import Timetable
-from agent.runtable.rows.window_rows import Added, WindowUntil
+from agent.runtable.rows.window_rows import Added, ReplacedWindow, WindowUntil
 
 RANGES_MAX: Final = 2000  # of one job; older ticks are forgotten (P12)
 PERIODS_MAX: Final = 100  # replaced timetables of one job; older ticks are forgotten (P12)
@@ -309,6 +309,7 @@ class TickRecord(FrozenRow, frozen=True):
         dismissed_gaps: the time of data that no run needs to cover. Its ranges are periods, and no spans of ticks.
         inherited: the stale ticks that have only stale inputs, and no changed one (docs/design/unchanged.md).
         distrusted_index: the hash of a run that began before this log index may no longer describe its data.
+        replaced_windows: those with which ticks had succeeded before a correction, oldest first.
     """
 
     states: Ranges = Ranges()
@@ -336,6 +337,7 @@ class TickRecord(FrozenRow, frozen=True):
     dismissed_gaps: Ranges = Ranges()
     inherited: Ranges = Ranges()
     distrusted_index: Count = 0
+    replaced_windows: tuple[ReplacedWindow, ...] = ()
 
     @property
     def at_limit(self) -> bool:

@@ -29,6 +29,14 @@ class WindowUntil(FrozenRow, frozen=True):
     terms: WindowTerms | None
 
 
+class ReplacedWindow(FrozenRow, frozen=True):
+    """The window with which the ticks after one time and up to another had succeeded, before runs corrected it."""
+
+    after_ms: int
+    through_ms: int
+    terms: WindowTerms
+
+
 class Added(FrozenRow, frozen=True):
     """A tick that a backfill has added to those of the timetables. `AddedTick` in `jobspec` explains the fields."""
 

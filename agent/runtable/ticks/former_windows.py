@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from operator import attrgetter
 
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.runtable.rows.model import NEVER, Run
 from agent.runtable.rows.tick_rows import TickRecord, TickState
-from agent.runtable.rows.window_rows import WINDOWS_MAX, WindowTerms, WindowUntil
+from agent.runtable.rows.window_rows import WINDOWS_MAX, ReplacedWindow, WindowTerms, WindowUntil
 from agent.runtable.table import Table
 from agent.runtable.ticks import tick_record
 
@@ -43,8 +44,24 @@ def run_accepted(table: Table, run: Run, cmd: c.SubmitRun) -> None:
     if not is_corrected or not later or tick_record.is_added(record, tick_ms):
         return
     earlier = [row for row in record.windows if row.until_ms < tick_ms]
-    rest_before = WindowUntil(after_ms, later[0].terms)
-    _store(table, key, (*earlier, rest_before, WindowUntil(tick_ms, cmd.window), *later))
+    former = later[0].terms
+    _store(table, key, (*earlier, WindowUntil(after_ms, former), WindowUntil(tick_ms, cmd.window), *later))
+    had_succeeded = tick_ms in record.repeated
+    if had_succeeded and former is not None:
+        _keep_replaced(table, key, ReplacedWindow(after_ms, tick_ms, former))
+
+
+def _keep_replaced(table: Table, key: str, new: ReplacedWindow) -> None:
+    """Store a replaced window, joined with equal neighbours. Only the oldest matter, so the newest may be dropped."""
+    record = table.rows.records[key]
+    kept: list[ReplacedWindow] = []
+    for row in sorted((*record.replaced_windows, new), key=attrgetter("after_ms")):
+        continues_last = bool(kept) and kept[-1].terms == row.terms and row.after_ms <= kept[-1].through_ms
+        if continues_last:
+            kept[-1] = replace(kept[-1], through_ms=max(kept[-1].through_ms, row.through_ms))
+        else:
+            kept.append(row)
+    table.put_record(key, replace(record, replaced_windows=tuple(kept[:WINDOWS_MAX])))
 
 
 def _store(table: Table, key: str, rows: Iterable[WindowUntil]) -> None:

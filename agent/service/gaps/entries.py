@@ -18,6 +18,8 @@ from agent.util.time_sets import Periods, union, without
 
 log: Final = logging.getLogger(__name__)
 
+_CAUSES: Final = tuple(GapCause)
+
 
 @dataclass(frozen=True, slots=True)
 class JudgedJob:
@@ -58,7 +60,14 @@ def _uncovered(job: JudgedJob, seams_from_ms: int, until_ms: int = 0) -> tuple[U
     if job.coverage is None:
         return job.batches
     first_ms, newest_ms = job.ticks
-    return job.coverage.uncovered(job.coverage.between(first_ms, max(newest_ms, until_ms)), seams_from_ms)
+    coverage = job.coverage
+    judged = coverage.between(first_ms, max(newest_ms, until_ms))
+    found = coverage.uncovered(judged, seams_from_ms)
+    skipped = coverage.skipped_before(judged[0], seams_from_ms)
+    if not skipped:
+        return found
+    before = Uncovered(GapCause.CHANGED, coverage.zone_of(coverage.present), skipped)
+    return tuple(sorted((before, *found), key=lambda part: _CAUSES.index(part.cause)))
 
 
 @lru_cache(maxsize=1024)

@@ -7,6 +7,7 @@ from typing import Final
 
 from agent.jobspec.coverage.gaps import Coverage, GapCause
 from agent.jobspec.timeline import Timeline, WindowRule
+from agent.leader.schedules.timelines import replaced_eras
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import FOR_EVER, WITHOUT_RUN, Ranges, Span, TickRecord, TickState
 from agent.runtable.table import Table
@@ -24,7 +25,8 @@ _SKIPS: Final = frozenset({TickState.OVERLAP_SKIPPED, TickState.FOLLOWED_SKIPPED
 
 def coverage_of(table: Table, path: str, timeline: Timeline, present: WindowRule, idle: Idle) -> Coverage:
     """Return all that decides about the gaps of a job with a window. Raises ValueError."""
-    return Coverage(timeline, timeline_for_new_runs(table, path, timeline, present, again=False), present, idle)
+    for_new_runs = timeline_for_new_runs(table, path, timeline, present, again=False)
+    return Coverage(timeline, for_new_runs, present, idle, replaced_eras(table.rows.records[path]))
 
 
 def judged_ticks(table: Table, path: str, timeline: Timeline) -> tuple[int, int] | None:

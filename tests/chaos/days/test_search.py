@@ -82,6 +82,9 @@ OF_MUTANTS = {
     ),
 }
 FOUND = {
+    "a corrected window that moves the first tick leaves a gap before it": GapStory(
+        "a day later", "daily", (Event(22, "timetable", "incremental"),), lookback=True
+    ),
     "the command for stale days below a rebuild names the dismissed days that keep them stale": Story(
         (Job("load", "load", 2, shape="items", lookback=1), BUILD, REPORT),
         (

@@ -11,7 +11,15 @@ from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import NEVER, Origin, Overlap
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.tick_rows import DISMISSED_MAX, FOR_EVER, TickState
-from agent.runtable.rows.window_rows import ADDED_MAX, WINDOWS_MAX, Added, NewTick, WindowTerms, WindowUntil
+from agent.runtable.rows.window_rows import (
+    ADDED_MAX,
+    WINDOWS_MAX,
+    Added,
+    NewTick,
+    ReplacedWindow,
+    WindowTerms,
+    WindowUntil,
+)
 from agent.runtable.ticks import former_windows, overlap_skips
 from tests.runtable.builders import HOUR_MS, task
 from tests.runtable.hourly import HOURLY, Hourly, at, hours, on
@@ -121,6 +129,16 @@ def test_a_tick_keeps_the_window_of_the_run_that_corrects_it() -> None:
     correct(driver, at(12))
     correct(driver, at(3), job="manual")
     assert driver.record("j").windows == (WindowUntil(at(2), DAY), WindowUntil(at(4), HOUR), WindowUntil(at(10), DAY))
+
+
+def test_the_record_keeps_the_window_with_which_a_corrected_tick_had_succeeded() -> None:
+    driver = Hourly().begin("j")
+    for hour in (2, 3, 4, 6):
+        driver.ran("j", hour, origin=Origin.SCHEDULE)
+    end_window(driver, DAY)
+    for hour in (4, 2, 3, 5, 6):  # the tick of 05:00 has never run
+        correct(driver, at(hour))
+    assert driver.record("j").replaced_windows == (ReplacedWindow(at(1), at(4), DAY), ReplacedWindow(at(5), at(6), DAY))
 
 
 def test_an_added_tick_is_missing_until_its_own_run_succeeds() -> None:  # P13
