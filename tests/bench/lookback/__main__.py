@@ -26,14 +26,16 @@ from tests.chaos.warehouse import cluster, run
 SECTIONS = ("growth", "quiet")
 READERS = 3  # of each load in a quiet night
 DAYS = 4  # the new one, and those of the lookback
+QUIET_TASK_MINUTES = 0.1  # with one minute, the runs of 4,000 jobs would not fit into a night
 SMALL_NIGHTS = 3  # the mean counts, because one is too short for a steady figure
 
 
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(prog="make bench NAME=lookback", description=__doc__)
-    parser.add_argument("--jobs", type=int, default=1000, help="loads of the larger project (%(default)s)")
-    parser.add_argument("--quiet-jobs", type=int, default=100, help="loads of the quiet night (%(default)s)")
+    parser.add_argument(
+        "--jobs", type=int, default=1000, help="loads of the larger project, and of the quiet night (%(default)s)"
+    )
     parser.add_argument("--sections", nargs="+", choices=SECTIONS, default=SECTIONS)
     options = parser.parse_args()
     gc.freeze()  # as an agent does with its modules
@@ -42,7 +44,7 @@ def main() -> None:
         if "growth" in options.sections:
             _growth(options.jobs)
         if "quiet" in options.sections:
-            _quiet(options.quiet_jobs)
+            _quiet(options.jobs)
 
 
 def _growth(count: int) -> None:
@@ -62,13 +64,15 @@ def _quiet(count: int) -> None:
     )
     jobs = (*loads, *readers)
     with ProcessPoolExecutor(1, get_context("fork")) as other:  # halves the wait
-        comparing = other.submit(_comparing_night_s, jobs, (DAYS + READERS) * count)
-        without_s = _night_s(ComparingProject(jobs, compared=set()), DAYS * len(jobs))
+        comparing = other.submit(_quiet_night_s, jobs, None, (DAYS + READERS) * count)
+        without_s = _quiet_night_s(jobs, set(), DAYS * len(jobs))
     print(f"a quiet night with compare_data costs {comparing.result() / without_s:.2f} times the CPU time", flush=True)
 
 
-def _comparing_night_s(jobs: tuple[Job, ...], runs: int) -> float:
-    return _night_s(ComparingProject(jobs), runs)
+def _quiet_night_s(jobs: tuple[Job, ...], compared: set[str] | None, runs: int) -> float:
+    project = ComparingProject(jobs, compared)
+    project.minutes = dict.fromkeys(project.jobs, QUIET_TASK_MINUTES)
+    return _night_s(project, runs)
 
 
 def _loads(count: int) -> tuple[Job, ...]:

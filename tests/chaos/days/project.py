@@ -80,7 +80,8 @@ class Project:
                 self.tables[name] = rows if job.kind == "build" else self.tables[name] | rows
 
         is_read = name in self._read_values
-        return Attempt(self.minutes.get(name, 1) * MINUTE, int(self.fails(name, tick)), rows if is_read else {}, ended)
+        took_ms = round(self.minutes.get(name, 1) * MINUTE)
+        return Attempt(took_ms, int(self.fails(name, tick)), rows if is_read else {}, ended)
 
     def _spec(self, job):
         version, first = self.world.versions[job.name], self.jobs[job.above[0]] if job.above else None
