@@ -30,7 +30,7 @@ def option_of_a_day(*names: str, text: str, required: bool = False) -> Callable[
 
 def day_option(command: F) -> F:
     """Add `--day`, in place of `--at`."""
-    return option_of_a_day("--day", text="The tick with the data of this day, such as 2026-03-08.")(command)
+    return option_of_a_day("--day", text="The day of data, such as 2026-03-08.")(command)
 
 
 def period_options(command: F) -> F:

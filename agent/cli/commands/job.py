@@ -623,7 +623,7 @@ def _text(data: bytes) -> str | None:
 @python_option
 @format_option
 def next_(name: str, after: str | None, number: int) -> None:
-    """Show the next ticks of a job's schedule. A job without a schedule has none. Needs no agent."""
+    """Show the next times at which a job is due. A job without a schedule has none. Needs no agent."""
     from datetime import UTC, datetime
 
     from agent.jobspec.errors import SpecError

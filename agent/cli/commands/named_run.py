@@ -56,7 +56,7 @@ def on_a_run(command: F, *, of_tick: bool = False) -> F:
         found = run_id and (find(client, run_id) if day is None else _of_day(client, run_id, day, of_tick=of_tick))
         return command(*args, client=client, run_id=found, **kwargs)
 
-    which = "the run of its tick" if of_tick else "its latest run"
+    which = "its latest non-manual run" if of_tick else "its latest run"
     with_day = option_of_a_day("--day", text=f"With the name of a job: {which} with the data of this day.")
     return cast("F", with_day(online(wrapped)))
 

@@ -89,8 +89,8 @@ _HAPPENED: Final = {
 def problems(context: click.Context, /, *, check: bool, strict: bool, **selection: Any) -> None:
     """Show the days whose data is missing or stale: their causes, what they block, and what repairs them.
 
-    It also shows gaps, which no run has covered, doubtful days, which have far fewer rows than usual, the failed runs
-    of events, and lists of times that end.
+    It also shows gaps, which no run has covered, doubtful days, which have far fewer rows than usual, out-of-date
+    dbt models, the failed runs of events and callbacks, and lists of times that end.
     """
     if context.invoked_subcommand is not None:
         given = [name for name in selection if name != "limit" and selection[name]]

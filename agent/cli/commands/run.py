@@ -488,7 +488,7 @@ def mark(
     """Set the result of all unfinished instances of a run, including hooks. Running attempts are stopped first.
 
     A run that has ended without success can be marked as success with --reason, and what waits for it goes on.
-    A successful run with bad data can be marked as failed with --reason, and its downstream ticks become stale.
+    A successful run with bad data can be marked as failed with --reason, and the days of its readers become stale.
     """
     pipelines.only_runs(run_id, "mark")
     body: api.MarkBody = {"instance": instance, "state": state, "assume_stopped": assume_stopped}
