@@ -37,23 +37,30 @@ class Stock(NamedTuple):
     changes: ChangeList = _NO_CHANGES
 
 
-class Reading(NamedTuple):
-    """The progress of a job of a repair in reading the values of one producer.
+class Stage(NamedTuple):
+    """How far a job of a repair has come in the ticks of a producer. Its many readers are at few different stages.
 
     Attributes:
         repair_ms: when the repair began.
         next_ms: the next tick that the reader will start.
         first_needed_ms, last_needed_ms: the range of the producer's ticks that its oldest unfinished tick needs.
-        has_finished_run: the reader has shown in this repair whether its own values are large.
     """
 
     repair_id: str
     repair_ms: int
-    reader: JobKey
-    producer: JobKey
     next_ms: int
     first_needed_ms: int
     last_needed_ms: int
+
+
+class Reading(NamedTuple):
+    """The progress of a job of a repair in reading the values of one producer.
+
+    has_finished_run: the reader has shown in this repair whether its own values are large.
+    """
+
+    producer: JobKey
+    stage: Stage
     has_finished_run: bool
 
 
@@ -68,22 +75,13 @@ def readings_of(
         gates: what its oldest unfinished tick waits for.
         producers: its upstream jobs that return large values.
     """
-    planned = replay.plan.jobs[position]
     for gate in gates:
         producer = (gate.project, gate.job)
         if producer not in producers:
             continue
         needed = gate.ticks_ms or (next_ms,)  # if the gate awaits no tick, the reader's own time stands in
-        yield Reading(
-            repair_id=replay.public_id,
-            repair_ms=replay.created_at_ms,
-            reader=(planned.project, planned.job),
-            producer=producer,
-            next_ms=next_ms,
-            first_needed_ms=needed[0],
-            last_needed_ms=needed[-1],
-            has_finished_run=bool(replay.progress[position].counts),
-        )
+        stage = Stage(replay.public_id, replay.created_at_ms, next_ms, needed[0], needed[-1])
+        yield Reading(producer, stage, has_finished_run=bool(replay.progress[position].counts))
 
 
 class Headway:
@@ -96,7 +94,7 @@ class Headway:
         # A reader without a finished run is assumed to return values as large as those of this producer.
         self._sized_like: dict[JobKey, JobKey] = {}
         self._of_readers: dict[JobKey, Sequence[Reading]] = {}
-        self._of_producers: dict[JobKey, dict[JobKey, list[Reading]]] = {}  # and then by reader
+        self._stages: dict[JobKey, dict[Stage, set[JobKey]]] = {}  # the readers of each producer, by their stage
         # The bytes that each repair has yet to read: in all, and by producer.
         self._unread: Counter[str] = Counter()
         self._unread_of: dict[JobKey, dict[str, int]] = {}
@@ -136,22 +134,18 @@ class Headway:
 
     def _count_unread(self, producer: JobKey, values: Collection[Held]) -> None:
         """Count the values of a job that were stored since a repair began, and that its jobs have yet to read."""
-        slowest: dict[str, Reading] = {}  # by repair
-        for reading in self._readings_of(producer):
-            known = slowest.get(reading.repair_id)
-            if known is None or reading.first_needed_ms < known.first_needed_ms:
-                slowest[reading.repair_id] = reading
+        slowest: dict[str, Stage] = {}  # by repair
+        for stage in self._stages.get(producer, ()):
+            known = slowest.get(stage.repair_id)
+            if known is None or stage.first_needed_ms < known.first_needed_ms:
+                slowest[stage.repair_id] = stage
         unread = {}
-        for repair_id, reading in slowest.items():
-            of_repair = (value for value in values if value.at_ms >= reading.repair_ms)
-            unread[repair_id] = sum(value.size for value in of_repair if value.tick_ms >= reading.first_needed_ms)
+        for repair_id, stage in slowest.items():
+            of_repair = (value for value in values if value.at_ms >= stage.repair_ms)
+            unread[repair_id] = sum(value.size for value in of_repair if value.tick_ms >= stage.first_needed_ms)
         self._unread -= Counter(self._unread_of.get(producer))
         self._unread += Counter(unread)
         self._unread_of[producer] = unread
-
-    def _readings_of(self, producer: JobKey) -> Iterator[Reading]:
-        for readings in self._of_producers.get(producer, {}).values():
-            yield from readings
 
     def producers_of(self, reader: JobKey) -> list[JobKey]:
         """Return the jobs that must stay close to a reader."""
@@ -162,18 +156,25 @@ class Headway:
         if tuple(readings) == self._of_readers.get(reader, ()):
             return set()
         concerned = set(self.producers_of(reader))
-        for producer in concerned:
-            del self._of_producers[producer][reader]
-        self._sized_like.pop(reader, None)
+        self._forget(reader)
 
         self._of_readers[reader] = tuple(readings)
         for reading in readings:
             concerned.add(reading.producer)
-            self._of_producers.setdefault(reading.producer, {}).setdefault(reader, []).append(reading)
+            self._stages.setdefault(reading.producer, {}).setdefault(reading.stage, set()).add(reader)
             if not reading.has_finished_run:
                 self._sized_like.setdefault(reader, reading.producer)
         self._uncounted |= concerned
         return concerned
+
+    def _forget(self, reader: JobKey) -> None:
+        """Remove a reader from its stages."""
+        for producer, stage in {(reading.producer, reading.stage) for reading in self._of_readers.get(reader, ())}:
+            stages = self._stages[producer]
+            stages[stage].remove(reader)
+            if not stages[stage]:
+                del stages[stage]
+        self._sized_like.pop(reader, None)
 
     def space_of(self, repair_id: str) -> int:
         """Return the bytes that a repair may add to its unread values, which can be negative.
@@ -182,25 +183,33 @@ class Headway:
         """
         return self._bytes_max // 2 - self._unread[repair_id]
 
-    def lagging(self, repair_id: str, producer: JobKey, tick_ms: int) -> list[Reading]:
+    def lagging(self, repair_id: str, producer: JobKey, tick_ms: int) -> dict[Stage, set[JobKey]]:
         """Return the readers in a repair whose oldest unfinished tick does not need this tick of a producer yet."""
-        of_repair = (reading for reading in self._readings_of(producer) if reading.repair_id == repair_id)
-        return [reading for reading in of_repair if tick_ms > reading.last_needed_ms]
+        return {
+            stage: readers
+            for stage, readers in self._stages.get(producer, {}).items()
+            if stage.repair_id == repair_id and tick_ms > stage.last_needed_ms
+        }
 
 
-def lead_over(lagging: Sequence[Reading], ticks: Sequence[int], tick_ms: int, active: Callable[[JobKey], int]) -> int:
+def lead_over(
+    lagging: Mapping[Stage, set[JobKey]],
+    ticks: Sequence[int],
+    tick_ms: int,
+    most_active: Callable[[set[JobKey]], int],
+) -> int:
     """Return how many ticks a producer would be ahead of its slowest reader.
 
     Args:
         lagging: the readers that do not need the tick yet.
         ticks: all ticks of the producer in the repairs, in order.
         tick_ms: the tick that could start.
-        active: returns the number of unfinished runs that repairs have created for a job.
+        most_active: returns the largest number of unfinished runs that repairs have created for one of some jobs.
     """
     lead = 0
-    for reading in lagging:
-        if tick_ms > reading.next_ms:
-            ticks_ahead = bisect_right(ticks, tick_ms) - bisect_right(ticks, reading.next_ms)
-            being_read = active(reading.reader)  # the values that its unfinished runs have still count
+    for stage, readers in lagging.items():
+        if tick_ms > stage.next_ms:
+            ticks_ahead = bisect_right(ticks, tick_ms) - bisect_right(ticks, stage.next_ms)
+            being_read = most_active(readers)  # the values that its unfinished runs have still count
             lead = max(lead, ticks_ahead + being_read)
     return lead

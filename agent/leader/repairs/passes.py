@@ -142,7 +142,7 @@ class Pass:
             return None
         line = Line(repair_id, Limit.VALUES)
         lagging = headway.lagging(repair_id, key, tick_ms)
-        if lead_over(lagging, ticks, tick_ms, self._active) >= replay.plan.parallel:
+        if lead_over(lagging, ticks, tick_ms, self._most_active) >= replay.plan.parallel:
             return Wait(line, _MORE_THAN_ANY_DISK)
         size = headway.size_of(key)
         is_space_short = size > self._space_of(repair_id)
@@ -169,3 +169,8 @@ class Pass:
     def _active(self, key: JobKey) -> int:
         """Return the number of unfinished runs that repairs have created for a job, with those of this pass."""
         return len(self.table.replaying.of_repairs_of(key)) + self._started[key]
+
+    def _most_active(self, keys: set[JobKey]) -> int:
+        """Return the largest `_active` among some jobs. There can be thousands, of which few have a run."""
+        with_runs = (self.table.replaying.jobs_with_runs.keys() & keys) | (self._started.keys() & keys)
+        return max(map(self._active, with_runs), default=0)
