@@ -160,8 +160,10 @@ def test_each_gap_has_the_first_cause_that_applies() -> None:
 def test_a_correction_can_skip_time_before_the_first_window(shift, last_day, start, skipped) -> None:
     timeline = Timeline.of(schedule(DAILY, start=start))
     former = Era(march(9, 2), march(last_day, 2), WindowRule(3, WindowSpec(size="1d", shift_by=shift)))
-    assert Coverage(timeline, timeline, DAY, replaced=(former,)).skipped_before(march(9), 0) == skipped
-    assert Coverage(timeline, timeline, DAY).skipped_before(march(9), 0) == ()
+    coverage = Coverage(timeline, timeline, DAY, replaced=(former,))
+    assert coverage.skipped_before(march(10, 2), march(9)) == skipped
+    assert coverage.skipped_before(march(20, 2), march(19)) == ()  # as when the record has forgotten older ticks
+    assert Coverage(timeline, timeline, DAY).skipped_before(march(10, 2), march(9)) == ()
 
 
 def test_a_job_without_a_schedule_has_nothing_to_load_its_gaps_with() -> None:

@@ -150,21 +150,28 @@ class Coverage:
         """Return the gaps within a period, in the order of their causes. Seams count only from a time on."""
         return _uncovered(self, period, max(period[0], seams_from_ms))
 
-    def skipped_before(self, start_ms: int, seams_from_ms: int) -> Periods:
+    def skipped_before(self, first_ms: int, start_ms: int) -> Periods:
         """Return the time that a correction has left out between the first loaded data and the first window.
 
         A job's only tick has loaded 21 March, and loads 23 March after a correction. The result is then the 22nd,
         unless the present schedule and window begin later.
+
+        Args:
+            first_ms: the time from which ticks are judged.
+            start_ms: where the first of their windows begins.
         """
         if not self.replaced or self.schedule is None:
             return ()
-        seams_within = seams_from_ms, start_ms
-        loaded = union(*(_cover_in(self.timeline.parts, era, seams_within) for era in self.replaced))
+        has_unjudged_ticks = self.timeline.bounds(self.replaced[0].after_ms, first_ms - 1) is not None
+        if has_unjudged_ticks:  # these may have loaded the time
+            return ()
+        loaded = union(*(_cover_in(self.timeline.parts, era, (BEGINNING_MS, start_ms)) for era in self.replaced))
         if not loaded or loaded[0][0] >= start_ms:
             return ()
-        never_loaded = without(((loaded[0][0], start_ms),), loaded)
+        before = loaded[0][0], start_ms
         all_ticks = Era(BEGINNING_MS, start_ms + _AHEAD_MS, self.present)
-        return common(never_loaded, _cover_in(Timeline.of(self.schedule).parts, all_ticks, seams_within))
+        loadable = _cover_in(Timeline.of(self.schedule).parts, all_ticks, before)
+        return common(without((before,), loaded), loadable)
 
 
 @lru_cache(maxsize=4096)

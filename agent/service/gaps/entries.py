@@ -63,7 +63,7 @@ def _uncovered(job: JudgedJob, seams_from_ms: int, until_ms: int = 0) -> tuple[U
     coverage = job.coverage
     judged = coverage.between(first_ms, max(newest_ms, until_ms))
     found = coverage.uncovered(judged, seams_from_ms)
-    skipped = coverage.skipped_before(judged[0], seams_from_ms)
+    skipped = coverage.skipped_before(first_ms, judged[0])
     if not skipped:
         return found
     before = Uncovered(GapCause.CHANGED, coverage.zone_of(coverage.present), skipped)

@@ -26,11 +26,13 @@ class GapDays:
     Attributes:
         known: the time from the job's first window that is known to its next one, or to the end of its schedule.
         days: the period of the days.
+        first_ms: the time from which the windows of its ticks are known.
     """
 
     coverage: Coverage
     known: Period
     days: Period
+    first_ms: int
 
     @staticmethod
     def of(table: Table, windows: DataWindows, first: date, last: date, now_ms: int) -> GapDays | None:
@@ -43,16 +45,20 @@ class GapDays:
         rule = rule_of(bundle)
         idle = idle_ticks(table, path, NEVER, now_ms, is_incremental=rule.is_incremental)
         coverage = coverage_of(table, path, timeline, rule, idle)
-        start_ms, end_ms = coverage.between(judged_after_ms(table, path) + 1, timeline.next_ms(now_ms) or now_ms)
+        first_ms = judged_after_ms(table, path) + 1
+        start_ms, end_ms = coverage.between(first_ms, timeline.next_ms(now_ms) or now_ms)
         known = start_ms, max(end_ms, coverage.loadable_until_ms(now_ms))
         if not start_ms:  # none of its ticks has a known window
             return None
-        return GapDays(coverage, known, windows.period(first, last))
+        return GapDays(coverage, known, windows.period(first, last), first_ms)
 
     def periods(self, *causes: GapCause, within: Period | None = None) -> Periods:
         """Return the gaps with some causes, within the days or within another period."""
+        asked = (within or self.days,)
         found = []
-        for period in common(union((self.known,)), (within or self.days,)):
+        if GapCause.CHANGED in causes:
+            found.append(common(self.coverage.skipped_before(self.first_ms, self.known[0]), asked))
+        for period in common(union((self.known,)), asked):
             found += [part.periods for part in self.coverage.uncovered(period, NEVER) if part.cause in causes]
         return union(*found)
 

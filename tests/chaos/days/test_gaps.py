@@ -52,6 +52,37 @@ async def test_a_failed_day_is_repaired_as_a_whole_day_after_the_job_became_hour
 
 
 @story
+async def test_a_backfill_loads_the_days_that_a_correction_has_skipped_before_the_first_tick(p):
+    dates = {"start_date": "2026-03-10"}
+    await p.job("load", DAILY, {"size": "1d", "shift_by": "-3d"}, dates=dates).apply()
+    await p.until(day(11, 12))
+    await p.job("load", DAILY, "1d", dates=dates).apply()
+    await p.load("load", 9, 10, again=True)
+    assert p.windows == days("load", 7, 10)
+    assert await p.gaps() == {}  # the job now begins with the 10th
+    await p.job("load", DAILY, "3d", dates=dates).apply()
+    await p.until(day(12, 12))
+    assert await p.gaps() == {("load", "changed"): [(day(8), day(9))]}
+    await p.follow_advice()
+    assert await p.gaps() == {}
+    assert not p.lacking("load", day(7), day(12))
+
+
+@story
+async def test_corrected_ticks_that_are_no_longer_judged_leave_no_gap(p):
+    await p.job("load", DAILY, {"size": "1d", "shift_by": "-1d"}).apply()
+    await p.until(day(11, 12))
+    await p.job("load", DAILY, "1d").apply()
+    await p.load("load", 8, 10, again=True)
+    await p.until(day(15, 12))
+    await p.job("load", DAILY, {}).apply()
+    await p.until(day(15, 14))
+    await p.job("load", DAILY, "1d").apply()
+    await p.until(day(17, 12))
+    assert await p.gaps() == {}
+
+
+@story
 async def test_a_corrected_window_serves_new_runs_and_the_record_keeps_it(p):
     await p.job("load", DAILY, {"size": "1d", "shift_by": "-1d"}).apply()
     await p.until(day(12, 12))
