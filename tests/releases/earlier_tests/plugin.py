@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import traceback
+from collections.abc import Generator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -69,6 +70,13 @@ def _frames(error: BaseException, root: Path) -> list[tuple[str, int, str]]:
         if file.is_relative_to(root) and not is_library and frame.filename != __file__:
             frames.append((file.relative_to(root).as_posix(), frame.lineno or 0, frame.line or ""))
     return frames
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None]:
+    """Run the tests with a browser last. Playwright keeps an event loop running, in which `asyncio.run` fails."""
+    yield
+    items.sort(key=lambda item: "browser" in getattr(item, "fixturenames", ()))
 
 
 def pytest_exception_interact(node: pytest.Item | pytest.Collector, call: pytest.CallInfo[Any], report: Any) -> None:
