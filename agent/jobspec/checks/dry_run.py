@@ -151,7 +151,8 @@ def _workspace_problems(bundle: Bundle, planned: Iterable[Planned]) -> list[Prob
         return []
     message = (
         f"the executor kubernetes of {', '.join(pods)} cannot mount a folder of an agent; remove the key, and share "
-        "files through a volume in a pod template (metadata.kubernetes.pod_template)"
+        "files through a volume in a pod template (metadata.kubernetes.pod_template). For DAGs, remove "
+        "airflow.workspace and airflow.shared_home from optimus.yaml"
     )
     return [Problem(spec_file(bundle.job), 1, 1, "behavior.workspace", message)]
 
