@@ -21,7 +21,7 @@ search:  ## the tests without containers and real agents, under load, each time 
 	for round in $$(seq $${ROUNDS:-10}); do seed=$$(od -An -N3 -tu4 /dev/urandom | tr -d ' '); echo "SEED=$$seed"; \
 	  LONG=1 SEED=$$seed LANES=5 MARKERS="not docker and not e2e and not slow" scripts/check || exit; done
 long: setup ## the tests of which CI runs a short form, with more seeds, examples and data
-	LONG=1 .venv/bin/python -m tests.lanes --lanes $${LANES:-4} --results .venv/long $$(grep -rl --include='test_*.py' -e tests.effort -e tests.e2e.dags -e 'from hypothesis' tests)
+	LONG=1 .venv/bin/python -m tests.lanes --lanes $${LANES:-4} --results .venv/long --timeout 1800 $$(grep -rl --include='test_*.py' -e tests.effort -e tests.e2e.dags -e 'from hypothesis' tests)
 future:  ## the tests, examples and pages with the clock 2, 40 and 800 days ahead; as root: DAYS="2 40"
 	for days in $${DAYS:-2 40 800}; do scripts/future $$days || exit; done
 setup: ## make .venv, with the tools for development

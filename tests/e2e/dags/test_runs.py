@@ -178,9 +178,12 @@ def test_sets_with_a_waiting_update_a_retry_a_clear_a_pause_and_a_secret(project
     produce(project, "right", rows=14)
     project.prime("run", "clear", first, "--instance", "write")
     assert (project.result(first)[0], sets()) == ("success", [["11", "12", "13"], ["11", "14"]])
-    project.prime("job", "disable", "both", "--reason", "a test")
+    waiting_jobs = ("both", "timed")  # the second would keep an update, and give it to the run of another test
+    for job in waiting_jobs:
+        project.prime("job", "disable", job, "--reason", "a test")
     produce(project, "left", rows=15)
-    project.prime("job", "enable", "both")
+    for job in waiting_jobs:
+        project.prime("job", "enable", job)
     refused = produce(project, "left", "failed", rows="secret")
     assert "the extra of the event of file:///~airflow-home/a contains the secret" in project.log(refused, "write")[-1]
     assert "has no new update of file:///~airflow-home/a" in project.logs(produce(project, "right", rows=16))

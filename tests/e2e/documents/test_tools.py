@@ -12,7 +12,7 @@ from tests.e2e.documents.conftest import ROOT
 from tests.e2e.documents.reader import Shell, document, follow
 from tests.effort import effort
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = pytest.mark.timeout(effort(short=300, long=1200))  # the simulations share the processors with other lanes
 BENCHMARKS = "docs/performance.md"
 SIMULATIONS = "docs/design/verification.md"  # tests/chaos runs the same simulations
 

@@ -20,7 +20,8 @@ with DAG("kept", schedule=None):
 
     @task
     def read(written):
-        assert all(map(os.path.exists, written["paths"]))
+        if written is not None:  # `job exec` runs one task, without the value of the other
+            assert all(map(os.path.exists, written["paths"]))
         return [(HOME / "data/ways.txt").read_text(), (HOME / "dags/rates/rate.csv").read_text()]
 
     read(write())
