@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import os
 import shlex
 import subprocess
@@ -197,6 +198,7 @@ class Shop:
 
     def attempted(self, spec: AttemptSpec) -> AttemptSpec:
         """Do the work of an attempt, and return it with its result for the mock engine."""
+        spec = replace(spec, not_after_s=math.inf)  # after a slow build, the engine would refuse it as never started
         values = dict(spec.environment)
         if values["PRIME_INSTANCE"] == "dbt":
             return replace(spec, environment=values | self._build(spec))
