@@ -61,7 +61,8 @@ def test_each_task_reports_its_start_and_its_end(
     assert project.result(run) == ("failed", {"success": "load", "failed": "check"}), project.logs(run)
     seen, log = [f"{one['job']['name']} {one['eventType']}" for one in events], project.logs(run)
     assert seen == ["orders.load START", "orders.load COMPLETE", "orders.check START", "orders.check FAIL"], log
-    assert [one["name"] for one in events[1]["outputs"]] == ["/orders"]
+    reports_outlets = not version.startswith("2.10.")  # the last provider for that version leaves datasets out
+    assert [one["name"] for one in events[1]["outputs"]] == (["/orders"] if reports_outlets else [])
     assert len({one["run"]["runId"] for one in events}) == 2
     assert {one["login"] for one in events} == {f"Bearer {SECRETS['SMTP']}"}
     assert "cold start" not in log
