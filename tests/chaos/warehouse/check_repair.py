@@ -85,9 +85,15 @@ def _is_wrong(model: Model, key: tuple[str, int], shown: Shown) -> bool:
 
 
 def _is_replaced(model: Model, key: tuple[str, int], shown: Shown) -> bool:
-    """Return whether a later success has closed a tick, because its job needs only its latest one."""
-    later = (shown[key[0], at]["state"] for at in model.between(*key, model.now()) if (key[0], at) in shown)
-    return not model.jobs[key[0]].spec.needs_all and "success" in later
+    """Return whether a later success has closed a tick, because its job needs only its latest one.
+
+    The tick stays closed if the later one runs again and is skipped.
+    """
+    table, tick = key
+    later = {at: shown[table, at]["state"] for at in model.between(table, tick, model.now()) if (table, at) in shown}
+    written = {load.tick for load in model.loads.values() if load.table == table and load.complete}
+    has_success = "success" in later.values() or any(later.get(at) == "skipped" for at in written)
+    return has_success and not model.jobs[table].spec.needs_all
 
 
 async def _until_ended(model: Model, api: Api, repair: Any) -> None:
