@@ -158,7 +158,7 @@ def test_with_long_leases_an_assumed_stop_moves_work_and_its_agent_may_return_p3
     assert (outcome.counts["AssumeStopped ok"] > 0, outcome.counts["AgentLost ok"]) == (True, 0)
 
 
-@pytest.mark.parametrize("seed", effort(short=[1], long=[0, 1, 2, 3, 5, 8]))
+@pytest.mark.parametrize("seed", effort(short=[1], long=[0, 1, 2, 3, 4, 5]))
 def test_no_change_of_a_state_is_lost_or_doubled_and_nothing_starts_unapproved(seed: int) -> None:
     outcome = run(replace((led_anew if seed % 2 else tense)(seed, 60.0), state=True, schedules=True, users=3))
     assert outcome.failure is None
