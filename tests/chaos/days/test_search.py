@@ -82,6 +82,17 @@ OF_MUTANTS = {
     ),
 }
 FOUND = {
+    "repair --all names a dismissed day that had waited for its own input": Story(
+        (
+            LOAD,
+            Job("build", "build", 2, ("load",), after=True),
+            REPORT,
+            Job("mail", "mail", 4, ("report",), after=True),
+        ),
+        (Action(96, "fail", "build", hours=32), Action(142, "dismiss", "report")),
+        nights=3,
+        repairs_all=True,
+    ),
     "a corrected window that moves the first tick leaves a gap before it": GapStory(
         "a day later", "daily", (Event(22, "timetable", "incremental"),), lookback=True
     ),

@@ -63,11 +63,11 @@ def _obstacle(planning: Planning, reader: PlannedTick, upstream: Tick) -> _Obsta
         # A job with state needs a first load if it has never run.
         state = "has never run" if needs_first_load(planning.table, key) else "is not in this backfill"
         return _Obstacle(state, _wider_backfill(planning, reader, upstream))
-    if state_of(planning.table, *upstream) in _WAITED_FOR_INPUT:
-        return _Obstacle("is held up too", f"see `prime problems --job {path}`")
     option = planning.plan.option_for(key, tick_ms)
     if planning.finder.is_dismissed(path, tick_ms):
         return _Obstacle("was dismissed", f"add {option}, or mark it as a success", is_dismissed=True)
+    if state_of(planning.table, *upstream) in _WAITED_FOR_INPUT:
+        return _Obstacle("is held up too", f"see `prime problems --job {path}`")
     return _Obstacle("is not in this repair", f"add {option}, or see `prime problems --job {path}`")
 
 
