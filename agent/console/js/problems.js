@@ -83,10 +83,18 @@ function staleUnit({ stale, stale_ticks }) {
 /** The heading of the stale ticks. It names their jobs if they are a sum over several. @param {Answer} answer */
 export function staleTitle(answer) {
   const unit = staleUnit(answer);
-  const jobs = new Set(answer.stale.flatMap((one) => one.ticks).map((one) => `${one.project}/${one.job}`));
   const total = count(answer.stale_ticks, `stale ${unit}`);
-  const areAllListed = answer.stale.length === answer.stale_count;
-  return areAllListed && jobs.size > 1 ? `${total} in ${jobs.size} jobs` : total;
+  const jobs = staleJobs(answer);
+  return jobs > 1 ? `${total} in ${jobs} jobs` : total;
+}
+/** The number of stale jobs; 0 if it is unknown, because entries list only their first jobs. @param {Answer} answer */
+function staleJobs({ stale, stale_count }) {
+  if (stale.length < stale_count) return 0;
+  if (stale.length === 1) return stale[0].stale_jobs;
+  /** @param {Ticks[]} ticks */
+  const jobsOf = (ticks) => new Set(ticks.map((one) => `${one.project}/${one.job}`)).size;
+  const areAllListed = stale.every((one) => jobsOf(one.ticks) === one.stale_jobs);
+  return areAllListed ? jobsOf(stale.flatMap((one) => one.ticks)) : 0;
 }
 /**
  * An entry's share of the number in the heading, and how many of its ticks count for another entry or project.
