@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
 from agent.jobspec import intervals
 from agent.jobspec.timeline import Timeline
+from agent.leader.schedules import timelines
 from agent.runtable import commands as c
 from agent.runtable.handlers import renames
 from agent.runtable.rows.model import Run, RunState
@@ -20,7 +21,6 @@ from agent.runtable.table import Table
 from agent.runtable.ticks import awaited_ticks, followers
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.actions import retry_selection
-from agent.service.jobs.catalog import Catalog
 from tests.chaos.mutants import Patch
 
 
@@ -56,13 +56,13 @@ def _gates_without_the_record() -> list[Patch]:
 
 
 def _only_the_present_timetable() -> list[Patch]:
-    timeline = Catalog.timeline
+    recorded = timelines._timeline
 
-    async def mutant(catalog: Catalog, project: str, job: str) -> Timeline:
-        found = await timeline(catalog, project, job)
+    def mutant(*arguments: Any) -> Timeline:
+        found = recorded(*arguments)
         return Timeline.of(found.parts[-1].spec) if found.parts else found
 
-    return [(Catalog, "timeline", mutant)]
+    return [(timelines, "_timeline", mutant)]
 
 
 def _results_stay_with_the_name() -> list[Patch]:
@@ -76,7 +76,7 @@ def _results_stay_with_the_name() -> list[Patch]:
 
 MUTANTS: Final = {
     "a gate knows only remembered runs": Mutant(_gates_without_the_record, "which has succeeded", 21),
-    "past ticks are those of the present timetable": Mutant(_only_the_present_timetable, "no tick of that job", 3),
+    "past ticks are those of the present timetable": Mutant(_only_the_present_timetable, "no tick of that job", 1),
     "an incremental window forgets the old timetable": Mutant(
         lambda: [(intervals, "_by_timeline", _nothing)], "incremental windows meet", 1
     ),
