@@ -65,6 +65,10 @@ def _only_the_present_timetable() -> list[Patch]:
     return [(timelines, "_timeline", mutant)]
 
 
+def _incremental_by_the_present_timetable() -> list[Patch]:
+    return [(intervals, "_since_previous_tick", lambda bundle, at, _run_at: intervals._incremental(bundle.job, at))]
+
+
 def _results_stay_with_the_name() -> list[Patch]:
     move_record = renames._move_record
 
@@ -78,7 +82,7 @@ MUTANTS: Final = {
     "a gate knows only remembered runs": Mutant(_gates_without_the_record, "which has succeeded", 21),
     "past ticks are those of the present timetable": Mutant(_only_the_present_timetable, "no tick of that job", 1),
     "an incremental window forgets the old timetable": Mutant(
-        lambda: [(intervals, "_by_timeline", _nothing)], "incremental windows meet", 1
+        _incremental_by_the_present_timetable, "incremental windows meet", 1
     ),
     "a rename leaves the results behind": Mutant(_results_stay_with_the_name, "which was tried", 217),
     "a tick does not take the result that it follows": Mutant(

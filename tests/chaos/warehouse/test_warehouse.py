@@ -84,6 +84,11 @@ def test_a_fault_whose_mend_is_taken_out_is_found(name: str) -> None:
     assert MUTANTS[name].finding in failure
 
 
+@pytest.mark.parametrize("name", MUTANTS)
+def test_each_mutant_changes_names_that_exist(name: str) -> None:
+    assert [attribute for owner, attribute, _value in MUTANTS[name].patches() if not hasattr(owner, attribute)] == []
+
+
 def keys_of(value: object, path: str = "") -> Iterator[str]:
     """Yield the keys of a job file as docs/reference/job.md writes them."""
     if path in JOB:
