@@ -30,7 +30,7 @@ EXAMPLE: Final = ROOT / "examples" / "warehouse"
 HOSTS: Final = ("berlin", "potsdam", "dresden")
 MARKED: Final = "ingestion.payments"
 JOBS: Final = "/api/v1/projects/warehouse/jobs"
-HEIGHTS: Final = {"overview": 800, "days": 688, "job": 960, "code": 1120, "steps": 1120, "graph": 600}  # else 900
+HEIGHTS: Final = {"overview": 800, "days": 682, "job": 960, "code": 1120, "steps": 1120, "graph": 600}  # else 900
 WIDTHS: Final = {"graph": 1440}  # else 1280
 PARTS: Final = {"code": ".tabbed"}  # of pages that are not taken whole
 # A traceback names the agent's temporary data directory, where a reader has that of an installation.
