@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-PREVIOUS: Final = 21  # 0.25.0, from which a cluster can be upgraded agent by agent
-NEWEST: Final = 22  # this release
+PREVIOUS: Final = 22  # 0.26.0, from which a cluster can be upgraded agent by agent
+NEWEST: Final = 23  # this release
 
 # The level from which all agents have a feature. A guard uses these names, because `NEWEST` rises with each release.
 VALUES: Final = 19  # agents keep large values
@@ -21,6 +21,5 @@ LEDGER: Final = 21  # incremental dbt models have a ledger, and can be refreshed
 DOUBTS: Final = 21  # tick records have doubtful ticks
 COVERED: Final = 22  # tick records have former windows, added ticks and dismissed gaps
 CODES: Final = 22  # tick records say which code wrote each tick
-REPAIR_ALL: Final = 22  # a repair can run successes that are not stale, such as doubtful ones
 ORIGINS: Final = 22  # ledgers know old code, and gaps that only `--full-refresh` mends
 COMPARE_DATA: Final = 22  # runs have hashes, and stale ticks can be cleared

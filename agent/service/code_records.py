@@ -13,7 +13,6 @@ from agent.errors import Refusal
 from agent.leader.schedules.timelines import timeline_of
 from agent.lineage.job_keys import has_record, path_of, record_of
 from agent.lineage.times import Stretch
-from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.base_row import NEVER
 from agent.runtable.rows.catalog_rows import Job
@@ -35,7 +34,6 @@ from agent.util.text import printable
 from agent.util.timestamps import moment
 
 DIFFS_MAX: Final = 50  # files and values in one response (P12)
-_FEATURE: Final = "the record of codes"
 
 
 class CodeDaysView(WrittenDays, frozen=True):
@@ -92,7 +90,6 @@ class CodeRecords:
 
     async def of_job(self, project: str, name: str, reach: Reach = UNLIMITED) -> JobCodesView:
         """Return the codes of a job. Raises Refusal("unknown_job", "invalid"), BlobError."""
-        self._context.replica.refuse_newer(levels.CODES, _FEATURE)
         key = project, name
         row = self._catalog.job(*key)
         is_recorded = await is_recorded_job(self._catalog, key, row)
@@ -131,7 +128,6 @@ class CodeRecords:
 
     async def with_old_code(self, project: str, reach: Reach) -> list[JobCodesView]:
         """Return a project's jobs that have ticks or dbt models of old code, by name. Raises Refusal, BlobError."""
-        self._context.replica.refuse_newer(levels.CODES, _FEATURE)
         reach.require_project(self._catalog.table, project)
         found = []
         async for name in in_slices(sorted(reach.jobs_of(self._catalog.table, project))):
@@ -149,7 +145,6 @@ class CodeRecords:
         Raises Refusal: "unknown_job", "unknown_code", "gone" without a run of that code, and "forbidden" if the caller
         may not read the namespace that the job had then.
         """
-        self._context.replica.refuse_newer(levels.CODES, _FEATURE)
         key = project, name
         row = self._catalog.job(*key)
         codes = Codes.unpacked(record_of(self._catalog.table, key).codes)

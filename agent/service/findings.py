@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from agent.jobspec.coverage.gaps import GapCause
-from agent.runtable import levels
 from agent.runtable.table import Table
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach
@@ -282,9 +281,8 @@ class Findings:
                 entry_count += found.entries
             if found.count or found.entries:
                 findings.append(_view(kind, found))
-        knows_repair_all = self._sources.table.rows.level >= levels.REPAIR_ALL
         has_several = entry_count - _same_refresh_count(report) > 1
-        offers_repair_all = knows_repair_all and has_several and _has_repair(report)
+        offers_repair_all = has_several and _has_repair(report)
         return replace(report, counts=counts, findings=findings, offers_repair_all=offers_repair_all)
 
     async def _report_of_ticks(self, question: Question) -> ProblemReport:

@@ -12,7 +12,8 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Final
 
-LEVELS: Final = (17, 18, 19, 20, 21)  # of the archives, lowest first. Each also serves the levels since the one before
+# The archives' levels, lowest first. Each archive also serves the levels since the previous one.
+LEVELS: Final = (17, 18, 19, 20, 21, 22)
 
 
 @cache

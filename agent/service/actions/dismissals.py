@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.runtable.handlers.tick_commands import SPANS_MAX
 from agent.runtable.rows.tick_rows import DISMISSED_MAX, TickRecord
 from agent.runtable.table import Table
@@ -59,9 +58,9 @@ class Dismissals:
         refuse_large(command, remedy)
         return Accepted((await context.propose(command)).index, names=tuple(dict.fromkeys(each.key for each in spans)))
 
-    def table_with_gaps(self) -> Table:
-        """Return the run table. Raises Refusal("feature_level") unless all agents know gaps."""
-        self._context.replica.refuse_newer(levels.COVERED, "the dismissal of gaps")
+    @property
+    def table(self) -> Table:
+        """The run table."""
         return self._context.replica.table
 
     async def dismiss_gaps(self, periods: dict[str, Periods], caller: Caller) -> int:

@@ -15,7 +15,6 @@ from functools import cache
 import msgspec
 
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.tables import dbt_models
 from agent.jobspec.template.functions import FUNCTIONS
 from agent.runtable import levels
 from agent.service.context import Context
@@ -64,5 +63,3 @@ def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     for function in FUNCTIONS:
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"
-    if any("REPLACE_BATCHES" in task.config for task in dbt_models.asking_tasks(blob.job).values()):
-        yield "the config REPLACE_BATCHES"  # an older worker would not tell the task which days were reloaded

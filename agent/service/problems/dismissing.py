@@ -280,7 +280,7 @@ class Dismissing:
     async def _dismiss_gaps(self, request: DismissRequest, caller: Caller) -> DismissalView:
         """Accept the gaps that the jobs of a request have now, within its days."""
         index = await self._problems.newest_index()
-        table = self._dismissals.table_with_gaps()
+        table = self._dismissals.table
         readable = Reach.of(caller.rights)
         paths = _requested_jobs(table, request, table.rows.records)
         found = await self._problems.gaps.find([path for path in paths if readable.has_job(table, job_of(path))])

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from agent.runtable import levels
 from agent.service.jobs.code import comparison, prints
 from tests.api.backfilling import daily, days, taken
 from tests.api.harness import in_loop
@@ -89,17 +88,10 @@ async def test_a_rebuild_gets_no_record_and_no_repair_of_old_code(tmp_path: Path
 
 
 @in_loop
-async def test_old_code_is_refused_without_jobs_and_beside_an_older_agent(tmp_path: Path) -> None:
+async def test_old_code_is_refused_without_jobs(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         for sent in ({}, {"jobs": ["load"], "all": True}, days(1, 1, jobs=["load"])):
             assert await house.agent.refused("POST", PLANS, {"old_code": True, **sent}) == (400, "invalid")
-        await house.apply(daily("load"))
-        house.agent.replica.table.rows.level = levels.PREVIOUS
-        await loaded_and_edited(house)
-        assert house.agent.replica.table.rows.records["p/load"].codes == b""
-        assert await house.agent.refused("POST", PLANS, {"jobs": ["load"], "old_code": True}) == (409, "feature_level")
-        for path in (f"{LOAD}/codes", f"{LOAD}/code-diff?code=1", "/api/v1/projects/p/old-code"):
-            assert await house.agent.refused("GET", path) == (409, "feature_level")
 
 
 @in_loop

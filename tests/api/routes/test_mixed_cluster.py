@@ -6,7 +6,6 @@ import pytest
 
 from agent.runtable import levels
 from agent.service.jobs import newer_keys
-from tests.api.dbt_jobs import dbt_house
 from tests.api.harness import in_loop, job_yaml, prime
 from tests.releases.keys import job_keys
 
@@ -41,16 +40,6 @@ async def test_a_job_with_a_key_that_the_previous_release_lacks_waits_for_the_la
         assert named in refusal["detail"]
         agent.replica.table.rows.level = levels.NEWEST
         await agent.ok("POST", JOBS, sent)
-
-
-@in_loop
-async def test_a_dbt_job_replaces_batches_only_after_the_last_upgrade(tmp_path: Path) -> None:
-    async with dbt_house(tmp_path) as dbt:
-        dbt.house.agent.replica.table.rows.level = levels.PREVIOUS
-        with pytest.raises(AssertionError, match="feature_level"):
-            await dbt.apply(config={"REPLACE_BATCHES": "true"})
-        dbt.house.agent.replica.table.rows.level = levels.NEWEST
-        await dbt.apply(config={"REPLACE_BATCHES": "true"})
 
 
 def test_the_record_names_only_keys_that_jobs_still_have() -> None:

@@ -14,13 +14,12 @@ from typing import Any
 import pytest
 
 from agent.cli.commands import goals
-from agent.runtable import levels
 from agent.service.repair.planning import risks
 from tests.api import webhooks
 from tests.api.backfilling import ALL, days, taken
 from tests.api.dbt_jobs import INCREMENTAL, dbt_house
 from tests.api.harness import in_loop
-from tests.api.repairing import BAD, LATEST, PLANS, REPAIRS, Warehouse, dismiss, job, settle, warehouse
+from tests.api.repairing import BAD, LATEST, PLANS, Warehouse, dismiss, job, settle, warehouse
 from tests.cli.terminal import Answer, prime
 
 DOUBLES = "a task that appends doubles its rows"
@@ -163,14 +162,10 @@ async def test_a_refresh_needs_its_option_also_for_a_model_that_lacks_a_chosen_d
 
 
 @in_loop
-async def test_all_is_refused_with_another_selection_and_beside_an_older_agent(tmp_path: Path) -> None:
+async def test_all_is_refused_with_another_selection(tmp_path: Path) -> None:
     async with troubled(tmp_path) as house:
         assert (await typed(house, "repair --all --match down")).code == 2
         assert await house.agent.refused("POST", PLANS, {"all": True, **days(1, 1)}) == (400, "invalid")
-        house.agent.replica.table.rows.level = levels.PREVIOUS
-        for path in (PLANS, REPAIRS):
-            assert await house.agent.refused("POST", path, {"all": True}) == (409, "feature_level")
-        assert "repair all" not in (await typed(house, "problems")).out
 
 
 @in_loop

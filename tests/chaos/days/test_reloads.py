@@ -8,12 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from agent.runtable import levels
 from tests.chaos.days.incidents import mend
 from tests.chaos.days.late_incidents import first_week, good_night, is_right, last_tick, next_evening, next_tick
 from tests.chaos.days.oracle import DAY, LOAD, Job
 from tests.chaos.days.project import Project
-from tests.chaos.warehouse import cluster
 
 pytestmark = pytest.mark.system
 
@@ -89,8 +87,7 @@ def test_a_reader_of_another_team_gets_its_turn_while_its_load_is_always_in_a_re
     Project((load, report)).play(story)
 
 
-@pytest.mark.parametrize("level", [levels.PREVIOUS, levels.NEWEST], ids=["guessed", "stored"])
-def test_a_revision_waits_for_an_operator_and_the_next_lookback_is_called_one(monkeypatch, level):
+def test_a_revision_waits_for_an_operator_and_the_next_lookback_is_called_one():
     async def story(project):
         await first_week(project)
         project.world.versions["load"] += 1
@@ -110,5 +107,4 @@ def test_a_revision_waits_for_an_operator_and_the_next_lookback_is_called_one(mo
             await asyncio.sleep(1)
         assert await labels(project) == [(None, True)]
 
-    monkeypatch.setattr(cluster, "NEWEST", level)
     Project((LATE_LOAD, REPORT)).play(story)
