@@ -13,7 +13,7 @@ def logged(caplog: pytest.LogCaptureFixture, module: ModuleType, **fields: objec
     return [
         record
         for record in caplog.records
-        if record.name == module.__name__
+        if record.name == module.log.name
         and record.levelno >= logging.WARNING
         and fields.items() <= vars(record).items()
     ]

@@ -61,9 +61,9 @@ from agent.api.server.routing import (
     read_query,
     role_of,
 )
+from agent.days.problems.freshness import consistent_read
 from agent.errors import Refusal
 from agent.runtable.rows.catalog_rows import Role
-from agent.service.problems.freshness import consistent_read
 from agent.util.clock import loop_time
 from agent.util.shares import Shares
 

@@ -18,7 +18,7 @@ from agent.executor_registry import Engines
 from agent.maintenance.archive_cache import ArchiveCache
 from agent.maintenance.log_archiver import Archiver
 from agent.runtable.rows.model import Run
-from agent.service import Service
+from agent.services import Service
 from agent.store.log_tombstones import LogTombstones
 from agent.store.logs import LogStore
 from agent.store.mirror.rows import MirrorStatus

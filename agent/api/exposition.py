@@ -18,6 +18,10 @@ from prometheus_client.registry import Collector
 from agent.api.context import ApiContext
 from agent.api.metric_definitions import MEASURES, Kind
 from agent.backup.scheduled import Backups, Cause
+from agent.days.problems.census.open_kinds import OpenKind
+from agent.days.problems.problems import Problems
+from agent.days.problems.survey.survey import total
+from agent.days.tables.tables import Tables
 from agent.maintenance.log_archiver import Archiver
 from agent.replication.replica import Replica
 from agent.runtable.assignment.pools import replays_max
@@ -26,11 +30,7 @@ from agent.runtable.rows.model import INSTANCE_FINAL
 from agent.runtable.rows.schedule_rows import MissedReason
 from agent.runtable.table import Table
 from agent.runtable.views import statistics
-from agent.service.problems.census.open_kinds import OpenKind
-from agent.service.problems.problems import Problems
-from agent.service.problems.survey.survey import total
 from agent.service.schedules.statistics import ScheduleStatistics
-from agent.service.tables.tables import Tables
 from agent.store.mirror.rows import MirrorStatus
 from agent.util.timed_loop import TimedLoop
 from agent.worker import engine_retry

@@ -38,10 +38,12 @@ from agent.runtable.rows.catalog_rows import Job, Role, tested_project
 from agent.runtable.rows.grant_rows import Grant
 from agent.runtable.rows.model import Attempt, Instance, InstanceState, Reason, Run, RunState
 from agent.runtable.table import Table
-from agent.service import Caller, Page, dag_variables, slots
+from agent.service import dag_variables, slots
+from agent.service.auth.caller import Caller
 from agent.service.auth.rights import Rights
 from agent.service.context import not_found
 from agent.service.dags.dag_runs import Inputs
+from agent.service.queries import Page
 from agent.store.history.history import RunFilter
 from agent.util.ids import AttemptKey
 from agent.util.pacing import in_slices

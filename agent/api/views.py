@@ -22,7 +22,7 @@ from agent.runtable.rows.schedule_rows import Missed, Off
 from agent.runtable.views.explain import Explanation
 from agent.runtable.views.explain_gates import GateExplanation, what_of
 from agent.runtable.views.run_progress import asks
-from agent.service import Accepted
+from agent.service.context import Accepted
 from agent.service.data_days import JobWindows
 from agent.service.jobs.schedules import ForeignTick, PastTicks, Schedules
 from agent.service.schedules.status import ScheduleStatus

@@ -10,17 +10,17 @@ from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any
 
+from agent.days.reconciler.headway import Stock
+from agent.days.reconciler.reconciler import run_repairs
 from agent.leader.dispatcher import lead
 from agent.leader.http_sensors import HttpGates
 from agent.leader.notify.notifier import Notifier
-from agent.leader.repairs.headway import Stock
-from agent.leader.repairs.reconciler import run_repairs
 from agent.leader.replay_scheduler import run_replays
 from agent.leader.schedules.record_fills import run_record_fills
 from agent.leader.schedules.scheduler import run_schedules
 from agent.leader.schedules.tick_deadlines import run_tick_deadlines
 from agent.replication.replica import Replica
-from agent.service import Service
+from agent.services import Service
 
 Loop = Callable[[], Coroutine[Any, Any, None]]
 

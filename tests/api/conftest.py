@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from agent.service.problems import problems
-from agent.service.problems.survey.endings import EndedRun, Endings
+from agent.days.problems import problems
+from agent.days.problems.survey.endings import EndedRun, Endings
 from tests.waiting import WAIT_S
 
 

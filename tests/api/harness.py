@@ -40,7 +40,8 @@ from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.agent_rows import Agent
 from agent.security.keyring import Keyring
-from agent.service import Context, Service
+from agent.service.context import Context
+from agent.services import Service
 from agent.store.blobs import BlobStore
 from agent.store.history.history import History
 from agent.store.journal import Journal

@@ -26,7 +26,8 @@ from agent.replication.peers import Peers
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.model import Run
 from agent.security.keyring import Keyring
-from agent.service import Context, Service
+from agent.service.context import Context
+from agent.services import Service
 from agent.worker.attempt import Intent, LocalAttempt
 from agent.worker.results.output_collector import CollectedOutputs
 from agent.worker.start.preparation import Settings

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.service import RunRequest
+from agent.service.context import RunRequest
 from tests.chaos.cluster import ChaosCluster
 from tests.chaos.jobs import REPORT, SOURCE
 from tests.chaos.users import Users, hour

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
-from agent.service import Service
 from agent.service.schedules.terms import terms_of
+from agent.services import Service
 from tests.chaos.cluster import ChaosCluster
 from tests.chaos.jobs import PROJECT, SCHEDULED, scheduled
 from tests.chaos.requests import Answer, Asking, Request

@@ -10,14 +10,17 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from agent.days.repair.selection.request import RepairRequest
 from agent.errors import Refusal
 from agent.lineage.times import Tick
 from agent.runtable.rows.model import Origin, tick_key
 from agent.runtable.rows.replay_rows import Reprocess
-from agent.service import Caller, ReplayRequest, RunRequest, Service
+from agent.service.auth.caller import Caller
+from agent.service.context import RunRequest
 from agent.service.jobs.job_choice import JobChoice
 from agent.service.pipelines import Scope
-from agent.service.repair.selection.request import RepairRequest
+from agent.service.replays.request import ReplayRequest
+from agent.services import Service
 from tests.chaos.cluster import ChaosCluster
 from tests.chaos.jobs import JOBS, LIMITED, PROJECT, PROJECT_CONFIG, REPORT, SOURCE, WITH_APPROVAL, WITH_STATE
 from tests.chaos.requests import Answer, Asking, Request

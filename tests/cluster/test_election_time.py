@@ -18,8 +18,8 @@ from agent.leases.manager import Leases
 from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent, LeaseTerms
-from agent.service import Caller
 from agent.service.agents import Agents
+from agent.service.auth.caller import Caller
 from agent.util.clock import loop_time
 from tests.cluster.replicas import Member, cluster, propose
 from tests.leases.fakes import Unwatched

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.leader.notify.notifier import Notifier
-from agent.service import Service
+from agent.services import Service
 
 
 def notifier_of(service: Service) -> Notifier:

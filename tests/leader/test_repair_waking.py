@@ -6,11 +6,11 @@ from itertools import pairwise
 import pytest
 from msgspec.structs import replace
 
+from agent.days.reconciler import changes, reconciler
+from agent.days.reconciler.agenda import Agenda, Limit
+from agent.days.reconciler.changes import Changes
+from agent.days.reconciler.reconciler import AGAIN_MS, GUARD_MS, QUIET_MS, Reconciler
 from agent.enums import WhenDisabled
-from agent.leader.repairs import changes, reconciler
-from agent.leader.repairs.agenda import Agenda, Limit
-from agent.leader.repairs.changes import Changes
-from agent.leader.repairs.reconciler import AGAIN_MS, GUARD_MS, QUIET_MS, Reconciler
 from agent.runtable import commands as c
 from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.rows.model import Reason

@@ -6,9 +6,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 
+from agent.days.reconciler.headway import Stock
+from agent.days.reconciler.reconciler import AGAIN_MS, QUIET_MS, Reconciler
 from agent.errors import Refusal
-from agent.leader.repairs.headway import Stock
-from agent.leader.repairs.reconciler import AGAIN_MS, QUIET_MS, Reconciler
 from agent.leader.replay_scheduler import ticks_after
 from agent.runtable import commands as c
 from agent.runtable.indexes.change_list import ChangeList

@@ -7,13 +7,13 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from agent.days.reconciler.goal_ticks import InputsAt, TickInputs
+from agent.days.reconciler.passes import Command
+from agent.days.reconciler.reconciler import QUIET_MS, Reconciler
 from agent.jobspec.bundle import timing_bundle
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.jobspec import JobSpec, TaskSpec
 from agent.jobspec.reads import Read, Reader
-from agent.leader.repairs.goal_ticks import InputsAt, TickInputs
-from agent.leader.repairs.passes import Command
-from agent.leader.repairs.reconciler import QUIET_MS, Reconciler
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied

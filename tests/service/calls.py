@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from agent.errors import Refusal
-from agent.service import Caller, JobFile
+from agent.service.auth.caller import Caller
+from agent.service.context import JobFile
 from tests.api.harness import job_yaml
 
 CALLER = Caller(name="anna")

@@ -2,13 +2,13 @@
 
 from dataclasses import replace
 
+from agent.days.repair.reuse.kept_work import kept_instances
 from agent.jobspec.bundle import Bundle, used_plugins
 from agent.jobspec.files.job import parse_job
 from agent.plugins import shipped
 from agent.runtable.rows.model import Reason
 from agent.runtable.table import unpack_run
 from agent.service.jobs.code.work import Edits
-from agent.service.repair.reuse.kept_work import kept_instances
 from tests.runtable.builders import Driver, task
 
 JOB = parse_job(

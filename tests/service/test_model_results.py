@@ -5,10 +5,10 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from agent.days.tables.model_history import model_result
+from agent.days.tables.model_results import Outputs, inferred
 from agent.jobspec.tables.dbt_models import Graph, Model
 from agent.plugins.programs.dbt.results import Progress, Result, digest, outputs_of
-from agent.service.tables.model_history import model_result
-from agent.service.tables.model_results import Outputs, inferred
 
 MEANING = {"success": "built", "error": "failed", "skipped": "skipped"}
 

@@ -8,7 +8,7 @@ import pytest
 
 from agent.runtable.rows.model import Attempt, Instance, InstanceKind, InstancePlan, Origin, Run
 from agent.runtable.runs import items
-from agent.service import RunRequest
+from agent.service.context import RunRequest
 from agent.service.notifications import LEARN_MIN_MS, threshold_ms
 from tests.api.harness import Prime, in_loop, prime
 from tests.service.calls import CALLER, file, refused

@@ -14,7 +14,7 @@ from agent.jobspec import limits
 from agent.jobspec.jobspec import BehaviorSpec, Overlap
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Limits
-from agent.service import RunRequest
+from agent.service.context import RunRequest
 from agent.service.run_diff import ChangeView
 from agent.service.schedules.terms import limits_of
 from agent.store.blobs import name_of

@@ -11,14 +11,14 @@ from agent.api import views
 from agent.api.schemas import board_schema as b
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
+from agent.days.board.job_board import JobRow, JobState, seconds_of
+from agent.days.board.job_code import JobCode, code_of
+from agent.days.board.job_search import JobFilter, RecentRunView, Traits
+from agent.days.board.overview import FailedJob, Step
+from agent.days.board.troubles import Trouble
 from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Run
-from agent.service.board.job_board import JobRow, JobState, seconds_of
-from agent.service.board.job_code import JobCode, code_of
-from agent.service.board.job_search import JobFilter, RecentRunView, Traits
-from agent.service.board.overview import FailedJob, Step
-from agent.service.board.troubles import Trouble
 from agent.service.data_days import JobWindows
 from agent.util.timestamps import moment
 

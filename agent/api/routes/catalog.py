@@ -13,16 +13,18 @@ from agent.api.schemas import catalog_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Route, Within, catch_up, context_of
+from agent.days.problems.revision_plans import plan_revisions
 from agent.jobspec.files.job import dump_job
 from agent.jobspec.files.plugin import BUILTIN, Plugin, PluginKind
 from agent.plugins import shipped
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Namespace, Project, Role
-from agent.service import Caller, JobFile, dag_variables
+from agent.service import dag_variables
+from agent.service.auth.caller import Caller
+from agent.service.context import JobFile
 from agent.service.jobs.dependency_plans import DependencyPlanView
 from agent.service.jobs.environments import environment_of, refuse_first
 from agent.service.jobs.unchanged_jobs import unchanged_jobs
-from agent.service.problems.revision_plans import plan_revisions
 from agent.service.tests import owns
 from agent.util.pacing import in_slices
 from agent.util.timestamps import moment

@@ -16,9 +16,9 @@ from agent.api.schemas.run_schema import RetryBody
 from agent.api.server import sse
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
+from agent.days.board.job_board import Board, JobKey, JobState, RecentRun
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import RUN_FINAL
-from agent.service.board.job_board import Board, JobKey, JobState, RecentRun
 from agent.service.jobs.graph import GraphAnswer, NodeView
 from agent.service.pipelines import AcceptedPipeline, Pipeline, Scope
 from agent.util.clock import loop_time

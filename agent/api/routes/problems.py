@@ -17,13 +17,13 @@ from agent.api.routes.logs import last_lines
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
+from agent.days.findings import Question
+from agent.days.problems.dismissing import DismissalView, DismissRequest
+from agent.days.problems.problem_views import ProblemReport
+from agent.days.problems.scopes import Scope
 from agent.errors import Refusal
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.data_days import DaySpan
-from agent.service.findings import Question
-from agent.service.problems.dismissing import DismissalView, DismissRequest
-from agent.service.problems.problem_views import ProblemReport
-from agent.service.problems.scopes import Scope
 from agent.util.timestamps import milliseconds
 
 Names = Annotated[tuple[s.Name, ...], msgspec.Meta(max_length=1000)]

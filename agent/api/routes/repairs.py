@@ -18,6 +18,9 @@ from agent.api.schemas import schema as s
 from agent.api.server import sse
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
+from agent.days.repair.planning.model_work import ModelWork
+from agent.days.repair.planning.plan import INCLUDED_BY, Hold, Including, PlannedTick, PlanRisk, RepairPlan
+from agent.days.repair.selection.request import Backfill, RepairRequest, TickRange
 from agent.jobspec.data_windows import data_of
 from agent.lineage.job_keys import path_of
 from agent.lineage.times import Tick
@@ -26,9 +29,6 @@ from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Replay, ReplayState
 from agent.service.data_days import DaySpan
 from agent.service.jobs.job_choice import JobChoice
-from agent.service.repair.planning.model_work import ModelWork
-from agent.service.repair.planning.plan import INCLUDED_BY, Hold, Including, PlannedTick, PlanRisk, RepairPlan
-from agent.service.repair.selection.request import Backfill, RepairRequest, TickRange
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment

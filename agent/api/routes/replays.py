@@ -21,9 +21,9 @@ from agent.runtable.notify.notifications import is_forgotten
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Progress, Replay, ReplayJob
 from agent.runtable.views.run_progress import asks
-from agent.service import ReplayRequest
 from agent.service.data_days import JobWindows
 from agent.service.replays.replays import AcceptedReplay, Replays
+from agent.service.replays.request import ReplayRequest
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment

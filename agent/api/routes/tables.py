@@ -11,10 +11,10 @@ from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import reach
 from agent.api.server.routing import Route, Within, context_of
+from agent.days.tables.model_graph import JobModelsView
+from agent.days.tables.table_search import TableFilter
+from agent.days.tables.views import TableDetails, TableSqlView, TableView
 from agent.runtable.rows.catalog_rows import Role
-from agent.service.tables.model_graph import JobModelsView
-from agent.service.tables.table_search import TableFilter
-from agent.service.tables.views import TableDetails, TableSqlView, TableView
 
 
 class TablesQuery(s.ReadQuery, frozen=True):

@@ -11,13 +11,13 @@ from agent.api import views
 from agent.api.schemas import record_schema as c
 from agent.api.server.auth import reach
 from agent.api.server.routing import Route, Within, context_of
+from agent.days.board.day_grid import JobFilter
+from agent.days.board.replay_grid import ReplayGrid
 from agent.jobspec.data_windows import DataDays
 from agent.jobspec.timing import time_lists
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.views.run_progress import ASKING, asking_ticks
-from agent.service.board.day_grid import JobFilter
-from agent.service.board.replay_grid import ReplayGrid
 from agent.service.schedules.recorded_ticks import MEANING, TickRange
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment

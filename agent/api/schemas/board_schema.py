@@ -9,9 +9,9 @@ import msgspec
 
 from agent.api.schemas.schedule_schema import PauseView, ScheduleView
 from agent.api.schemas.schema import MetaView, Name, ReadQuery, View
+from agent.days.board.job_board import JobState
+from agent.days.board.job_search import Order, RecentRunView
 from agent.jobspec.data_windows import DataDays
-from agent.service.board.job_board import JobState
-from agent.service.board.job_search import Order, RecentRunView
 
 
 class JobStatesQuery(ReadQuery, frozen=True):

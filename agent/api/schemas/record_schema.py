@@ -8,8 +8,8 @@ from typing import Annotated, Literal
 import msgspec
 
 from agent.api.schemas.schema import MetaView, Moment, ReadQuery, View
+from agent.days.board.day_grid import Day, JobDays
 from agent.jobspec.data_windows import DataDays
-from agent.service.board.day_grid import Day, JobDays
 
 
 class RecordQuery(ReadQuery, frozen=True):

@@ -9,12 +9,12 @@ import msgspec
 
 from agent.api.schemas.replay_schema import BackfillView
 from agent.api.schemas.schema import MetaView, Moment, Name, ProblemView, Request, View, Words
+from agent.days.repair.planning.model_work import ModelAction
+from agent.days.repair.planning.plan import Including, LeftOut, RepairAction
+from agent.days.repair.selection.request import PARALLEL
 from agent.jobspec.data_windows import DataDays
 from agent.lineage.ledger_rows import OutdatedCause
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState
-from agent.service.repair.planning.model_work import ModelAction
-from agent.service.repair.planning.plan import Including, LeftOut, RepairAction
-from agent.service.repair.selection.request import PARALLEL
 
 LISTED_MAX: Final = 10_000  # entries of each list in a request or a plan
 _LIST: Final = msgspec.Meta(max_length=LISTED_MAX)

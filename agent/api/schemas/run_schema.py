@@ -20,10 +20,10 @@ from agent.api.schemas.schema import (
     When,
     Words,
 )
+from agent.days.problems.problem_views import OutlookView
 from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.model import Origin, RunState
 from agent.runtable.views.run_progress import Progress
-from agent.service.problems.problem_views import OutlookView
 
 
 class GivenBody(Request, frozen=True):

@@ -22,7 +22,7 @@ from aiohttp import web
 from agent.api.server.agent_origins import origins_of
 from agent.api.server.path_prefix import prefix_of
 from agent.api.server.routing import CONTEXT, ROLES, context_of
-from agent.service.board.job_board import JobBoard
+from agent.days.board.job_board import JobBoard
 from agent.store.errors import StoreError
 
 log = logging.getLogger(__name__)

@@ -15,12 +15,13 @@ from aiohttp import web
 from agent.api.schemas.schema import Request
 from agent.api.server.routing import Within, context_of
 from agent.runtable.rows.catalog_rows import Role, tested_project
-from agent.service import Caller, Service
 from agent.service.actions.run_again import as_named_now
+from agent.service.auth.caller import Caller
 from agent.service.auth.rights import Rights
 from agent.service.context import NotFound, not_found
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.tests import owns
+from agent.services import Service
 
 OF_PROJECT: Final = frozenset({Within.IN_PROJECT, Within.PROJECT, Within.NAMESPACE, Within.JOB, Within.JOBS})
 HINTED: Final = frozenset({"unknown_project", "unknown_job"})  # their suggestions can be names of other teams

@@ -1,4 +1,4 @@
-"""What `prime problems` has found, by kind. The agent has the list of the kinds (`service/findings.py`)."""
+"""What `prime problems` has found, by kind. The agent has the list of the kinds (`days/findings.py`)."""
 
 from __future__ import annotations
 

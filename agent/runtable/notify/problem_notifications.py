@@ -1,4 +1,4 @@
-"""Notifications about problems. The leader decides what a problem is (`agent/service/alerts/problem_alerts.py`).
+"""Notifications about problems. The leader decides what a problem is (`agent/days/alerts/problem_alerts.py`).
 
 The table remembers which endpoint has been notified of which problem, so that a new leader does not send it again.
 """

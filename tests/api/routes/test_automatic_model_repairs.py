@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.service.repair import automatic_ticks
+from agent.days.repair import automatic_ticks
 from tests.api.backfilling import ALL, days, taken
 from tests.api.dbt_jobs import INCREMENTAL, dbt_house
 from tests.api.harness import in_loop

@@ -16,7 +16,8 @@ from agent.api.tls import Certificate
 from agent.cluster.membership import Contact, MemberContacts
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Origin
-from agent.service import Caller, RunRequest
+from agent.service.auth.caller import Caller
+from agent.service.context import RunRequest
 from agent.store.mirror.mirror import MirrorStatus
 from agent.worker.engine_retry import retry_until_answered
 from executors.errors import EngineUnreachable, ExecutorError

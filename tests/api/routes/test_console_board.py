@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
+from agent.days.board import job_board, overview
+from agent.days.problems import problems
+from agent.days.problems.problems import CHEAP_S
 from agent.runtable.views import run_progress
-from agent.service.board import job_board, overview
-from agent.service.problems import problems
-from agent.service.problems.problems import CHEAP_S
 from tests.api.asking import event
 from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
 
@@ -70,7 +70,7 @@ async def test_the_overview_names_a_failed_job_whose_run_retention_has_deleted(t
         await apply(agent, "import", MOCK_EXIT_CODE="3")
         await agent.ended((await agent.submit("import"))["id"])
         await agent.replica.history_settled()
-        await agent.service.board.read()
+        await agent.days.board.read()
         assert agent.replica.history.prune(agent.replica.clock_ms() + 1000, keep_ms=0) == 1
         (trouble,) = (await agent.ok("GET", "/api/v1/overview"))["attention"]
         assert (trouble["job"], trouble["run"]) == ("import", None)
@@ -82,7 +82,7 @@ async def test_a_board_that_follows_the_changes_equals_a_new_one(tmp_path: Path)
     async with prime(tmp_path) as agent:
         for name in ("a-job", "b-job", "z-job"):
             await apply(agent, name)
-        followed = agent.service.board
+        followed = agent.days.board
         await followed.read()
         running = await agent.submit("a-job", {"config": {"MOCK_DURATION_MS": "gate"}})
         await asyncio.gather(*(agent.submit(name) for name in ("a-job", "b-job") for _ in range(15)))
@@ -91,7 +91,7 @@ async def test_a_board_that_follows_the_changes_equals_a_new_one(tmp_path: Path)
         for run in (await agent.ok("GET", "/api/v1/runs?limit=100"))["runs"]:
             await agent.ended(run["id"])
         await agent.ok("DELETE", f"{P}/namespaces/m/jobs/z-job")
-        new = job_board.JobBoard(agent.service.context, agent.service.problems)
+        new = job_board.JobBoard(agent.service.context, agent.days.problems)
         assert await followed.read() == await new.read()
         shown = {name: len(row.runs) for (_project, name), row in (await new.read()).items()}
         assert shown == {"a-job": 16, "b-job": 15}

@@ -7,7 +7,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from agent.service.board.job_code import TEXT_BYTES_MAX
+from agent.days.board.job_code import TEXT_BYTES_MAX
 from prime._dag_contract import DAG_FILE
 from tests.api.asking import JOBS
 from tests.api.dags import dag_file

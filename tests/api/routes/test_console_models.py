@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from agent.service.tables import model_graph
+from agent.days.tables import model_graph
 from tests.api.dbt_jobs import Dbt, dbt_house
 from tests.api.dbt_shop import dbt_shop
 from tests.api.harness import in_loop

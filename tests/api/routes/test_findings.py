@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from agent.cli.commands.findings import findings_of
-from agent.service.findings import Found, Kind, counted
+from agent.days.findings import Found, Kind, counted
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.repairing import job, settle, warehouse
 from tests.cli import terminal
@@ -54,7 +54,7 @@ async def test_a_new_kind_reaches_the_headline_and_both_exit_codes_without_an_ed
         assert (report["counts"], report["findings"]) == (NOTHING, [])
         assert await exit_codes(agent) == (0, 0)
 
-        kinds = agent.service.findings.kinds
+        kinds = agent.days.findings.kinds
         kinds.append(Kind("leaks", find, counted("leak", "leaks"), "Some pipes leak"))
         report = await agent.ok("GET", PROBLEMS)
         assert report["counts"] == NOTHING | {"leaks": 2}

@@ -17,15 +17,15 @@ import pytest
 
 from agent.cli.commands import goals
 from agent.cli.commands.goal_plans import show_plan
+from agent.days.repair.planning.model_work import work_of_run
+from agent.days.repair.selection.request import RepairRequest
+from agent.days.tables.ledgers import Ledgers
 from agent.errors import Refusal
 from agent.jobspec.tables.dbt_models import Batching
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.grant_rows import Grant
 from agent.service.auth.caller import Caller
 from agent.service.auth.rights import Rights
-from agent.service.repair.planning.model_work import work_of_run
-from agent.service.repair.selection.request import RepairRequest
-from agent.service.tables.ledgers import Ledgers
 from agent.util.timestamps import milliseconds, timestamp
 from executors.base import AttemptSpec
 from prime._dbt_contract import ORDERS

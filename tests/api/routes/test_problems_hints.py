@@ -10,15 +10,15 @@ from unittest import mock
 
 import pytest
 
+from agent.days.problems.absent_agents import absence_notes
+from agent.days.problems.report import closed_remedies
+from agent.days.problems.scopes import ALL_JOBS
+from agent.days.problems.survey import root_causes
 from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.rows.tick_rows import Span, TickState
 from agent.runtable.ticks import tick_record
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.problems.absent_agents import absence_notes
-from agent.service.problems.report import closed_remedies
-from agent.service.problems.scopes import ALL_JOBS
-from agent.service.problems.survey import root_causes
 from agent.util.pacing import paced
 from agent.util.timestamps import milliseconds
 from tests.api.harness import AGENT, in_loop

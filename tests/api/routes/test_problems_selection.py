@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from agent.cli.commands import repair
-from agent.service.problems import scopes
+from agent.days.problems import scopes
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
 from tests.api.repairing import PLANS, REPAIRS, REPLAYS, Warehouse, job, warehouse

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from agent.cli.commands import goals
-from agent.service.repair.planning import risks
+from agent.days.repair.planning import risks
 from tests.api import webhooks
 from tests.api.backfilling import ALL, days, taken
 from tests.api.dbt_jobs import INCREMENTAL, dbt_house

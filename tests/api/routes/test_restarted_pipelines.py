@@ -4,7 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from agent.runtable.table import Table
-from agent.service import Service
+from agent.services import Service
 from tests.api.harness import in_loop
 from tests.api.repairing import job, warehouse
 

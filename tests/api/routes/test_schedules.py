@@ -13,7 +13,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.schedule_rows import Missed, MissedReason, ScheduleTerms, Timetable
 from agent.runtable.ticks import schedule_ticks
-from agent.service import Caller
+from agent.service.auth.caller import Caller
 from agent.service.context import RunRequest
 from agent.service.schedules.statistics import Group
 from agent.util.timestamps import milliseconds

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from agent.days.tables import table_ages
 from agent.jobspec.tables import dbt_models
 from agent.jobspec.tables.dbt_models import Description, Graph, Model
-from agent.service.tables import table_ages
 from prime._dbt_contract import DESCRIPTIONS, LISTING
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop, prime
@@ -100,7 +100,7 @@ async def test_complete_through_stops_at_a_failed_tick_and_moves_on_after_its_re
         await agent.until(lambda: not agent.replica.table.rows.runs)
         complete = dict.fromkeys(("mart.daily", "raw.orders"), ("complete", day(4)))
         assert await progress(agent) == complete | external
-        await agent.service.problems.census(agent.replica.applied_index)
+        await agent.days.problems.census(agent.replica.applied_index)
         assert round((before - (await ages(agent))["raw.orders"]) / 86400) == 2
 
 

@@ -14,7 +14,7 @@ import time
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 
-from agent.leader.repairs import reconciler
+from agent.days.reconciler import reconciler
 from agent.util.collector import short_collections
 from tests.chaos.days.compared import ComparingProject
 from tests.chaos.days.late_incidents import next_evening

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import shlex
 
-from agent.service.gaps.commands import load_command
+from agent.days.gaps.commands import load_command
 from tests.chaos.days.project import FIRST_MS, Project, hours, text_of
 from tests.chaos.warehouse.tasks import Attempt
 from tests.chaos.warehouse.timetables import HOUR, MINUTE

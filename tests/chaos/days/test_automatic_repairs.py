@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.service.repair.planning import tick_search
+from agent.days.repair.planning import tick_search
 from tests.chaos.days.incidents import OLD, fail, mend
 from tests.chaos.days.late_incidents import first_week, good_night, is_right, last_tick, next_evening, rows_arrive
 from tests.chaos.days.oracle import DAY, LATE_SHAPES, LOAD, Job

@@ -6,6 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from agent.days.problems.dismissing import DismissRequest
+from agent.days.problems.scopes import Scope
 from agent.errors import Refusal
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.grant_rows import Grant
@@ -14,8 +16,6 @@ from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach
 from agent.service.auth.rights import Rights
-from agent.service.problems.dismissing import DismissRequest
-from agent.service.problems.scopes import Scope
 from tests.chaos.days.counted_rows import EMPTY_DAY, Shop
 from tests.chaos.days.late_incidents import first_week, last_tick, next_evening, next_tick
 from tests.chaos.days.oracle import LOAD, WEEK

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.service.repair.selection import gap_ticks
+from agent.days.repair.selection import gap_ticks
 from tests.chaos.days.row_project import DAILY, WEEKDAYS, WEEKLY, RowProject, day, rows_of
 from tests.chaos.warehouse.api import Refused
 from tests.chaos.warehouse.specs import PROJECT

@@ -4,8 +4,8 @@ from functools import partial
 
 import pytest
 
+from agent.days.stale import lookback
 from agent.runtable.runs import automatic_repairs
-from agent.service.stale import lookback
 from tests.chaos.days.incidents import applies, fail
 from tests.chaos.days.late_incidents import LATE_INCIDENTS, first_week, late_story, next_evening, next_tick
 from tests.chaos.days.oracle import DAY, LATE_SHAPES

@@ -5,12 +5,12 @@ from functools import partial
 import msgspec
 
 from agent.cli.commands import problems as command
+from agent.days.findings import Question
+from agent.days.problems.scopes import Scope
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.grant_rows import Grant
 from agent.service.auth.caller import Caller
 from agent.service.auth.rights import Rights
-from agent.service.findings import Question
-from agent.service.problems.scopes import Scope
 from tests.chaos.days.row_project import DAILY, WEEKDAYS, WEEKLY, RowProject, day
 from tests.chaos.warehouse.specs import PROJECT
 

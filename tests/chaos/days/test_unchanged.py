@@ -8,9 +8,9 @@ from functools import partial
 
 import pytest
 
+from agent.days.stale.inherited_marks import InheritedMarks
 from agent.runtable.ticks import unchanged_runs
 from agent.runtable.ticks.tick_data import Reading
-from agent.service.stale.inherited_marks import InheritedMarks
 from tests.chaos.days.compared import ComparingProject
 from tests.chaos.days.incidents import applies
 from tests.chaos.days.late_incidents import (

@@ -16,7 +16,9 @@ from agent.api.server.routing import CONTEXT, decode
 from agent.api.wait_reasons import WaitReasons
 from agent.errors import Refusal
 from agent.project.job_digests import job_digest
-from agent.service import Caller, JobFile, Service
+from agent.service.auth.caller import Caller
+from agent.service.context import JobFile
+from agent.services import Service
 from agent.util.shares import Shares
 from tests.chaos.warehouse.specs import PROJECT
 

@@ -26,7 +26,8 @@ from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.model import Limits, TableImage
 from agent.runtable.table import Table
-from agent.service import Context, Service
+from agent.service.context import Context
+from agent.services import Service
 from agent.util.notify import Notify
 from agent.worker.start.preparation import Settings
 from agent.worker.worker import Worker

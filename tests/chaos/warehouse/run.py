@@ -16,11 +16,11 @@ from functools import partial
 from typing import Final
 
 from agent import outbound_http
-from agent.leader.repairs import reconciler as repair_reconciler
+from agent.days.alerts import problem_alerts
+from agent.days.reconciler import reconciler as repair_reconciler
+from agent.days.tables import doubts
 from agent.leader.schedules import tick_deadlines
 from agent.service import context
-from agent.service.alerts import problem_alerts
-from agent.service.tables import doubts
 from agent.worker.recovery import orphans
 from tests.chaos.agent import simulated_random
 from tests.chaos.mutants import Patch, patched

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from agent.leader.repairs.headway import Stock
-from agent.leader.repairs.reconciler import Reconciler
+from agent.days.reconciler.headway import Stock
+from agent.days.reconciler.reconciler import Reconciler
 from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.rows.model import Reason
 from agent.util.value_file import Held

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from agent.days.reconciler.goal_ticks import TickInputs
+from agent.days.repair.reuse.new_input import has_new_input
 from agent.jobspec.reads import Reader
-from agent.leader.repairs.goal_ticks import TickInputs
 from agent.runtable import commands as c
 from agent.runtable.rows.model import InstanceKind, Reason, RetryPolicy
-from agent.service.repair.reuse.new_input import has_new_input
 from tests.runtable.builders import Driver, hook, task
 from tests.runtable.hourly import Hourly, on
 from tests.runtable.repairing import PLAIN_WINDOWS

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from agent.days.repair.reuse.kept_work import repeats_task
 from agent.runtable import commands as c
 from agent.runtable.rows.gate_rows import TriggerRule
 from agent.runtable.rows.model import Limits, Origin, Reason, RunState
@@ -13,7 +14,6 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import spared_runs
 from agent.runtable.views.statistics import used
-from agent.service.repair.reuse.kept_work import repeats_task
 from tests.runtable.builders import HOUR_MS, task
 from tests.runtable.hourly import Hourly, at, on
 from tests.runtable.repairing import Repairing, repaired

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from agent.runtable.rows.model import OnAgentLost
-from agent.service import Caller, JobFile, RunRequest
+from agent.service.auth.caller import Caller
+from agent.service.context import JobFile, RunRequest
 from tests.api.harness import in_loop, job_yaml, prime
 
 HOOK = "hooks:\n  - {name: container, executor: mock, hooktype: pre, config: {IMAGE: none}}\n"

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from agent.errors import Refusal
-from agent.service import Caller, JobFile
+from agent.service.auth.caller import Caller
+from agent.service.context import JobFile
 from agent.service.jobs.job_plans import PlannedJobView, PlannedValueView
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.blobs import lose, stored

@@ -9,8 +9,9 @@ import pytest
 
 from agent.errors import Refusal
 from agent.jobspec.jobspec import JobSpec, RetrySpec, ScheduleSpec, TaskSpec
-from agent.service import Caller, JobFile, ReplayRequest, RunRequest
-from agent.service.replays.request import period_of
+from agent.service.auth.caller import Caller
+from agent.service.context import JobFile, RunRequest
+from agent.service.replays.request import ReplayRequest, period_of
 from tests.api.harness import Prime, in_loop, prime
 
 AT = datetime(2026, 3, 2, tzinfo=UTC)

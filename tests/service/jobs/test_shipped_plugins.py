@@ -8,9 +8,9 @@ from pathlib import Path
 
 from agent.jobspec.file_archive import pack
 from agent.plugins import shipped
-from agent.service import Service
 from agent.service.auth.caller import ANONYMOUS
 from agent.service.context import JobFile, RunRequest
+from agent.services import Service
 from agent.store.blob_references import blob_references
 from agent.store.blobs import name_of
 from tests.api.harness import in_loop, prime

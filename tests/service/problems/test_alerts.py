@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from agent.service.alerts.alert_causes import reach_of_alerts
+from agent.days.alerts.alert_causes import reach_of_alerts
 from tests.api.dbt_jobs import Dbt
 from tests.api.harness import in_loop
 from tests.api.repairing import Warehouse, dismiss, job, settle, warehouse
@@ -39,7 +39,7 @@ class Alerted:
         """Let the leader look twice, and return what has arrived since the last call."""
         agent = self.house.agent
         for _ in range(2):
-            await agent.service.problems.complete(reach=reach_of_alerts("p", "n"))  # a look may use an old survey
+            await agent.days.problems.complete(reach=reach_of_alerts("p", "n"))  # a look may use an old survey
             await agent.service.problem_alerts.look()
         await agent.until(lambda: not waiting(agent))
         return [json.loads(body) for _headers, body in self.server.got.pop(path, [])]

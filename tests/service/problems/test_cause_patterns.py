@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from agent.service.problems.survey.cause_patterns import common_patterns, differ_in_words
+from agent.days.problems.survey.cause_patterns import common_patterns, differ_in_words
 from agent.util.pacing import paced
 
 JOBS = ("ingest.orders", "core.orders", "ingest.warehouse", "rates")

@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
+from agent.days.problems.doubt_rule import comparable_ticks, doubt_about
+from agent.days.problems.scopes import Scope
+from agent.days.tables.doubts import Doubts
+from agent.days.tables.row_counts import TickRuns
 from agent.jobspec.jobspec import ScheduleSpec
 from agent.jobspec.timeline import Timeline
 from agent.service.auth.reach import Reach
-from agent.service.problems.doubt_rule import comparable_ticks, doubt_about
-from agent.service.problems.scopes import Scope
-from agent.service.tables.doubts import Doubts
-from agent.service.tables.row_counts import TickRuns
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobMissing
 from agent.util.timestamps import milliseconds
@@ -156,7 +156,7 @@ async def test_neither_a_success_from_before_the_upgrade_nor_a_mark_is_judged(tm
 
 @in_loop
 async def test_outputs_that_are_out_of_reach_are_no_empty_day(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.service.tables.doubts.AGAIN_S", 0)
+    monkeypatch.setattr("agent.days.tables.doubts.AGAIN_S", 0)
     async with shop_with(tmp_path, {1: 1000, 8: 900, 15: 0}) as shop:
         run = await shop.house.agent.service.queries.run((await shop.house.run("load", 8))["id"])
         away = {run.instances[0].outputs}
@@ -203,4 +203,4 @@ async def test_a_doubt_follows_a_rename_and_is_hidden_from_other_teams_p8(tmp_pa
         await agent.ok("POST", "/api/v1/projects/p/jobs/load/rename", {"name": "orders"})
         assert [one["job"] for one in (await shop.problems())["doubtful_ticks"]] == ["orders"]
         other_team = Reach(namespaces=frozenset({("p", "other")}))
-        assert (await agent.service.problems.report(Scope(), reach=other_team)).doubtful_tick_count == 0
+        assert (await agent.days.problems.report(Scope(), reach=other_team)).doubtful_tick_count == 0

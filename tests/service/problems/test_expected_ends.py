@@ -7,18 +7,18 @@ from typing import cast
 
 from msgspec.structs import replace
 
+from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.problems.report.deadlines import deadlines_of
+from agent.days.problems.report.expected_ends import End, ExpectedEnds
+from agent.days.problems.survey.endings import Endings
+from agent.days.problems.survey.wait_graph import WaitGraph
+from agent.days.problems.tick_ranges import one_tick
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.tick_rows import TickState
 from agent.service.context import Context
-from agent.service.problems.census.open_ticks import OpenTickFinder
-from agent.service.problems.report.deadlines import deadlines_of
-from agent.service.problems.report.expected_ends import End, ExpectedEnds
-from agent.service.problems.survey.endings import Endings
-from agent.service.problems.survey.wait_graph import WaitGraph
-from agent.service.problems.tick_ranges import one_tick
 from agent.util.pacing import paced
 from tests.runtable.hourly import HOURLY, Hourly, at, on
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from agent.days.problems.census.job_needs import Needs
+from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.jobspec.needed_ticks import PastKind
 from agent.runtable import commands as c
 from agent.runtable.rows.gate_rows import OnFailure, TriggerRule
@@ -13,8 +15,6 @@ from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.tick_rows import Span, TickState
 from agent.runtable.ticks import tick_record
-from agent.service.problems.census.job_needs import Needs
-from agent.service.problems.census.open_ticks import OpenTickFinder
 from agent.service.schedules.recorded_ticks import newest_ranges
 from tests.runtable.builders import HOUR_MS
 from tests.runtable.hourly import FIRST_MS, Hourly, at, on

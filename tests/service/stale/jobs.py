@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from agent.days.stale.examination import Examination
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.reads import Link, Reader
@@ -18,7 +19,6 @@ from agent.runtable.codec import AnyCommand
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
 from agent.runtable.rows.model import InstanceKind, tick_key
 from agent.runtable.ticks.stale_ticks import by_root, examined
-from agent.service.stale.examination import Examination
 from tests.jobspec.specs import job as spec_of
 from tests.runtable.builders import hook, task
 from tests.runtable.hourly import HOURLY, Hourly, hours

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from agent.leader.repairs.watermarks import MovingWork
+from agent.days.reconciler.watermarks import MovingWork
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.catalog_rows import JobResources

@@ -6,6 +6,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from agent.days.repair.reuse import new_input
+from agent.days.repair.selection.gap_ticks import GapTicks
+from agent.days.stale.inherited_marks import InheritedMarks
 from agent.jobspec import reads
 from agent.lineage import builds
 from agent.runtable.rows.model import FinishedRow, Run
@@ -13,9 +16,6 @@ from agent.runtable.rows.tick_rows import TickRecord
 from agent.runtable.table import Table
 from agent.runtable.ticks import followers, former_windows, repeated_ticks, stale_ticks, tick_record, unchanged_runs
 from agent.runtable.ticks.tick_data import Reading
-from agent.service.repair.reuse import new_input
-from agent.service.repair.selection.gap_ticks import GapTicks
-from agent.service.stale.inherited_marks import InheritedMarks
 from tests.chaos.days.search.seeds import Outcome, outcome_of
 from tests.chaos.mutants import Patch, patched
 

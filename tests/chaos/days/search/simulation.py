@@ -23,7 +23,7 @@ from agent.api.app import ROUTES
 from agent.api.server import routing
 from agent.cli import common
 from agent.cli.main import cli
-from agent.service.alerts import problem_alerts
+from agent.days.alerts import problem_alerts
 from tests.chaos.days.project import FIRST_MS, text_of
 from tests.chaos.days.search.stories import ADVICE, DAY, MINUTE, Broken
 from tests.chaos.mutants import Patch, patched

@@ -1,0 +1,147 @@
+"""The cause that an alert names: the error line of its failed attempt, or what holds up its run.
+
+The leader looks it up at delivery, because the run table has no logs. An alert never fails for lack of its cause.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from agent.days.problems.outlooks import Outlooks
+from agent.days.problems.survey.endings import Endings
+from agent.days.tables.failed_models import FailedModels
+from agent.errors import Refusal
+from agent.jobspec.data_windows import DataDays
+from agent.leader.notify.notice import NO_CAUSE, Cause
+from agent.runtable.rows.model import Run, RunState
+from agent.runtable.rows.notification_rows import Event, EventKind
+from agent.runtable.views.explain_gates import gate_sentence
+from agent.runtable.views.run_progress import ASKING, asks
+from agent.service.auth.reach import Reach
+from agent.service.context import Context
+from agent.service.data_days import DataDayFinder
+from agent.service.queries import Queries
+from agent.service.tick_commands import command_for_ticks
+from agent.store.errors import StoreError
+from agent.util.table_names import short_name
+from agent.util.text import listed
+from agent.util.timestamps import milliseconds, moment, timestamp
+
+log: Final = logging.getLogger("agent.service.alerts.alert_causes")
+
+PATIENCE_S: Final = 5.0  # an alert waits no longer for its cause
+TABLES_MAX: Final = 5
+_WITH_CAUSE: Final = frozenset({EventKind.FAILURE, EventKind.RETRY, EventKind.SLA_MISS, EventKind.APPROVAL})
+
+
+def reach_of_alerts(project: str, namespace: str) -> Reach:
+    """Return what the alerts of a namespace may reveal. Of other jobs they have only the name and the owner."""
+    return Reach(namespaces=frozenset({(project, namespace)}))
+
+
+class AlertCauses:
+    """The use case."""
+
+    def __init__(
+        self,
+        context: Context,
+        queries: Queries,
+        endings: Endings,
+        outlooks: Outlooks,
+        days: DataDayFinder,
+        models: FailedModels,
+    ) -> None:
+        self._context = context
+        self._models = models
+        self._queries = queries
+        self._endings = endings
+        self._outlooks = outlooks
+        self._days = days
+
+    async def _data(self, event: Event) -> DataDays | None:
+        """Return the data of the run or the ticks of an event, or of the oldest tick of its problem."""
+        at_ms = event.scheduled_at_ms
+        own = f"{event.project}/{event.job}"
+        if event.problem is not None:
+            windows = await self._days.of_jobs(event.problem.jobs)
+            at_ms = event.problem.since_ms
+            return next(filter(None, (windows.of_period(key, at_ms, at_ms) for key in event.problem.jobs)), None)
+        if event.run_id and event.kind is not EventKind.REPLAY:
+            with suppress(Refusal, StoreError, OSError, TimeoutError):  # then its job has the answer
+                async with asyncio.timeout(PATIENCE_S):
+                    return (await self._days.of_runs([await self._queries.run(event.run_id)]))[event.run_id]
+        return (await self._days.of_jobs([own])).of_period(own, at_ms, event.last_tick_ms if event.ticks else at_ms)
+
+    async def of(self, event: Event) -> Cause:
+        """Return the cause of an event and the days of its data, as far as they can be read now."""
+        cause = replace(await self._cause(event), data=await self._data(event))
+        if not event.ticks:
+            return cause
+        key = f"{event.project}/{event.job}"
+        windows = await self._days.of_jobs([key])
+        table = self._context.replica.table
+        command = command_for_ticks(table, windows, key, event.scheduled_at_ms, event.last_tick_ms)
+        return replace(cause, command=command)
+
+    async def _cause(self, event: Event) -> Cause:
+        if not event.run_id or event.kind not in _WITH_CAUSE:
+            return NO_CAUSE
+        found = NO_CAUSE
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                run = await self._queries.run(event.run_id)
+                if event.kind is EventKind.APPROVAL:
+                    return Cause(approval=_who_decides(run, event))
+                if event.failed:
+                    found = Cause(error=await self._error_line(run, event))
+                    damage = await self._models.of_run(run)
+                    tables = [short_name(one.table, run.project) for one in damage.models] if damage.spared else []
+                    return replace(found, tables=tuple(tables[:TABLES_MAX]), table_count=len(tables))
+                if event.kind is EventKind.SLA_MISS and asks(run):
+                    return Cause(approval=f"The run is {ASKING}.")
+                if run.shut_by is not None:
+                    windows = await self._days.of_jobs([f"{run.shut_by.plan.project}/{run.shut_by.plan.job}"])
+                    found = Cause(upstream=gate_sentence(run.shut_by, windows.day))
+                if run.state is RunState.UPSTREAM_FAILED or any(gate.waits for gate in run.gates):
+                    return await self._root(run) or found
+        except (Refusal, StoreError, OSError, TimeoutError) as error:
+            log.warning("the cause of an alert is not available", extra={"event": event.id, "error": str(error)})
+        return found
+
+    async def _error_line(self, run: Run, event: Event) -> str:
+        """Return the last line of the attempt that had failed at the time of an event. Later ones may exist by now."""
+        instance = run.instance(event.failed)
+        ended = [
+            attempt
+            for attempt in (instance.attempts if instance is not None else ())
+            if not attempt.open and attempt.assigned_at_ms <= event.at_ms
+        ]
+        if event.kind is EventKind.RETRY:
+            ended = [attempt for attempt in ended if attempt.number <= event.attempt]
+        if not ended or ended[-1].reason is None:
+            return ""
+        return await self._endings.last_line(run, event.failed, ended[-1].number)
+
+    async def _root(self, run: Run) -> Cause | None:
+        """Return the tick at the top of what holds up a run, if that is another run's."""
+        outlook = await self._outlooks.of(run, reach_of_alerts(run.project, run.namespace))
+        root = next((root for root in (outlook.roots if outlook else ()) if root.ticks.run != run.id), None)
+        if root is None:
+            return None
+        ticks = root.ticks
+        day = ticks.data.label if ticks.data else timestamp(milliseconds(ticks.last))
+        tick = f"{ticks.project}/{ticks.job} {day}"
+        return Cause(error=root.output, upstream=f"{tick}: {ticks.kind.replace('_', ' ')} ({root.why})")
+
+
+def _who_decides(run: Run, event: Event) -> str:
+    """Return who may answer the question of an event, and until when. A late delivery can find it closed."""
+    instance = run.instance(event.instance)
+    if instance is None or instance.number != event.attempt or (question := instance.open_question) is None:
+        return "This question is no longer open."
+    until = moment(min(filter(None, (instance.due_ms, run.end_due_ms))))
+    return f"{listed(question.by) or 'Any operator'} may decide until {until:%Y-%m-%d %H:%M} UTC."

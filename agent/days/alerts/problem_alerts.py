@@ -1,0 +1,315 @@
+"""The event `problem`: the leader's loop that sends one message for each problem, and one when it is gone.
+
+An endpoint gets the problems that include an open tick of a job which names it. It sees them as the job's namespace
+does. The id of a problem follows its cause, so it changes during a retry, or while a log is out of reach. An
+announcement therefore has an anchor too, one root tick. It stands for the problem with that id, or with that root.
+
+A list of times is a problem of its own, once when its end is near and once when it has ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.days.alerts.alert_causes import reach_of_alerts
+from agent.days.alerts.announcements import (
+    Place,
+    Subscribers,
+    Subscriptions,
+    announce,
+    announcement_key,
+    endpoints_of,
+)
+from agent.days.alerts.doubt_alerts import DoubtAlerts
+from agent.days.problems.census.open_kinds import OpenKind
+from agent.days.problems.census.queued_ticks import is_of_backfill
+from agent.days.problems.problem_views import JobTicksView, ProblemGroupView
+from agent.days.problems.problems import Problems
+from agent.days.problems.scopes import ALL_JOBS, JOBS_MAX
+from agent.days.problems.survey.groups import UNFINISHED_KIND, Group
+from agent.days.problems.survey.root_causes import UNREAD, general_cause
+from agent.days.problems.survey.survey import Survey
+from agent.days.problems.survey.wait_graph import open_below
+from agent.days.problems.survey.wait_nodes import Node
+from agent.days.problems.tick_ranges import Ticks
+from agent.days.tables.doubts import Doubts
+from agent.errors import Refusal
+from agent.lineage.job_keys import job_of
+from agent.runtable.rows.notification_rows import Announcement, EventKind, ProblemFacts
+from agent.runtable.ticks import job_names
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.schedules.ending_lists import EndingScheduleView, ending_lists
+from agent.service.submit.tick_alerts import TickAlerts
+from agent.store.errors import StoreError
+from agent.util.clock import loop_time
+from agent.util.pacing import Steps, in_slices, paced
+from agent.util.table_names import short_name
+from agent.util.timestamps import milliseconds, timestamp
+
+log: Final = logging.getLogger("agent.service.alerts.problem_alerts")
+
+LOOK_S: Final = 5.0  # between two looks; a message needs two that agree, so jobs that fail together share it
+IDLE_S: Final = 30.0  # the same while the table does not change; deadlines pass without a change
+NAMED_MAX: Final = 20  # jobs in each list of a message (P12)
+TEXT_MAX: Final = 500  # characters of a cause
+_ENDING: Final = ("schedule_ends", "schedule_ended")  # the kinds of these problems
+
+
+@dataclass(frozen=True, slots=True)
+class _Wanted:
+    """A problem of which an endpoint should know. job: the `project/job` that names the endpoint."""
+
+    group: Group
+    endpoint: str
+    job: str
+    place: str
+
+
+class ProblemAlerts:
+    """The loop. What it remembers may be lost without harm."""
+
+    def __init__(
+        self, context: Context, catalog: Catalog, problems: Problems, alerts: TickAlerts, judge: Doubts
+    ) -> None:
+        self._context = context
+        self._problems = problems
+        self._alerts = alerts
+        self._subscriptions = Subscriptions(catalog, EventKind.PROBLEM)
+        self._doubts = DoubtAlerts(context, catalog, problems, alerts, judge)
+        self._seen: set[str] = set()  # the keys of the messages that the last look would have sent
+
+    async def run_forever(self) -> None:
+        """Announce problems while this agent leads. Ends when cancelled."""
+        replica = self._context.replica
+        index = 0
+        looked_s = 0.0
+        while True:
+            await asyncio.sleep(LOOK_S)
+            if not replica.leads_in_time or not replica.is_recent:
+                self._seen = set()
+            elif self._seen or replica.applied_index != index or loop_time() > looked_s + IDLE_S:
+                index = replica.applied_index
+                looked_s = loop_time()
+                try:
+                    await self.look()
+                except Exception:  # a job must not be able to stop the leader
+                    log.exception("problems cannot be announced")
+
+    async def look(self) -> None:
+        """Compare the problems with the announcements. Propose each difference that the last look has found too."""
+        replica = self._context.replica
+        seen = set[str]()
+        term = replica.term
+        census = await self._problems.census()
+        ending = await paced(ending_lists(replica.table, self._context.now_ms()))
+        subscribers = await self._subscriptions.among({*census.open, *ending})
+        places = {place: jobs for place, jobs in subscribers.items() if not census.open.keys().isdisjoint(jobs)}
+        announced: dict[Place, dict[str, Announcement]] = {place: {} for place in places}
+        for key, row in replica.table.rows.announced.items():
+            if row.facts.kind not in (*_ENDING, EventKind.DOUBTFUL):
+                announced.setdefault((row.project, row.namespace), {})[key] = row
+        for place, rows in announced.items():
+            try:
+                survey = await self._problems.survey(reach=reach_of_alerts(*place))
+                await self._reconcile(survey, places.get(place, {}), rows, seen, term)
+            except (Refusal, StoreError) as error:
+                log.warning("a problem was not announced", extra={"namespace": "/".join(place), "error": str(error)})
+        self._seen = seen
+        await self._reconcile_lists(ending, subscribers, term)
+        await self._doubts.reconcile(census.doubts, term)
+
+    async def _reconcile_lists(
+        self, ending: dict[str, EndingScheduleView], subscribers: dict[Place, Subscribers], term: int
+    ) -> None:
+        """Make the announcements of ending schedules match them."""
+        table = self._context.replica.table
+        known = set()
+        for key, row in [each for each in table.rows.announced.items() if each[1].facts.kind in _ENDING]:
+            one = ending.get(job := job_names.meant(table, row.root))
+            if one is not None and row.facts.kind in _ENDING[: 1 + one.ended]:
+                known.add((row.endpoint, job, row.facts.kind))
+            else:
+                await announce(self._context, key, None, term)
+        async for job, one in in_slices(ending.items()):
+            targets = subscribers.get((one.project, one.namespace), {}).get(job, ())
+            for endpoint, place in dict(endpoints_of(table, job, targets)).items():
+                if (endpoint, job, _ENDING[one.ended]) not in known:
+                    await self._announce_list(one, endpoint, place, term)
+
+    async def _announce_list(self, one: EndingScheduleView, endpoint: str, place: str, term: int) -> None:
+        job = f"{one.project}/{one.job}"
+        kind = _ENDING[one.ended]
+        last_ms = milliseconds(one.last)
+        key = announcement_key(endpoint, kind, job, last_ms)
+        facts = ProblemFacts(key, kind, one.why, "", last_ms, 0, (job,), 1, (), 0, "", (one.advice,))
+        try:
+            _bundle, digest = await self._alerts.stored_bundle(one.project, one.job)
+            row = Announcement(endpoint, place, one.project, one.namespace, one.job, digest, facts, kind, job, last_ms)
+            await announce(self._context, key, row, term)
+        except (Refusal, StoreError) as error:
+            log.warning("the end of a schedule was not announced", extra={"job": job, "error": str(error)})
+
+    async def _reconcile(
+        self, survey: Survey, subscribers: Subscribers, rows: dict[str, Announcement], seen: set[str], term: int
+    ) -> None:
+        """Make the announcements of a namespace match its problems. seen: the keys of due messages are added."""
+        known = set()
+        index = await paced(_Index.of(survey))
+        async for key, row in in_slices(rows.items()):
+            groups = index.groups_of(row)
+            known |= {(row.endpoint, group.id) for group in groups}
+            if groups and (moved := index.moved(row, groups)) != row:
+                await announce(self._context, key, moved, term)
+            elif not (groups or survey.unread or index.is_open(row)):
+                seen.add(key)
+                if key in self._seen:
+                    await announce(self._context, key, None, term)
+        for wanted in await paced(_wanted(survey, subscribers)):
+            if (wanted.endpoint, wanted.group.id) not in known:
+                root = _anchor(survey, wanted.group)
+                key = announcement_key(wanted.endpoint, wanted.group.id, root.path, root.first_ms)
+                seen.add(key)
+                if key in self._seen:
+                    await announce(self._context, key, await self._announcement(survey, wanted, root, key), term)
+
+    async def _announcement(self, survey: Survey, wanted: _Wanted, root: Ticks, key: str) -> Announcement:
+        (view,) = (await self._problems.reports.of(survey, ALL_JOBS, wanted.group.id, 1)).problems
+        project, job = job_of(wanted.job)
+        bundle, digest = await self._alerts.stored_bundle(project, job)
+        return Announcement(
+            endpoint=wanted.endpoint,
+            place=wanted.place,
+            project=project,
+            namespace=bundle.namespace,
+            job=job,
+            bundle=digest,
+            facts=_facts(view, key),
+            problem=wanted.group.id,
+            root=root.path,
+            root_ms=root.first_ms,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _Index:
+    """The groups of a survey by each of their ids, and its roots by job."""
+
+    survey: Survey
+    by_id: dict[str, Group]
+    roots: dict[str, list[tuple[Ticks, Group]]]
+
+    @classmethod
+    def of(cls, survey: Survey) -> Steps[_Index]:
+        index = cls(survey, dict(survey.groups), {})
+        for number, group in survey.group_of.items():
+            ticks = survey.graph.nodes[number].ticks
+            index.roots.setdefault(ticks.path, []).append((ticks, group))
+            index.by_id.setdefault(group.former_ids.get(number, group.id), group)
+            yield
+        return index
+
+    def groups_of(self, row: Announcement) -> list[Group]:
+        """Return the groups that an announcement stands for, first the one with its id."""
+        return [group for group in (self.by_id.get(row.problem), self._with_root(row)) if group is not None]
+
+    def moved(self, row: Announcement, groups: Sequence[Group]) -> Announcement:
+        """Return an announcement with the id and the anchor that its problem has now."""
+        if groups[0].kind != OpenKind.REPAIRING and not self.survey.unread:
+            row = replace(row, problem=groups[0].id)
+        if self._with_root(row) is None:
+            root = _anchor(self.survey, groups[0])
+            row = replace(row, root=root.path, root_ms=root.first_ms)
+        return row
+
+    def is_open(self, row: Announcement) -> bool:
+        """Return whether the anchor of an announcement is open or in a backfill. It need not be a root any more."""
+        census = self.survey.census
+        key = self._job(row)
+        found = (*census.open.get(key, ()), *census.finder.queued_ticks(key), *self._backfilled(key))
+        return any(ticks.first_ms <= row.root_ms <= ticks.last_ms for ticks in found)
+
+    def _backfilled(self, key: str) -> Iterator[Ticks]:
+        finder = self.survey.census.finder
+        return (
+            one
+            for one in finder.unfinished_ticks(key)
+            if (run := finder.tick(one).run) and is_of_backfill(finder.table, run)
+        )
+
+    def _with_root(self, row: Announcement) -> Group | None:
+        found = self.roots.get(self._job(row), ())
+        return next((group for ticks, group in found if ticks.first_ms <= row.root_ms <= ticks.last_ms), None)
+
+    def _job(self, row: Announcement) -> str:
+        return job_names.meant(self.survey.census.finder.table, row.root)
+
+
+def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:
+    """Return each problem with each of its endpoints. One that is being repaired, or is not read yet, is left out."""
+    graph = survey.graph
+    found = dict[tuple[str, str], _Wanted]()
+    if subscribers:
+        for group in survey.groups.values():
+            if group.kind == OpenKind.REPAIRING or general_cause(graph, group.roots[0]).why == UNREAD:
+                continue
+            nodes = (graph.nodes[number] for number in (*group.roots, *(yield from open_below(graph, group.roots))))
+            for key in dict.fromkeys(node.ticks.path for node in nodes if _suffers(node, group)):
+                for endpoint, place in endpoints_of(survey.census.finder.table, key, subscribers.get(key, ())):
+                    found.setdefault((group.id, endpoint), _Wanted(group, endpoint, key, place))
+                yield
+    return list(found.values())
+
+
+def _suffers(node: Node, group: Group) -> bool:
+    """Return whether some ticks are open because of a problem. A repair that only queues behind other work is not."""
+    is_queued_repair = node.why_open is OpenKind.REPAIRING and group.kind == UNFINISHED_KIND
+    return node.why_open is not None and not is_queued_repair
+
+
+def _anchor(survey: Survey, group: Group) -> Ticks:
+    """Return the oldest root of a group."""
+    return min((survey.graph.nodes[number].ticks for number in group.roots), key=lambda one: (one.first_ms, one.path))
+
+
+def _facts(view: ProblemGroupView, key: str) -> ProblemFacts:
+    since_ms = milliseconds(view.since)
+    command = view.command
+    if view.root_jobs <= JOBS_MAX:  # a message is read later, when the problem may have another id
+        days = [root.data.first for root in view.roots if root.data]
+        since = ("--from", str(min(days))) if len(days) == len(view.roots) else ("--since", timestamp(since_ms))
+        by_name = shlex.join((*_names(view.roots), *since))
+        command = command.replace(f"--problem {view.id}", by_name)
+    return ProblemFacts(
+        key=key,
+        kind=view.kind,
+        why=(f"step {view.step}: {view.why}" if view.step else view.why)[:TEXT_MAX],
+        error=view.output,
+        since_ms=since_ms,
+        ticks=view.root_ticks,
+        jobs=_names(view.roots),
+        job_count=view.root_jobs,
+        blocked=_names(view.blocks),
+        blocked_count=view.blocked_jobs,
+        command=command,
+        advice=(*_affected(view), *view.advice),
+    )
+
+
+def _affected(view: ProblemGroupView) -> Iterator[str]:
+    """Yield a note on the tables of a failed dbt job."""
+    names = [short_name(name, view.roots[0].project)[:TEXT_MAX] for name in view.tables[:NAMED_MAX]]
+    if view.models and names:
+        more = view.table_count - len(names)
+        yield f"it affects the tables {', '.join(names)}{f' and {more} more' if more else ''}"
+
+
+def _names(jobs: Sequence[JobTicksView]) -> tuple[str, ...]:
+    return tuple(f"{each.project}/{each.job}" for each in jobs[:NAMED_MAX])

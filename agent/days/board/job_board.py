@@ -1,0 +1,462 @@
+"""The state of each applied job with its newest runs, kept up to date in memory.
+
+A list of 5,000 jobs would otherwise need 5,000 look-ups in the history for each request. The board reads the history
+once, at the first request, and then follows the changes. A job's runs are in the order of their ticks, so
+that the backfill of an old period does not hide the latest days.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import statistics
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from itertools import islice
+from operator import attrgetter
+from typing import Final, NamedTuple
+from weakref import ref
+
+import msgspec
+
+from agent.days.problems.census.open_kinds import OpenKind
+from agent.days.problems.problems import Problems
+from agent.days.problems.survey.survey import Census, total
+from agent.runtable.rows.catalog_rows import Job
+from agent.runtable.rows.model import RUN_FAILED, Origin, Run, RunState
+from agent.runtable.rows.schedule_rows import Off, OffReason
+from agent.runtable.rows.tick_rows import Ranges, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks import paused_dags
+from agent.runtable.ticks.tick_runs import tick_run
+from agent.runtable.views.run_progress import LATE_MS, Progress, late_from_ms, progress_of
+from agent.service.auth.reach import Reach
+from agent.service.context import Context
+from agent.service.schedules.status import INVALID, ScheduleStatus, TickFinder
+from agent.store.history.history import START, HistoryGap
+from agent.store.history.summaries import RunSummary
+from agent.store.run_records import summary_of
+
+RECENT: Final = 20  # runs of a job
+SLICE: Final = 50  # jobs before other requests get their turn
+BATCH: Final = 250  # jobs in one read of the history
+ENDED_BATCH: Final = 5000  # runs in one read of the history
+
+JobKey = tuple[str, str]
+
+
+class JobState(StrEnum):
+    """The state of a job, the most urgent first: of its missing and stale ticks, its unfinished runs and its last."""
+
+    FAILED = "failed"
+    UPSTREAM_FAILED = "upstream_failed"
+    LATE = "late"
+    APPROVAL = "approval"  # a run is waiting for approval
+    WAITING = "waiting"
+    STALE = "stale"
+    RUNNING = "running"
+    QUEUED = "queued"
+    SUCCESS = "success"
+    CANCELLED = "cancelled"
+    SKIPPED = "skipped"
+    DISABLED = "disabled"
+    NONE = "none"  # it had no run
+
+
+ATTENTION: Final = frozenset({JobState.FAILED, JobState.UPSTREAM_FAILED, JobState.LATE})
+URGENCY: Final = {state: number for number, state in enumerate(JobState)}
+STATES: Final = {
+    OpenKind.FAILED: JobState.FAILED,
+    OpenKind.CANCELLED: JobState.CANCELLED,
+    OpenKind.MISSED: JobState.LATE,
+    OpenKind.UPSTREAM_FAILED: JobState.UPSTREAM_FAILED,
+    OpenKind.OVERDUE: JobState.LATE,
+    OpenKind.BLOCKED: JobState.WAITING,
+    OpenKind.REPAIRING: JobState.RUNNING,
+}
+"""The state of a job with such an open tick."""
+_QUIET: Final = frozenset({JobState.SUCCESS, JobState.SKIPPED, JobState.DISABLED, JobState.NONE})
+_UNDONE: Final = RUN_FAILED | {RunState.CANCELLED}
+OFF: Final = frozenset({OffReason.OPERATOR.value, OffReason.NOT_TAKEN_OVER.value})
+
+
+class RecentRun(msgspec.Struct, frozen=True, gc=False):
+    """A run of a job. state: of the run, or `Progress` if it has not ended."""
+
+    id: str
+    scheduled_at_ms: int
+    created_at_ms: int
+    state: str
+    started_at_ms: int | None
+    finished_at_ms: int | None
+
+
+def seconds_of(run: RecentRun | Run, now_ms: int) -> float | None:
+    """Return the duration of a run so far, or None if it has not begun."""
+    if run.started_at_ms is None:
+        return None
+    return max(0, (run.finished_at_ms or now_ms) - run.started_at_ms) / 1000
+
+
+_BY_TICK: Final = attrgetter("scheduled_at_ms", "created_at_ms", "id")
+_BY_CREATION: Final = attrgetter("created_at_ms", "id")
+
+
+class _Lacking(NamedTuple):
+    """What the ticks of a job lack. first_ms: the first missing tick, or else the first stale one."""
+
+    state: JobState
+    open_ticks: int = 0
+    stale_ticks: int = 0
+    first_ms: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class JobRow:
+    """A job on the board.
+
+    Attributes:
+        schedule: None = it has none.
+        runs: those with the latest ticks, and `failed`, by their ticks.
+        failed: the last runs, if they have failed in a row; oldest first. Runs of replays count by their ticks instead.
+        median_ms: the usual duration of a successful run.
+        changes_ms: when the row changes although nothing else does, None = never.
+        recently_failed: one of its newest runs has failed, whatever came afterwards.
+        open_ticks, stale_ticks: their numbers.
+        lacking_ms: the first open tick, or else the first stale one; None = it has neither.
+        newest_id: the newest run that no replay has created.
+        pause: of a paused DAG.
+    """
+
+    project: str
+    name: str
+    job: Job
+    state: JobState
+    schedule: ScheduleStatus | None = None
+    runs: tuple[RecentRun, ...] = ()
+    failed: tuple[RecentRun, ...] = ()
+    median_ms: int | None = None
+    changes_ms: int | None = None
+    recently_failed: bool = False
+    open_ticks: int = 0
+    stale_ticks: int = 0
+    lacking_ms: int | None = None
+    newest_id: str | None = None
+    is_dag: bool = False
+    pause: Off | None = None
+
+    @property
+    def key(self) -> str:
+        """`project/job`."""
+        return f"{self.project}/{self.name}"
+
+
+Board = Mapping[JobKey, JobRow]
+
+
+def rows_of(board: Board, project: str | None, reach: Reach) -> list[JobRow]:
+    """Return the rows of a project, or of all, that are within a reach."""
+    rows = list(board.values()) if project is None else [row for row in board.values() if row.project == project]
+    return rows if reach.everywhere else [row for row in rows if reach.has(row.project, row.job.namespace)]
+
+
+@dataclass(slots=True)
+class _Seen:
+    """How far the board has followed the table and the history."""
+
+    table: ref[Table]
+    runs: int
+    schedules: int
+    gaps: tuple[HistoryGap, ...]
+    position: tuple[int, int] = START
+
+
+class JobBoard:
+    """The board. Call `read` before each use of its rows.
+
+    Attributes:
+        changes: how many times rows were changed.
+    """
+
+    def __init__(self, context: Context, problems: Problems) -> None:
+        """Create an empty board. It reads nothing until it is used."""
+        self._context = context
+        self._problems = problems
+        self.changes = 0
+        self._rows: dict[JobKey, JobRow] = {}
+        self._ended: dict[JobKey, list[RecentRun]] = {}  # without those of replays, by creation
+        self._replayed: dict[JobKey, list[RecentRun]] = {}  # by their ticks
+        self._seen: _Seen | None = None
+        self._census: Census | None = None
+        self._open: dict[JobKey, _Lacking] = {}
+        self._dismissed: dict[JobKey, Ranges] = {}
+        self._ticks = TickFinder()
+        self._reading = asyncio.Lock()
+
+    async def read(self, min_index: int = 0) -> Board:
+        """Return the rows of all applied jobs as they are now. min_index: as for `Problems.census`."""
+        async with self._reading:
+            changed = await self._follow()
+            reopened = await self._follow_ticks(min_index)
+            now_ms = self._context.now_ms()
+            rows = self._context.replica.table.rows
+            if changed is None:
+                self._rows = {}
+                changed = self._applied()
+            changed |= reopened | {
+                key for key, row in self._rows.items() if row.changes_ms and row.changes_ms <= now_ms
+            }
+            self.changes += bool(changed)
+            for number, (project, name) in enumerate(changed, 1):
+                job = rows.jobs.get(project, {}).get(name)
+                if job is None:
+                    self._rows.pop((project, name), None)
+                    self._ended.pop((project, name), None)
+                    self._replayed.pop((project, name), None)
+                else:
+                    self._rows[project, name] = self._row(project, name, job, now_ms)
+                if number % SLICE == 0:
+                    await asyncio.sleep(0)
+            return self._rows
+
+    async def at(self, keys: list[JobKey], at_ms: int) -> dict[JobKey, RecentRun]:
+        """Return the run of each job that was the newest at a time."""
+        replica = self._context.replica
+        found = dict[JobKey, RecentRun]()
+        for number in range(0, len(keys), BATCH):
+            batch = keys[number : number + BATCH]
+            ended = await asyncio.to_thread(replica.history.newest, batch, 1, at_ms + 1)
+            found |= {(run.project, run.job): _recent_ended(run) for run in ended}
+        table = replica.table
+        now_ms = self._context.now_ms()
+        for project, name in keys:
+            run_id = next(table.listing.newest(project, name, before=(at_ms + 1, "")), None)
+            run = table.rows.runs[run_id] if run_id is not None else None
+            known = found.get((project, name))
+            if run is not None and (known is None or run.created_at_ms >= known.created_at_ms):
+                found[project, name] = _recent(run, progress_of(run, now_ms))
+        return found
+
+    # -- following the changes ---------------------------------------------------------------------------------------
+
+    async def _follow(self) -> set[JobKey] | None:
+        """Read what has changed since the last call. Return the jobs concerned, None = all."""
+        replica = self._context.replica
+        table = replica.table
+        seen = self._seen
+        runs = schedules = None
+        if seen is not None and seen.table() is table and seen.gaps == replica.history.gaps:
+            runs = table.run_changes.since(seen.runs)
+            schedules = table.schedule_changes.since(seen.schedules)
+        now = _Seen(ref(table), table.run_changes.count, table.schedule_changes.count, replica.history.gaps)
+        leaving = list(replica.history_writer.runs.values())  # first, so that no run is missed on its way
+        if seen is None or runs is None or schedules is None:
+            now.position = await self._load()
+            changed = None
+        else:
+            now.position, ended = await self._read_ended(seen.position)
+            changed = {*ended, *self._jobs_of(runs), *map(_key, schedules)}
+            await self._load_jobs([key for key in changed if key not in self._ended and self._is_applied(key)])
+        for run in leaving:
+            self._add(summary_of(run))
+        self._seen = now
+        return changed
+
+    async def _follow_ticks(self, min_index: int) -> set[JobKey]:
+        """Return the jobs whose open, stale or dismissed ticks have changed since the last call."""
+        census = await self._problems.census(min_index) if self._problems.available else None
+        if census is None or census is self._census:
+            return set()
+        records = self._context.replica.table.rows.records
+        dismissed = {_key(key): record.dismissed for key, record in records.items() if record.dismissed.ends}
+        await asyncio.sleep(0)
+        opened = {_key(key): _lacking(census, key) for key in census.open.keys() | census.stale.keys()}
+        await asyncio.sleep(0)
+        changed = {key for key in opened.keys() | self._open.keys() if opened.get(key) != self._open.get(key)}
+        changed |= {key for key, ranges in dismissed.items() if ranges != self._dismissed.get(key)}
+        self._census = census
+        self._open = opened
+        self._dismissed = dismissed
+        return changed
+
+    def _applied(self) -> set[JobKey]:
+        return {(project, name) for project, jobs in self._context.replica.table.rows.jobs.items() for name in jobs}
+
+    def _is_applied(self, key: JobKey) -> bool:
+        project, name = key
+        return name in self._context.replica.table.rows.jobs.get(project, {})
+
+    def _jobs_of(self, run_ids: Iterable[str]) -> Iterator[JobKey]:
+        rows = self._context.replica.table.rows
+        for run_id in dict.fromkeys(run_ids):
+            run = rows.runs.get(run_id) or rows.finished.get(run_id)
+            if run is not None:
+                yield run.project, run.job
+
+    async def _load(self) -> tuple[int, int]:
+        """Read the newest runs of all jobs. Return the position up to which that is complete."""
+        self._ended = {}
+        self._replayed = {}
+        position: tuple[int, int] = await asyncio.to_thread(self._context.replica.history.last)
+        await self._load_jobs(list(self._applied()))
+        return position
+
+    async def _load_jobs(self, keys: list[JobKey]) -> None:
+        history = self._context.replica.history
+        for at in range(0, len(keys), BATCH):
+            batch = keys[at : at + BATCH]
+            self._ended |= {key: [] for key in batch}
+            for run in reversed(await asyncio.to_thread(history.newest, batch, RECENT)):  # each job's oldest first
+                if run.origin == Origin.REPLAY:
+                    self._add(run)
+                else:
+                    self._ended[run.project, run.job].append(_recent_ended(run))
+
+    async def _read_ended(self, position: tuple[int, int]) -> tuple[tuple[int, int], set[JobKey]]:
+        """Add the runs that the history got after a position. Return the new position and their jobs."""
+        jobs: set[JobKey] = set()
+        while True:
+            ended = await asyncio.to_thread(self._context.replica.history.summaries_after, position, ENDED_BATCH)
+            for run in ended:
+                self._add(run)
+                jobs.add((run.project, run.job))
+            if ended:
+                position = ended[-1].log_index, ended[-1].ordinal
+            if len(ended) < ENDED_BATCH:
+                return position, jobs
+
+    def _add(self, run: RunSummary) -> None:
+        """Add a run that has ended, or has ended again."""
+        key = (run.project, run.job)
+        new = _recent_ended(run)
+        if key not in self._ended:
+            return
+        replayed = run.origin == Origin.REPLAY
+        runs = self._replayed.setdefault(key, []) if replayed else self._ended[key]
+        runs[:] = [known for known in runs if known.id != new.id]
+        runs.append(new)
+        runs.sort(key=_BY_TICK if replayed else _BY_CREATION)
+        del runs[:-RECENT]
+
+    # -- rows --------------------------------------------------------------------------------------------------------
+
+    def _row(self, project: str, name: str, job: Job, now_ms: int) -> JobRow:
+        table = self._context.replica.table
+        status = self._ticks.status(table.rows, project, name, now_ms)
+        open_runs = [table.rows.runs[run_id] for run_id in islice(table.listing.newest(project, name), 5 * RECENT)]
+        going = [(run, _progress(run, now_ms)) for run in open_runs]
+        ended = [run for run in self._ended.get((project, name), ()) if run.id not in table.rows.runs]
+        replayed = [run for run in self._replayed.get((project, name), ()) if run.id not in table.rows.runs]
+        latest = sorted([*ended, *replayed], key=_BY_TICK)[-RECENT:]
+        took = [
+            run.finished_at_ms - run.started_at_ms
+            for run in latest
+            if run.state == RunState.SUCCESS and run.finished_at_ms is not None and run.started_at_ms is not None
+        ]
+        counted = [run for run in ended if run.state not in _UNDONE or not _is_closed(table, project, name, run)]
+        failed = _failed(counted)
+        runs = _shown([*latest, *(_recent(run, progress) for run, progress in going)], failed)
+        times = [late_from_ms(run) for run in open_runs]
+        if status is not None:
+            times += [status.next_ms, None if status.due_ms is None else status.due_ms + LATE_MS]
+        state = _state(counted, [progress for _run, progress in going], status, now_ms)
+        pause = paused_dags.off_of(table.rows, f"{project}/{name}")
+        if pause is not None and pause.reason in OFF and all(run.behind for run in open_runs):
+            state = JobState.DISABLED
+        if state is JobState.NONE and _has_data(table, project, name):
+            state = JobState.SUCCESS
+        by_ticks, open_ticks, stale_ticks, lacking_ms = self._open.get((project, name)) or (state, 0, 0, None)
+        return JobRow(
+            project,
+            name,
+            job,
+            by_ticks if state in _QUIET else min(state, by_ticks, key=URGENCY.__getitem__),
+            status,
+            runs,
+            failed,
+            round(statistics.median(took)) if took else None,
+            min((at_ms for at_ms in times if at_ms is not None and at_ms > now_ms), default=None),
+            any(run.state in RUN_FAILED for run in runs),
+            open_ticks,
+            stale_ticks,
+            lacking_ms,
+            next((run.id for run in open_runs if run.origin is not Origin.REPLAY), ended[-1].id if ended else None),
+            f"{project}/{name}" in table.rows.dags,
+            pause,
+        )
+
+
+def _lacking(census: Census, key: str) -> _Lacking:
+    missing = census.open.get(key, ())
+    stale = census.stale.get(key, ())
+    state = min((STATES[ticks.kind] for ticks in missing), key=URGENCY.__getitem__, default=JobState.STALE)
+    return _Lacking(state, total(missing), total(stale), (missing or stale)[0].first_ms)
+
+
+def _progress(run: Run, now_ms: int) -> Progress:
+    """Return what an unfinished run does. That of a replay is queued until it runs: its tick says if it is blocked."""
+    progress = progress_of(run, now_ms)
+    return Progress.QUEUED if run.origin is Origin.REPLAY and progress is Progress.WAITING else progress
+
+
+def _shown(runs: list[RecentRun], failed: tuple[RecentRun, ...]) -> tuple[RecentRun, ...]:
+    """Return the runs with the latest ticks. The failed ones stay among them, however old their ticks are."""
+    if failed:
+        others = sorted({*runs}.difference(failed), key=_BY_TICK, reverse=True)
+        runs = [*failed, *others[: RECENT - len(failed)]]
+    return tuple(sorted(runs, key=_BY_TICK)[-RECENT:])
+
+
+def _key(key: str) -> JobKey:
+    project, _, name = key.partition("/")
+    return project, name
+
+
+def _recent_ended(run: RunSummary) -> RecentRun:
+    return RecentRun(
+        run.run_id, run.scheduled_at_ms, run.created_at_ms, run.state, run.started_at_ms, run.finished_at_ms
+    )
+
+
+def _recent(run: Run, progress: Progress) -> RecentRun:
+    return RecentRun(run.id, run.scheduled_at_ms, run.created_at_ms, progress, run.started_at_ms, None)
+
+
+def _is_closed(table: Table, project: str, name: str, run: RecentRun) -> bool:
+    """Return whether the tick of a failed or cancelled run has succeeded with another run, or was dismissed."""
+    run_id, state = tick_run(table, project, name, run.scheduled_at_ms) or ("", None)
+    if state is None or state is RunState.SUCCESS:
+        return state is not None and run_id != run.id
+    record = table.rows.records.get(f"{project}/{name}")
+    return record is not None and record.dismissed.at(run.scheduled_at_ms) is not TickState.NONE
+
+
+def _has_data(table: Table, project: str, name: str) -> bool:
+    """Return whether a tick of a job has succeeded, such as in a backfill."""
+    record = table.rows.records.get(f"{project}/{name}")
+    return record is not None and TickState.SUCCESS in record.states.states
+
+
+def _failed(ended: list[RecentRun]) -> tuple[RecentRun, ...]:
+    """Return the last runs that have failed in a row. Those that were skipped or cancelled do not count."""
+    found = []
+    for run in reversed(ended):
+        if run.state == RunState.SUCCESS:
+            break
+        if run.state in RUN_FAILED:
+            found.append(run)
+    return tuple(reversed(found))
+
+
+def _state(ended: list[RecentRun], going: list[Progress], status: ScheduleStatus | None, now_ms: int) -> JobState:
+    last = ended[-1].state if ended else JobState.NONE.value
+    if status is not None and status.reason in OFF and not going:
+        return JobState.DISABLED
+    if last in RUN_FAILED:
+        return JobState(last)
+    if status is not None and status.reason == INVALID:
+        return JobState.FAILED
+    states = [JobState(progress.value) for progress in going]
+    if status is not None and status.due_ms is not None and status.due_ms + LATE_MS <= now_ms:
+        states.append(JobState.LATE)
+    return min(states, key=URGENCY.__getitem__, default=JobState(last))

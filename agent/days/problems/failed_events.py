@@ -1,0 +1,225 @@
+"""The failed runs of events: those of webhooks, and those that a task has started without waiting for the result.
+
+They have no tick, so the history is their only record, and a note closes one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import takewhile
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from agent.days.problems.problem_views import FailedEventView
+from agent.days.problems.problems import PATIENCE_S, REUSE_TIME_FACTOR, Basis, Kept
+from agent.days.problems.scopes import Scope
+from agent.days.problems.survey.endings import Ending, Endings, RunEnd
+from agent.errors import Refusal
+from agent.runtable.rows.audit import BY_TASK, EVENT_AWAITED, EVENT_DISMISSED, EVENT_REPEATED, because
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.model import Origin, Run, RunState
+from agent.service.actions.run_actions import RunActions
+from agent.service.actions.run_again import as_named_now, may_be_event
+from agent.service.auth.caller import Caller
+from agent.service.context import Context
+from agent.service.queries import Queries
+from agent.store.history.history import RunFilter
+from agent.util.clock import loop_time
+from agent.util.timestamps import moment
+
+READ_MAX: Final = 10_000  # of the newest failed runs of events, closed or not (P12)
+PAGE: Final = 100
+AT_ONCE: Final = 50  # dismissals that are proposed together
+_FAILED: Final = RunFilter(state=RunState.FAILED.value, origin=Origin.EVENT.value)
+_NOTE: Final = "note: "
+_CLOSING: Final = tuple(because("note", text) for text in (EVENT_DISMISSED, EVENT_REPEATED, EVENT_AWAITED))
+
+
+class FailedEvent(NamedTuple):
+    """A failed run that is still open."""
+
+    run_id: str
+    project: str
+    namespace: str
+    job: str
+    name: str
+    received_ms: int
+    ended_ms: int | None
+
+    @classmethod
+    def of(cls, run: Run) -> FailedEvent:
+        """Return what a list needs of a run."""
+        name = event_name(run)
+        return cls(run.id, run.project, run.namespace, run.job, name, run.scheduled_at_ms, run.finished_at_ms)
+
+    @property
+    def place(self) -> tuple[str, str, str]:
+        """Its project, namespace and job."""
+        return self.project, self.namespace, self.job
+
+
+class FailedEvents:
+    """The use cases."""
+
+    def __init__(self, context: Context, queries: Queries, actions: RunActions, endings: Endings) -> None:
+        self._context = context
+        self._queries = queries
+        self._actions = actions
+        self._endings = endings
+        self._kept: Kept[list[FailedEvent]] | None = None
+        self._reading = asyncio.Lock()
+
+    async def of(self, scopes: Sequence[Scope], caller: Caller, min_index: int) -> tuple[list[FailedEvent], int]:
+        """Return the failed events in some scopes that a caller may read, newest first.
+
+        The second result is the log index that the list includes, which is at least `min_index`.
+        """
+        kept = await self._all_events(min_index)
+        selected_places = set()
+        for place in {event.place for event in kept.result}:
+            project, namespace, _job = place
+            may_read = caller.rights.allows(Role.VIEWER, project, namespace)
+            if may_read and any(scope.has_run(*place) for scope in scopes):
+                selected_places.add(place)
+        events = [event for event in kept.result if event.place in selected_places]
+        return events, kept.basis.log_index
+
+    async def _all_events(self, min_index: int) -> Kept[list[FailedEvent]]:
+        """Return the failed events of the whole cluster, in a list that includes the log index `min_index`.
+
+        The last list is used again for a moment if nothing has changed, and for longer if reading it was costly.
+        """
+        async with self._reading:
+            basis = Basis(self._context.replica.applied_index)
+            if self._kept is None or not self._kept.serves(basis, min_index, REUSE_TIME_FACTOR):
+                began_s = loop_time()
+                events = await self._read()
+                self._kept = Kept(events, basis, loop_time(), loop_time() - began_s)
+            return self._kept
+
+    async def _read(self) -> list[FailedEvent]:
+        """Read the open failed runs of webhooks and of tasks from the history, newest first."""
+        events = [FailedEvent.of(run) async for run in self._runs(_FAILED) if self._is_open(run)]
+        events += await self._of_tasks()
+        return sorted(events, key=attrgetter("received_ms"), reverse=True)
+
+    async def _of_tasks(self) -> list[FailedEvent]:
+        """Return the open failed runs that tasks have started, or that `retry --latest` has put in their place."""
+        # Failures before the upgrade that made such runs problems do not count.
+        since_ms = self._context.replica.table.rows.task_runs_since_ms
+        of_tasks = replace(_FAILED, origin=Origin.MANUAL.value, ended_since_ms=since_ms, requested_by=BY_TASK)
+        events = []
+        async for first in self._runs(of_tasks):
+            if not first.requested_by.startswith(BY_TASK):  # no task has started it
+                continue
+            run: Run | None = first
+            while run is not None and not self._is_open(run):  # follow its replacements to one that is still failed
+                run = await self._successor(run)
+            if run is not None:
+                events.append(FailedEvent.of(run))
+        return events
+
+    async def _successor(self, run: Run) -> Run | None:
+        """Return the run that has taken the place of a failed one, if the history still has it. A note has its id."""
+        prefix = because("note", EVENT_REPEATED)
+        for entry in run.audit:
+            if not entry.what.startswith(prefix):
+                continue
+            with suppress(Refusal):
+                successor = await self._queries.run(entry.what.removeprefix(prefix))
+                if successor.repeats == run.id:  # it has really replaced this run; any operator can write a note
+                    return as_named_now(self._context, successor)
+        return None
+
+    async def _runs(self, like: RunFilter) -> AsyncIterator[Run]:
+        """Yield the newest READ_MAX runs that match a filter, under the present names of their jobs."""
+        cursor = None
+        for _ in range(READ_MAX // PAGE):
+            page = await self._queries.page(like, PAGE, cursor)
+            for run in page.runs:
+                yield as_named_now(self._context, run)
+            cursor = page.next_cursor
+            if cursor is None:
+                break
+
+    async def awaited(self, run: Run, task: Caller) -> None:
+        """Close a failed run, because a task of the job that has started it gets its result and deals with it.
+
+        The requester of the run and the name of the calling `task` both have their job before the first slash.
+        """
+        starting_job = run.requested_by.partition("/")[0]
+        waiting_job = task.name.partition("/")[0]
+        if self._is_open(run) and starting_job == waiting_job:
+            with suppress(Refusal):  # then it stays a problem
+                await self._actions.note(run.id, EVENT_AWAITED, task)
+
+    def _is_open(self, run: Run) -> bool:
+        """Return whether a run has failed, and nothing has closed it since its last retry."""
+        if run.state is not RunState.FAILED:
+            return False
+        finished = self._context.replica.table.rows.finished.get(run.id)
+        if finished is not None and finished.replaced:  # `retry --latest` has created a run in its place
+            return False
+        notes_since_last_action = takewhile(lambda entry: entry.what.startswith(_NOTE), reversed(run.audit))
+        # A closing note says that it was dismissed, repeated, or handled by the task that awaited it.
+        return not any(entry.what.startswith(_CLOSING) for entry in notes_since_last_action)
+
+    async def views(self, events: Sequence[FailedEvent]) -> list[FailedEventView]:
+        """Return failed events as clients see them. It waits a moment for causes that are not read yet."""
+        runs = [RunEnd(event.run_id, event.ended_ms) for event in events]
+        await self._endings.read(runs, len(runs), PATIENCE_S)
+        return [self._view(event) for event in events]
+
+    def _view(self, event: FailedEvent) -> FailedEventView:
+        """Return a failed event with its cause, as far as that has been read."""
+        ending = self._endings.get(RunEnd(event.run_id, event.ended_ms)) or Ending()
+        return FailedEventView(
+            project=event.project,
+            namespace=event.namespace,
+            job=event.job,
+            run=event.run_id,
+            received_at=moment(event.received_ms),
+            event=event.name,
+            instance=ending.instance,
+            why=ending.why or "the cause is not read yet",
+            output=ending.output,
+            command=f"prime run retry {event.run_id}",
+        )
+
+    async def named(self, run_ids: Sequence[str], caller: Caller) -> list[FailedEvent]:
+        """Return the failed events with these runs. Raises Refusal("unknown_run", "unknown_problem")."""
+        found = {}
+        for run_id in run_ids:
+            run = await self._queries.run(run_id, caller.rights)
+            if not (may_be_event(run) and self._is_open(run)):
+                text = f"run {run.id} is no failed run of an event, or is closed already; `prime problems` lists them"
+                raise Refusal("unknown_problem", text, 404)
+            found[run.id] = FailedEvent.of(run)
+        return list(found.values())
+
+    async def dismiss(self, events: Sequence[FailedEvent], caller: Caller, *, dry_run: bool) -> int:
+        """Close failed events with the caller's reason, and return the log index. Raises Refusal."""
+        for event in events:
+            caller.rights.require(Role.OPERATOR, event.project, event.namespace)
+        if dry_run:
+            return self._context.replica.applied_index
+        text = f"{EVENT_DISMISSED}{caller.why}"
+        for start in range(0, len(events), AT_ONCE):
+            batch = events[start : start + AT_ONCE]
+            notes = [self._actions.note(event.run_id, text, caller) for event in batch]
+            for result in await asyncio.gather(*notes, return_exceptions=True):
+                if isinstance(result, BaseException):
+                    raise result
+        return self._context.replica.applied_index
+
+
+def event_name(run: Run) -> str:
+    """Return the words for the event of a run: with its key, its task, or the run that it repeats."""
+    if run.requested_by.startswith(BY_TASK):
+        return f"started by {run.requested_by.removeprefix(BY_TASK)}"
+    if run.repeats:  # the id of the run that it has replaced
+        return f"the event of run {run.repeats}"
+    return run.audit[0].what.removeprefix("run: ")  # the first entry of a webhook's run names the event

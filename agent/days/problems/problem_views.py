@@ -1,0 +1,419 @@
+"""What clients receive about problems. Names, fields and docstrings are part of the API."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import date, datetime
+
+import msgspec
+
+from agent.days.problems.tick_ranges import Ticks
+from agent.jobspec.data_windows import DataDays
+from agent.lineage.ledger_rows import OutdatedCause
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.table import Table
+from agent.service.auth.reach import namespace_of
+from agent.service.data_days import JobWindows
+from agent.service.schedules.ending_lists import EndingScheduleView
+from agent.util.timestamps import moment
+
+
+class JobTicksView(msgspec.Struct, frozen=True, kw_only=True):
+    """Some ticks of a job: `count` of those from `first` to `last`. The other keys describe the last one.
+
+    - `kind`: `failed`, `cancelled`, `missed`, `upstream_failed`, `overdue` (unfinished after its deadline), `blocked`
+      (it waits for a missing tick, or for a closed one without a success), `repairing` (it runs again), `stale`, or
+      `unfinished` (not missing).
+    - `state`: as in the job's tick record.
+    - `run`: null if it has none, or none is known.
+    - `closed`: it has no success and does not count as missing, but holds up missing ticks.
+    - `changed`: the applied job differs from that of its run. Only for the first roots of a problem.
+    - `expected_end`: null without enough history, or if it waits for something outside the cluster.
+    - `if_repaired`: that end assumes a repair that starts now.
+    - `data`: of all ticks from `first` to `last`, null for a job without a window.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    first: datetime
+    last: datetime
+    count: int
+    kind: str
+    state: TickState
+    run: str | None = None
+    closed: bool = False
+    changed: bool = False
+    expected_end: datetime | None = None
+    if_repaired: bool = False
+    data: DataDays | None = None
+
+
+class DeadlineView(msgspec.Struct, frozen=True, kw_only=True):
+    """The deadline of a tick that a problem holds up, or will. `expected_end`, `if_repaired`: as in `JobTicksView`."""
+
+    project: str
+    namespace: str
+    job: str
+    tick: datetime
+    due: datetime
+    passed: bool
+    expected_end: datetime | None
+    if_repaired: bool
+    data: DataDays | None = None
+
+
+class ProblemModelView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A dbt model that a failed run has not built or not tested. `result`: as in `ModelView`, in that run."""
+
+    id: str
+    table: str
+    result: str
+    failed_tests: list[str]
+
+
+class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
+    """The ticks that have one cause (`roots`), and the missing ticks that they hold up (`blocks`).
+
+    The lists have one entry for each job, the selected jobs first, and are cut. The numbers are of the whole.
+
+    - `id`: derived from the cause. Requests that repair or dismiss take it.
+    - `kind`: of the roots, as in `JobTicksView`. The roots of a repair are `repairing`, also before they start.
+    - `why`, `instance`, `output`: of the first root. `output` is the last line of its failed attempt, "" if unknown.
+    - `hook`: `instance` if that is a hook, else "". `step`: the failed step of a job with steps, else "".
+    - `since`: the oldest of the root ticks. `data`: its data.
+    - `deadlines`: those to come, the next first; then those that have passed.
+    - `changed_jobs`: how many of the listed roots have `changed`.
+    - `replay`: a repair or replay that is under way for one of the roots that concern the selected jobs.
+    - `repairable`: a repair of this `id` has ticks to run, with the options in `repair_options` (`stale`, `older`).
+    - `command`: what to type, "" if only waiting helps. `advice`: what to know before that. Both are for the selected
+      jobs and the ticks that hold them up.
+    - `narrowed`: some roots do not concern the selected jobs, so `command` need not repair them.
+    - `dismissed_inputs`: the oldest dismissed ticks that the roots need. A repair runs them only if it names them.
+    - `tables`: the first of the `table_count` tables that the caller's jobs among roots and blocks write. Of a dbt
+      job's models only the affected ones count, and the failed ones come first. `models`: the first 20 of these.
+      The tables that the caller's builds make from the missing data count too.
+    - `ready_readers`: the blocked jobs (`project/job`) that read only complete tables of a failed dbt job.
+    - `counted_ticks`: its share of the report's `open_ticks`. A tick that several problems block counts for the first.
+    - `command_advice`: the part of `advice` that is only about typing `command`.
+    - `first_command`: the `command` of an out-of-date dbt model that holds up the repair, or "".
+    - `command_project`: the project to which `command` limits the problem, or null.
+    - `names_ticks`: `command` runs ticks that a repair of this `id` leaves out, such as dismissed or cancelled ones.
+    """
+
+    id: str
+    kind: str
+    why: str
+    output: str
+    instance: str
+    since: datetime
+    roots: list[JobTicksView]
+    root_jobs: int
+    root_ticks: int
+    blocks: list[JobTicksView]
+    blocked_jobs: int
+    blocked_ticks: int
+    deadlines: list[DeadlineView]
+    deadline_count: int
+    changed_jobs: int
+    replay: str | None
+    repairable: bool
+    repair_options: list[str]
+    command: str
+    advice: list[str]
+    hook: str = ""
+    step: str = ""
+    narrowed: bool = False
+    dismissed_inputs: list[JobTicksView] = []
+    data: DataDays | None = None
+    tables: list[str] = []
+    table_count: int = 0
+    models: list[ProblemModelView] = []
+    ready_readers: list[str] = []
+    counted_ticks: int = 0
+    command_advice: list[str] = []
+    first_command: str = ""
+    command_project: str | None = None
+    names_ticks: bool = False
+
+
+class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
+    """The ticks that are stale because one job ran again, was marked as failed or has a new revision. `ticks` is cut.
+
+    - `command`: repairs the ticks of the selected jobs, their stale upstream ticks, and the root's marked ticks.
+    - `narrowed`: the group has other jobs too, and `command` need not repair them.
+    - `advice`: what to know before typing `command`.
+    - `revision`: the job's revision, if an earlier revision has written some of its ticks. Otherwise null.
+    - `tables`: the first of the `table_count` tables that the stale jobs write. Of a dbt job's models, only those below
+      a changed table count.
+    - `data`: the first and the last stale day. A job that rebuilds all its data counts only if no other is stale.
+    - `lookback`: the job's own ticks are stale because its `lookback` loads them again.
+    - `counted_ticks`: its share of the report's `stale_ticks`. A tick with several causes counts for the first.
+    - `first_command`, `command_project`: as in `ProblemGroupView`.
+    """
+
+    id: str
+    project: str
+    namespace: str
+    job: str
+    ticks: list[JobTicksView]
+    stale_jobs: int
+    stale_ticks: int
+    command: str
+    narrowed: bool = False
+    advice: list[str] = []
+    revision: int | None = None
+    data: DataDays | None = None
+    lookback: bool = False
+    counted_ticks: int = 0
+    tables: list[str] = []
+    table_count: int = 0
+    first_command: str = ""
+    command_project: str | None = None
+
+
+class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):
+    """The newest call of a DAG's callback, which has failed and was not dismissed. Its run keeps its state.
+
+    - `callback`: `on_success_callback` or `on_failure_callback`.
+    - `output`: the last line of the log of the hook `instance`. `command` shows all of it.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    run: str
+    callback: str
+    failed_at: datetime
+    instance: str
+    why: str
+    output: str
+    command: str
+
+
+class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
+    """The failed run of an event, which was neither retried nor dismissed.
+
+    - `event`: names the event, by its key.
+    - `instance`, `why`, `output`: as in `ProblemGroupView`.
+    - `command`: what to type to retry it.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    run: str
+    received_at: datetime
+    event: str
+    instance: str
+    why: str
+    output: str
+    command: str
+
+
+class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
+    """An incremental dbt model that may differ from a full build.
+
+    - `first`, `last`: the days that it may lack; null = all.
+    - `refreshable`: false if prime must not refresh it, or an out-of-date model above it.
+    - `readers`: at most 100 jobs (`project/job`) that read it or a table below it, also through builds.
+    - `command`: the repair that refreshes it, or else the dismissal of the model that prime must not refresh.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    id: str
+    table: str
+    cause: OutdatedCause
+    first: date | None
+    last: date | None
+    refreshable: bool
+    readers: list[str]
+    command: str
+
+
+class DoubtfulTickView(msgspec.Struct, frozen=True, kw_only=True):
+    """A successful tick that has written far fewer rows than usual. It blocks nothing.
+
+    - `table`, `rows`: the table that lacks the largest share of its rows, and how many it got.
+    - `usual`: its lowest count at the same time of the last four weeks. `why`: these facts in words.
+    - `command`: loads `day` again. They are "" and null for a job with state, which no backfill runs again.
+    - `advice`: what to know before typing `command`.
+    - `dismiss_command`: accepts the count.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    scheduled_at: datetime
+    data: DataDays | None
+    table: str
+    rows: int
+    usual: int
+    why: str
+    day: date | None
+    command: str
+    advice: list[str]
+    dismiss_command: str
+
+
+class GapView(msgspec.Struct, frozen=True, kw_only=True):
+    """A period that no run has covered, from `start` to just before `end`."""
+
+    start: datetime
+    end: datetime
+
+
+class UncoveredView(msgspec.Struct, frozen=True, kw_only=True):
+    """The gaps of one job that have one cause. A gap is time that no tick's window covers. It blocks nothing.
+
+    - `cause`: `disabled`, `overlap`, `earlier`, `changed` or `schedule`. `why`: the same in words.
+    - `gaps`: the newest 100 of the `gap_count` gaps, oldest first. `data`: the days from the first gap to the last.
+    - `zone`: the time zone on whose clock these days begin.
+    - `readers`: at most 100 of the caller's jobs below it (`project/job`) with a successful tick whose window overlaps
+      a gap. A job that rebuilds all its data counts once it has succeeded after the first gap began.
+    - `command`: loads the gaps; "" if the schedule must be corrected first. `advice`: what to know before that.
+    - `dismiss_command`: accepts the gaps.
+
+    For a job of another team, `why` names its owner, and both commands are "".
+    """
+
+    project: str
+    namespace: str
+    job: str
+    cause: str
+    why: str
+    gaps: list[GapView]
+    gap_count: int
+    zone: str
+    data: DataDays
+    readers: list[str]
+    command: str
+    advice: list[str]
+    dismiss_command: str
+
+
+class FindingView(msgspec.Struct, frozen=True, kw_only=True):
+    """A kind of problem that a report lists.
+
+    - `kind`: its key in `counts`, or `notes`.
+    - `count`: as in `counts`. It is 0 if only other jobs are affected, such as the stale readers of a selected job.
+    - `words`: the count in words, "" for 0. `verdict`: a sentence for a headline.
+    - `fails_check`: `prime problems --check` fails because of it.
+    - `left_out`: how many of its entries the limit has cut off.
+    """
+
+    kind: str
+    count: int
+    words: str
+    verdict: str
+    fails_check: bool
+    left_out: int
+
+
+class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
+    """What is wrong.
+
+    - `open_ticks`, `open_jobs`, `stale_ticks`: of the selected jobs.
+    - `problems`, `stale`: the groups that concern these jobs, the most urgent first, each as a whole. `problem_count`
+      and `stale_count` are their numbers before the limit.
+    - `unread`: failed ticks whose cause is still being read. Their groups can change; ask again.
+    - `index`: the log index that the report includes.
+    - `notes`: about lost or silent agents for which runs of the selected jobs wait, missing or not, and about
+      selected jobs that get no more runs because the job that they run after is gone.
+    - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
+    - `failed_callbacks`: the newest of the `failed_callback_count` failed callbacks of the selected DAGs, on any day.
+    - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
+    - `asking_runs`: how many runs of the selected jobs are waiting for approval, on any day. That is no problem.
+    - `doubtful_ticks`: the newest of the `doubtful_tick_count` doubtful ticks of the selected jobs.
+    - `outdated_models`: of the `outdated_model_count` that the selected jobs build or read, at most 50 for each job.
+    - `uncovered`: the first of the `uncovered_count` entries about gaps that the selected jobs have or have read.
+    - `counts`: a number for each kind. `missing`, `stale` and `doubtful` count ticks. `uncovered`, `outdated_models`,
+      `failed_events`, `failed_callbacks` and `ending_schedules` count the entries of these lists, before the limit.
+    - `findings`: the kinds that are listed, the most urgent first. If it is empty, nothing is wrong.
+    - `offers_repair_all`: several problems are listed, and a repair with `all` can mend some of them.
+    """
+
+    open_ticks: int
+    open_jobs: int
+    stale_ticks: int
+    problems: list[ProblemGroupView]
+    problem_count: int
+    stale: list[StaleGroupView]
+    stale_count: int
+    unread: int
+    index: int
+    notes: list[str] = []
+    failed_events: list[FailedEventView] = []
+    failed_event_count: int = 0
+    failed_callbacks: list[FailedCallbackView] = []
+    failed_callback_count: int = 0
+    ending_schedules: list[EndingScheduleView] = []
+    ending_schedule_count: int = 0
+    asking_runs: int = 0
+    doubtful_ticks: list[DoubtfulTickView] = []
+    doubtful_tick_count: int = 0
+    outdated_models: list[OutdatedModelView] = []
+    outdated_model_count: int = 0
+    uncovered: list[UncoveredView] = []
+    uncovered_count: int = 0
+    counts: dict[str, int] = {}
+    findings: list[FindingView] = []
+    offers_repair_all: bool = False
+
+
+class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
+    """A tick at the top of what a run waits for, or has ended for.
+
+    - `problem`: the id of its group, if it has one.
+    - `hook`, `step`: the hook or the step that has failed, "" if none has.
+    - `advice`: what to know before typing `command`.
+    - `first_command`, `names_ticks`: as in `ProblemGroupView`.
+    """
+
+    ticks: JobTicksView
+    why: str
+    output: str
+    problem: str | None
+    command: str
+    hook: str = ""
+    step: str = ""
+    advice: list[str] = []
+    first_command: str = ""
+    names_ticks: bool = False
+
+
+class OutlookView(msgspec.Struct, frozen=True, kw_only=True):
+    """Where the trouble of a run begins, and when it will probably end.
+
+    - `roots`: at most 5 of `root_count`. A run that has failed is its own root while its tick is missing. A stale tick
+      is its own root too, once for each job whose data has changed.
+    - `expected_end`, `if_repaired`: as in `JobTicksView`. Null for a run that has ended.
+    - `other_open_ticks`: for a successful run, the missing ticks of its job. Null if there are none.
+    """
+
+    roots: list[RootCauseView]
+    root_count: int
+    expected_end: datetime | None
+    if_repaired: bool
+    other_open_ticks: JobTicksView | None = None
+
+
+def ticks_view(table: Table, ranges: Iterable[Ticks], kind: str, days: JobWindows) -> JobTicksView:
+    """Return ranges of one job as one entry."""
+    found = list(ranges)
+    last = max(found, key=lambda ticks: ticks.last_ms)
+    project, job = last.key
+    first_ms = min(ticks.first_ms for ticks in found)
+    return JobTicksView(
+        project=project,
+        namespace=namespace_of(table, (project, job)),
+        job=job,
+        first=moment(first_ms),
+        last=moment(last.last_ms),
+        count=sum(ticks.count for ticks in found),
+        kind=kind,
+        state=last.state,
+        data=days.of(last.path, first_ms, last.last_ms),
+    )

@@ -1,0 +1,202 @@
+"""What to do about runs that wait for closed ticks, which no repair runs by itself."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Collection, Container, Iterable, Sequence
+from itertools import islice
+from typing import Final
+
+from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.problems.report.lost_inputs import lost_inputs
+from agent.days.problems.report.repair_options import Remedy, import_command, needed_options
+from agent.days.problems.survey.wait_graph import WaitGraph
+from agent.days.problems.survey.wait_nodes import Node
+from agent.days.problems.tick_ranges import Ticks, one_tick
+from agent.lineage.job_keys import applied_job, path_in
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.ticks.tick_data import has_newer_data
+from agent.service.data_days import JobWindows
+from agent.service.day_options import tick_option
+from agent.service.tick_commands import backfill_command
+from agent.util.pacing import Steps
+from agent.util.text import listed
+
+DISMISSED_MAX: Final = 10  # dismissed ticks in a command
+
+
+def remedy_of_closed(
+    graph: WaitGraph, roots: Sequence[int], below: Sequence[int], windows: JobWindows
+) -> Steps[Remedy]:
+    """Return what lets the runs `below` go on, which wait for the closed ticks `roots`.
+
+    A closed tick has no success and is not open, as after a dismissal or a later success.
+    """
+    finder = graph.finder
+    nodes = [graph.nodes[number] for number in roots]
+    # The owner sees no problem, so the caller must pass the advice on.
+    if graph.is_hidden_from_caller(nodes[0].ticks.path):
+        remedy = Remedy(advice=_advice_on_needs(finder, nodes))
+    elif dismissed := (yield from _dismissed_roots(finder, nodes)):
+        remedy = _for_dismissed(finder, dismissed, windows)
+    else:
+        # Their job is deleted, or they are superseded or were never due.
+        remedy = _for_other_closed(finder, nodes, windows)
+
+    # Waiting runs that could overwrite newer data.
+    old_runs = yield from _old_waiting_runs(graph, graph.ticks_of((*roots, *below)))
+    if old_runs:
+        jobs = listed(sorted(set(old_runs.values())))
+        risk = f"waiting runs of {jobs} could overwrite newer data"
+        advice = f"if each replaces all data, first cancel them ({listed(list(old_runs))}), and dismiss what is left"
+        remedy.advice.insert(0, f"{risk}; {advice}")
+    return remedy
+
+
+def add_lost_inputs(
+    remedy: Remedy, graph: WaitGraph, roots: Sequence[int], repaired: Container[str], windows: JobWindows
+) -> Steps[None]:
+    """Add to a remedy the inputs of its roots that have failed since their runs.
+
+    The command names those that were dismissed. The advice names the others, unless their job is among `repaired`.
+    """
+    finder = graph.finder
+    dismissed = set[Ticks]()
+    failed_jobs = set[JobKey]()
+    for number in roots:
+        for ticks in lost_inputs(graph, number):
+            for tick_ms in islice(finder.timelines.times(ticks), DISMISSED_MAX + 1):
+                if finder.records.is_only_dismissed(ticks.path, tick_ms):
+                    dismissed.add(one_tick(ticks.path, tick_ms, ticks.state))
+                elif ticks.path not in repaired:
+                    failed_jobs.add(ticks.key)
+        yield
+
+    if dismissed:
+        add_dismissed_inputs(remedy, finder, dismissed, windows)
+    if failed_jobs:
+        names = listed(sorted(name for _project, name in failed_jobs))
+        remedy.advice.append(f"its input from {names} has failed since; repair that first")
+
+
+def add_dismissed_inputs(
+    remedy: Remedy, finder: OpenTickFinder, dismissed: Collection[Ticks], windows: JobWindows
+) -> None:
+    """Name in a repair the dismissed ticks without which it would run nothing."""
+    names = listed(sorted({ticks.job_name for ticks in dismissed}))
+    remedy.advice.append(f"it needs dismissed days of {names}. Repair them too, or mark their runs as a success")
+    nodes = (Node(ticks, why_open=None) for ticks in dismissed)
+    oldest = heapq.nsmallest(DISMISSED_MAX + 1, nodes, key=_oldest_first)  # one more shows that the list is cut
+    remedy.inputs = [node.ticks for node in oldest[:DISMISSED_MAX]]
+    _name_dismissed(remedy, finder, oldest, windows)
+
+
+def _dismissed_roots(finder: OpenTickFinder, roots: Sequence[Node]) -> Steps[list[Node]]:
+    """Return the roots that were dismissed, and that a repair runs if they are named."""
+    found = []
+    for node in roots:
+        ticks = node.ticks
+        is_applied = applied_job(finder.table, ticks.key) is not None
+        if is_applied and finder.records.is_only_dismissed(ticks.path, ticks.last_ms):
+            found.append(node)
+        yield
+    return found
+
+
+def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> Remedy:
+    """Return a repair of dismissed ticks, with advice on how to go on without their data instead."""
+    count = sum(node.ticks.count for node in nodes)
+    if count > 1:
+        what = f"{count} runs were dismissed, but others wait for them. To go on without the data of the last"
+    else:
+        what = "it was dismissed, but other runs wait for it. To go on without its data"
+    newest = max(nodes, key=_oldest_first)
+    remedy = Remedy("prime repair", advice=[f"{what}: `{_give_up_command(newest, windows)}`"])
+    _name_dismissed(remedy, finder, nodes, windows)
+    return remedy
+
+
+def _name_dismissed(remedy: Remedy, finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> None:
+    """Name the oldest of some dismissed ticks in the command, with the options that they need."""
+    options = set[str]()
+    arguments: list[str] = []
+    for node in heapq.nsmallest(DISMISSED_MAX, nodes, key=_oldest_first):
+        options.update(needed_options(finder, node.ticks))
+        times = islice(finder.timelines.times(node.ticks), DISMISSED_MAX - len(arguments))
+        path = node.ticks.path
+        arguments += [tick_option(path, windows.known.get(path), tick_ms) for tick_ms in times]
+    remedy.add_options(sorted(options.difference(remedy.options)))
+    remedy.add_arguments(arguments)
+    remedy.names_ticks = True
+    if sum(node.ticks.count for node in nodes) > DISMISSED_MAX:
+        remedy.advice.append(f"the command names the oldest {DISMISSED_MAX}; `prime problems` then names the next")
+
+
+def _for_other_closed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> Remedy:
+    """Return the remedy for awaited ticks whose job is deleted, that are superseded, or that were never due."""
+    ticks = nodes[-1].ticks
+    if applied_job(finder.table, ticks.key) is None:
+        return Remedy(advice=[f"{ticks.job_name} is not applied: apply it again, or cancel the runs that wait for it"])
+    give_up = _give_up_command(nodes[-1], windows)
+    if finder.is_superseded(ticks.path, ticks.last_ms):
+        why = "a later run has succeeded, so a repair skips this one. The command ends only the waits for this one"
+        return Remedy(give_up, advice=[*_advice_on_needs(finder, nodes), why])
+    advice = f"to go on without its data: `{give_up}`"
+    options = needed_options(finder, ticks)
+    command = backfill_command(ticks.path, ticks.first_ms, ticks.last_ms, windows, options)
+    return Remedy(command, advice=[advice], names_ticks=True)
+
+
+def _advice_on_needs(finder: OpenTickFinder, nodes: Sequence[Node]) -> list[str]:
+    """Return the advice to set `needs_ticks`, for jobs whose superseded ticks still keep other runs waiting."""
+    superseded = {node.ticks.path for node in nodes if finder.is_superseded(node.ticks.path, node.ticks.last_ms)}
+    schedules = finder.table.rows.schedules
+    # These jobs lack a written `needs_ticks: latest`, so their later success opens no gate.
+    undeclared = sorted(path for path in superseded if not schedules[path].terms.supersedes)
+    if not undeclared:
+        return []
+    names = listed(undeclared)
+    return [
+        f"if each run of {names} replaces all data, give it `behavior.needs_ticks: latest`, which ends all waits",
+        "if each run loads its own day, give it `behavior.needs_ticks: all`, and then repair",
+    ]
+
+
+def _old_waiting_runs(graph: WaitGraph, awaited: Iterable[Ticks]) -> Steps[dict[str, str]]:
+    """Return the runs below some ticks that could overwrite newer data once they start, each with its job.
+
+    Such is a waiting run of 3 March, if its job has written 4 March and may replace all data in each run. The graph
+    lacks the runs of closed ticks, so the waits are followed in the table.
+    """
+    table = graph.finder.table
+    old_runs = {}
+    seen = set[str]()
+    queue = list(awaited)
+    for ticks in queue:  # grows in the loop
+        for run_id in table.awaiting.waiters_within(ticks.key, ticks.first_ms - 1, ticks.last_ms):
+            run = table.rows.runs[run_id]
+            path = path_in(run)
+            # A manual run is of no tick.
+            if run_id in seen or run.origin not in TICK_ORIGINS or graph.is_hidden_from_caller(path):
+                continue
+            seen.add(run_id)
+            queue.append(one_tick(path, run.scheduled_at_ms, TickState.RUNNING))
+            kind = graph.finder.needs(path).kind
+            if kind.may_replace_all and has_newer_data(table, run.project, run.job, run.scheduled_at_ms):
+                old_runs[run_id] = path
+        yield
+    return old_runs
+
+
+def _give_up_command(node: Node, windows: JobWindows) -> str:
+    """Return the command that lets runs go on without the data of a node's last tick."""
+    if node.run_id:
+        return f"prime run mark {node.run_id} success --reason 'its data is not needed'"
+    return import_command(node.ticks, node.ticks.last_ms, windows)  # it has no run to mark, so import a success
+
+
+def _oldest_first(node: Node) -> tuple[int, str]:
+    """Return the key that sorts nodes by their first tick, and then by their job."""
+    return node.ticks.first_ms, node.ticks.path

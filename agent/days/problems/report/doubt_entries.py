@@ -1,0 +1,95 @@
+"""The doubtful ticks of a report, each with the commands that end the doubt."""
+
+from __future__ import annotations
+
+from datetime import date
+
+from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.problems.problem_views import DoubtfulTickView
+from agent.days.problems.report.repair_options import Remedy, needed_options
+from agent.days.problems.scopes import Scope
+from agent.days.problems.survey.survey import Census
+from agent.days.problems.tick_ranges import Ticks, one_tick
+from agent.jobspec.data_windows import DataDays, DataWindows
+from agent.runtable.rows.tick_rows import Doubt, TickState
+from agent.service.auth.reach import namespace_of
+from agent.service.data_days import DataDayFinder
+from agent.service.day_options import period_option
+from agent.util.pacing import in_slices
+from agent.util.table_names import short_name
+from agent.util.timestamps import moment, timestamp
+
+
+async def doubts_in_scope(census: Census, scope: Scope, days: DataDayFinder) -> list[tuple[str, Doubt]]:
+    """Return the doubts about the jobs and the days of a scope, each with its job, the newest first."""
+    jobs = [path for path in census.doubts if scope.has(census.finder.table, path)]
+    windows = await days.of_jobs(jobs if scope.days else ())
+    found = []
+    async for path in in_slices(jobs):
+        for doubt in census.doubts[path]:
+            is_selected = scope.days is None or windows.has(path, doubt.tick_ms, doubt.tick_ms, scope.days)
+            if is_selected:
+                found.append((path, doubt))
+    return sorted(found, key=_newest_first)
+
+
+def _newest_first(entry: tuple[str, Doubt]) -> tuple[int, str]:
+    """Return the key that sorts doubts by their tick, the newest first, and then by their job."""
+    job, doubt = entry
+    return -doubt.tick_ms, job
+
+
+async def doubt_entry(finder: OpenTickFinder, path: str, doubt: Doubt, days: DataDayFinder) -> DoubtfulTickView:
+    """Return a doubtful tick of a job as clients see it.
+
+    A tick is doubtful if it has written far fewer rows than usual. The entry has the commands that load it again, and
+    that accept the count.
+    """
+    success = one_tick(path, doubt.tick_ms, TickState.SUCCESS)
+    project, job = success.key
+    job_windows = await days.of_jobs([path])
+    windows = job_windows.known.get(path)
+    data = job_windows.of(path, doubt.tick_ms)
+    day = _day_to_load(windows, data, doubt.tick_ms)
+    exact_days = job_windows.span([path], doubt.tick_ms, doubt.tick_ms)  # None unless days select just this tick
+    tick = period_option(*exact_days) if exact_days else f"--at {timestamp(doubt.tick_ms)}"
+    reload = _reload(finder, success, day)
+    return DoubtfulTickView(
+        project=project,
+        namespace=namespace_of(finder.table, (project, job)),
+        job=job,
+        scheduled_at=moment(doubt.tick_ms),
+        data=data,
+        table=doubt.table,
+        rows=doubt.rows,
+        usual=doubt.usual,
+        why=doubt_in_words(doubt, project),
+        day=day,
+        command=reload.command,
+        advice=reload.advice,
+        dismiss_command=f"prime problems dismiss {path} --doubtful {tick} --reason TEXT",
+    )
+
+
+def _reload(finder: OpenTickFinder, success: Ticks, day: date | None) -> Remedy:
+    """Return the command that loads the day of a tick again with all below it, or only advice if there is no day."""
+    if day is None:
+        return Remedy(advice=["check its source; no backfill can load this run again"])
+    remedy = Remedy(f"prime backfill {success.path} --day {day} --again --downstream")
+    remedy.add_options(list(needed_options(finder, success)))  # `--older`, if a later day could be overwritten
+    return remedy
+
+
+def doubt_in_words(doubt: Doubt, project: str) -> str:
+    """Return what is doubtful about a tick of a job in a project."""
+    rows = "1 row" if doubt.rows == 1 else f"{doubt.rows:,} rows"
+    return f"{short_name(doubt.table, project)} got {rows}, usually at least {doubt.usual:,}"
+
+
+def _day_to_load(windows: DataWindows | None, data: DataDays | None, tick_ms: int) -> date | None:
+    """Return the day by which a backfill selects a tick. None for a job with state, which no backfill runs again."""
+    if windows is None or windows.bundle.job.state:
+        return None
+    if data is None:  # without a window, the day on which the tick was due
+        return moment(tick_ms).astimezone(windows.zone).date()
+    return data.last

@@ -1,0 +1,97 @@
+"""The inputs that have failed after the run of a root had read them. They would hold up a new run of that root."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.problems.survey.endings import Ending
+from agent.days.problems.survey.wait_graph import WaitGraph
+from agent.days.problems.survey.wait_nodes import APART_MAX, ENDED_BY_RUN
+from agent.days.problems.tick_ranges import Ticks, one_tick
+from agent.lineage import job_links
+from agent.lineage.job_keys import path_of
+from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
+from agent.runtable.runs import past
+from agent.runtable.ticks import job_names
+from agent.runtable.ticks.tick_data import is_stale
+
+
+def lost_inputs(graph: WaitGraph, number: int) -> Iterator[Ticks]:
+    """Yield the failed ticks that a new run of a root would wait for: of its upstream jobs, then of its own past."""
+    node = graph.nodes[number]
+    if node.ending is not None:  # the record of its run has been read, and names its inputs
+        yield from _of_upstreams(graph, node.ticks.path, node.ending)
+    elif node.ticks.state in WITHOUT_RUN:  # as after a backfill that could not start them
+        yield from dismissed_inputs(graph, node.ticks)
+    previous = _failed_previous_tick(graph.finder, node.ticks)
+    if previous is not None:
+        yield previous
+
+
+def dismissed_inputs(graph: WaitGraph, readers: Ticks) -> Iterator[Ticks]:
+    """Yield one by one the dismissed ticks that new runs of some ticks would wait for.
+
+    The reload of 4 March fails, and the user dismisses it. That day's report is stale, and cannot run without it. A
+    report below a build needs that day only to become fresh, and only if its dismissed data is stale.
+    """
+    finder = graph.finder
+    after_ms = finder.timelines.span_start_ms(readers.path, readers.first_ms)
+    direct = job_links.upstreams(finder.table, readers.key)
+    for key in job_links.across_builds(finder.table, readers.key, job_links.upstreams):
+        for tick in _dismissed_within(graph, path_of(key), after_ms, readers.last_ms):
+            keeps_readers_stale = readers.state is TickState.STALE and is_stale(finder.table, *key, tick.last_ms)
+            if key in direct or keeps_readers_stale:
+                yield tick
+
+
+def _dismissed_within(graph: WaitGraph, path: str, after_ms: int, through_ms: int) -> Iterator[Ticks]:
+    """Yield one by one the dismissed ticks of a job in a span whose runs have ended."""
+    finder = graph.finder
+    record = finder.records.of_applied_job(path)
+    if record is None or record.dismissed.is_empty or graph.is_hidden_from_caller(path):
+        return
+    for ticks in finder.records.unsuccessful(path, after_ms + 1, through_ms):
+        if ticks.state not in ENDED_BY_RUN:
+            continue
+        for tick_ms in finder.timelines.newest(ticks, APART_MAX):
+            if finder.records.is_only_dismissed(path, tick_ms):
+                yield one_tick(path, tick_ms, ticks.state)
+
+
+def _of_upstreams(graph: WaitGraph, path: str, ending: Ending) -> Iterator[Ticks]:
+    """Yield the ticks that a run of a job has read and that are failed now, if the job still depends on them."""
+    finder = graph.finder
+    for name, first_ms, last_ms in ending.inputs:
+        upstream = job_names.meant(finder.table, name)
+        if graph.is_hidden_from_caller(upstream):
+            continue
+        if upstream not in job_links.upstream_paths(finder.table, path):
+            continue
+        for ticks in finder.records.unsuccessful(upstream, first_ms, last_ms):
+            # Its run has ended without a success, and no later success stands for it.
+            if ticks.state in ENDED_BY_RUN and not _is_rebuilt(finder, ticks):
+                yield ticks
+
+
+def _is_rebuilt(finder: OpenTickFinder, ticks: Ticks) -> bool:
+    """Return whether a later success stands for some ticks, so that a new run would not wait for them."""
+    terms = finder.table.rows.schedules[ticks.path].terms
+    # It has `needs_ticks: latest`, or is a function without a window.
+    replaces_all_data = terms.supersedes or terms.whole_function
+    return replaces_all_data and finder.is_superseded(ticks.path, ticks.last_ms)
+
+
+def _failed_previous_tick(finder: OpenTickFinder, ticks: Ticks) -> Ticks | None:
+    """Return the tick before a range, if the job has `depends_on_past` and that tick's run had no success."""
+    path = ticks.path
+    if not past.job_depends_on_past(finder.table, path):
+        return None
+    previous_ms = finder.timelines.of(path).previous_ms(ticks.first_ms)
+    if previous_ms is None:
+        return None
+    previous = past.tick_before(finder.table, *ticks.key, ticks.first_ms, previous_ms)
+    # Nothing failed comes before it: there is no such tick, its task is done, or it has no ended run.
+    if previous is None or previous.done or previous.state not in ENDED_BY_RUN:
+        return None
+    return one_tick(path, previous.tick_ms, previous.state)

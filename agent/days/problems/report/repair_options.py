@@ -1,0 +1,92 @@
+"""A remedy, and the parts of the commands in it: the options of a repair with their risks, and named ticks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.problems.tick_ranges import Ticks
+from agent.lineage.older_ticks import needs_older
+from agent.lineage.times import Tick
+from agent.runtable.rows.tick_rows import TickState
+from agent.service.data_days import JobWindows
+from agent.util.pacing import Steps
+from agent.util.timestamps import timestamp
+
+RISKS: Final = {
+    "older": "--older runs old days after newer ones. Leave it out if each run replaces all data",
+    "stale": "--stale runs successful days again. A load that only appends would double its rows",
+}
+
+
+@dataclass(slots=True)
+class Remedy:
+    """What to do about a problem. See `ProblemGroupView`."""
+
+    command: str = ""
+    repairable: bool = False
+    options: list[str] = field(default_factory=list)
+    advice: list[str] = field(default_factory=list)
+    replay: str | None = None
+    inputs: list[Ticks] = field(default_factory=list)
+    command_advice: list[str] = field(default_factory=list)
+    names_ticks: bool = False
+    project: str | None = None
+
+    def advise_on_command(self, text: str) -> None:
+        """Add advice that only a user of the command line needs, because the console has a dialog for it."""
+        self.advice.append(text)
+        self.command_advice.append(text)
+
+    def add_arguments(self, arguments: Iterable[str]) -> None:
+        """Append arguments to the command."""
+        self.command = " ".join((self.command, *arguments))
+
+    def add_options(self, options: Sequence[str]) -> None:
+        """Append options such as `older` to the command, and their risks to the advice."""
+        self.add_arguments(f"--{option}" for option in options)
+        for option in options:
+            self.advise_on_command(RISKS[option])
+
+
+def needed_options(finder: OpenTickFinder, ticks: Ticks) -> Iterator[str]:
+    """Yield the options without which a repair leaves out some ticks.
+
+    A tick that was marked as failed needs `stale`, because its task has succeeded.
+    """
+    if needs_older(finder.table, finder.needs(ticks.path).kind, Tick(*ticks.key, ticks.first_ms)):
+        yield "older"
+    if ticks.state is TickState.MARKED_FAILED:
+        yield "stale"
+
+
+def stale_options(finder: OpenTickFinder, ranges: Iterable[Ticks]) -> Steps[list[str]]:
+    """Return the options without which a repair leaves out some stale or marked ticks.
+
+    That is always `stale`. `older` is added if one of the ticks could overwrite the data of a later one.
+    """
+    for ticks in ranges:
+        if "older" in needed_options(finder, ticks):
+            return ["older", "stale"]
+        yield
+    return ["stale"]
+
+
+def stale_remedy(finder: OpenTickFinder, selection: str, ranges: Iterable[Ticks]) -> Steps[Remedy]:
+    """Return the command that repairs some stale or marked ticks. `selection` has the arguments that select them."""
+    options = yield from stale_options(finder, ranges)
+    remedy = Remedy(f"prime repair {selection}", repairable=True, options=options)
+    remedy.add_arguments(f"--{option}" for option in options)
+    if "older" in options:
+        remedy.advice.append(RISKS["older"])
+    return remedy
+
+
+def import_command(ticks: Ticks, tick_ms: int, windows: JobWindows) -> str:
+    """Return the command that gives a success to one tick of a range without runs."""
+    project, job = ticks.key
+    days = windows.span([ticks.path], tick_ms, tick_ms)  # None unless a day selects just this tick
+    when = f"--day {days.first}" if days else f"--at {timestamp(tick_ms)}"
+    return f"prime run import {job} --project {project} {when} --state success"

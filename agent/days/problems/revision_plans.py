@@ -1,0 +1,110 @@
+"""Which ticks the new revisions of an apply would outdate (docs/failed.md)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+from agent.days.problems.survey.survey import stale_id
+from agent.days.stale.examination import Examination
+from agent.days.stale.tick_links import TickLinks, parts
+from agent.lineage.job_keys import path_of, schedule_of
+from agent.lineage.older_ticks import needs_older
+from agent.lineage.times import Tick
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.tick_rows import Ranges, Span, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks import revisions
+from agent.service.auth.reach import Reach
+from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.dependency_plans import DependencyPlanView, PlannedRevisionView, RestatedView, terms_in
+from agent.service.jobs.schedule_notes import NO_EFFECT
+
+
+async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes], reach: Reach) -> DependencyPlanView:
+    """Return which ticks the new revisions in the drafts of an apply would make stale. Raises Refusal, BlobError.
+
+    It counts only the ticks of jobs within the reach, by the dependencies that are applied now.
+
+    `revisions` has an entry for each revised job, and `restates` the number of stale ticks of each affected job.
+    `warnings` names the revisions without an effect.
+    """
+    planned = await asyncio.to_thread(terms_in, drafts)
+    table = catalog.table
+    read = catalog.readers().of_job
+    plan = DependencyPlanView([], [])
+    links = TickLinks(table, read)
+    all_outdated = dict[JobKey, Ranges]()
+    examination = Examination(table, read, table.rows.results_count)
+    for name, terms in planned.items():
+        key = project, name
+        row = schedule_of(table, key)
+        applied_revision = 1 if row is None else row.terms.revision
+        if terms is None or terms.revision == applied_revision:
+            continue
+        if not terms.scheduled:
+            plan.warnings.append(f"{name}: its revision has no effect, because it has no schedule")
+            continue
+        if row is None or not reach.has_job(table, key):  # it has no ticks yet, or the caller may not read it
+            continue
+        if not revisions.has_effect(row, terms):  # the job has state, or another scheduler runs it
+            plan.warnings.append(f"{name}: {NO_EFFECT}")
+            continue
+        outdated = await examination.outdate(key, terms.revision_since, table.rows.time_ms)
+        outdated = {job: ticks for job, ticks in outdated.items() if reach.has_job(table, job)}
+        plan.revisions.append(await _view(table, links, key, outdated))
+        _merge_into(all_outdated, outdated)
+    for job, ticks in all_outdated.items():
+        count = await _count(links, job, ticks)
+        plan.restates.append(RestatedView(path_of(job), count))
+    return plan
+
+
+def _merge_into(all_outdated: dict[JobKey, Ranges], outdated: Mapping[JobKey, Ranges]) -> None:
+    """Add the ticks that one revision outdates to those of the others, so that each tick counts once."""
+    for job, ticks in outdated.items():
+        for after_ms, through_ms in parts(ticks):
+            known = all_outdated.get(job, Ranges())
+            all_outdated[job] = known.put(Span(after_ms, through_ms, TickState.STALE))
+
+
+async def _view(table: Table, links: TickLinks, key: JobKey, outdated: Mapping[JobKey, Ranges]) -> PlannedRevisionView:
+    """Return how many ticks the new revision of a job outdates, of its own and below it, and how to repair them."""
+    own_count = await _count(links, key, outdated.get(key, Ranges()))
+    counts_below = [await _count(links, job, ticks) for job, ticks in outdated.items() if job != key]
+    command = await _repair_command(table, links, key, outdated) if outdated else ""
+    return PlannedRevisionView(path_of(key), own_count, sum(counts_below), len(counts_below), command)
+
+
+async def _repair_command(table: Table, links: TickLinks, key: JobKey, outdated: Mapping[JobKey, Ranges]) -> str:
+    """Return the command that repairs the ticks which the new revision of a job outdates."""
+    job = await links.job(key)
+    needs_only_latest = job is not None and job.own.latest
+    has_readers = any(other != key for other in outdated)
+    _project, selection = key
+    if needs_only_latest and has_readers:  # its name would not select the readers of its older ticks
+        selection = f"--problem {stale_id(path_of(key))}"
+    command = f"prime repair {selection} --stale"
+    for other, ticks in outdated.items():
+        if await _first_needs_older(table, links, other, ticks):
+            return f"{command} --older"
+    return command
+
+
+async def _count(links: TickLinks, key: JobKey, ticks: Ranges) -> int:
+    """Return how many ticks a job has in some ranges."""
+    job = await links.job(key)
+    if job is None:
+        return 0
+    timeline = job.own.bundle.timeline
+    return sum(timeline.count(after_ms, through_ms) for after_ms, through_ms in parts(ticks))
+
+
+async def _first_needs_older(table: Table, links: TickLinks, key: JobKey, ticks: Ranges) -> bool:
+    """Return whether a repair needs `--older` for the first of these ticks."""
+    job = await links.job(key)
+    if job is None:
+        return False
+    first_span = next(parts(ticks))
+    first_ms = job.own.bundle.timeline.next_ms(first_span.after_ms)
+    return first_ms is not None and needs_older(table, job.own.kind, Tick(*key, first_ms))

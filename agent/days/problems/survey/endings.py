@@ -1,0 +1,389 @@
+"""How runs without a success have ended, from the history and their logs. Each run is read once.
+
+A request waits for a bounded number of runs and a bounded time. The others are read afterwards, slowly (P12).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from http import HTTPStatus
+from typing import Final, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from agent.days.problems.census.waits import strict_gates
+from agent.days.problems.freshness import patience_for_causes
+from agent.days.problems.survey.run_causes import cause, first_failed, how_it_failed, is_unapproved
+from agent.errors import Refusal
+from agent.lineage.job_keys import path_in
+from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan, GateState
+from agent.runtable.rows.model import Instance, InstanceKind, Reason, Run, RunState
+from agent.runtable.rows.workspace_rows import Workspace
+from agent.runtable.runs.approvals import step_of
+from agent.runtable.views.explain_gates import gate_sentence
+from agent.runtable.views.steps import is_step
+from agent.runtable.views.tick_names import TickName
+from agent.service.auth.reach import UNLIMITED, Reach
+from agent.service.context import Context
+from agent.store.errors import HistoryError, LogsError
+from agent.store.run_records import run_of
+from agent.util.clock import loop_time
+
+log = logging.getLogger("agent.service.problems.survey.endings")
+
+KEPT_MAX: Final = 50_000  # runs in memory, and runs that wait to be read
+AT_ONCE: Final = 4
+READ_S: Final = 10.0  # for the logs of one run
+PAUSE_S: Final = 0.05  # after each run, while no request waits
+AGAIN_S: Final = 60.0  # until a run is read again that was out of reach
+LENGTH_MAX: Final = 300  # characters of a line
+MOVED: Final = "its run belongs to the namespace that the job had before"
+_ESCAPE: Final = re.compile(r"\x1b\[[0-9;?]*[ -/]*[@-~]|\x1b.|[\x00-\x08\x0b-\x1f\x7f]")
+_REMARKS: Final = ("warning: ", "note: ")  # such lines can follow an error, and are not its cause
+_STREAMS: Final[tuple[Literal["stderr", "stdout"], ...]] = ("stderr", "stdout")
+
+
+class RunEnd(msgspec.Struct, frozen=True, gc=False):
+    """One end of a run. The id alone would not suffice, because a retried run ends again."""
+
+    run_id: str
+    ended_ms: int | None
+
+    @classmethod
+    def of(cls, run: Run) -> RunEnd:
+        """Return the last end of a run."""
+        return cls(run.id, run.finished_at_ms)
+
+
+class ForgottenRun(msgspec.Struct, frozen=True, gc=False):
+    """An ended run that the run table has dropped. The history finds it by its tick and its state."""
+
+    project: str
+    job: str
+    tick_ms: int
+    state: str
+
+
+EndedRun = RunEnd | ForgottenRun
+ReadOutput = Callable[[Run, str, int, Literal["stderr", "stdout"]], Awaitable[str]]
+"""Returns the last lines of an attempt (instance, number), wherever they are. Raises Refusal, LogsError."""
+
+
+class Ending(msgspec.Struct, frozen=True, gc=False):
+    """How a run has ended.
+
+    Attributes:
+        why: what has happened, with the value of a failed item.
+        why_without_item: the same without that value.
+        hook, step: the failed instance, if that is a hook; if it is a step, or the step of a failed item.
+        output: the last line of the failed attempt's stderr, or else of its stdout.
+        output_explains: whether that line says why. It does not if the attempt was stopped.
+        awaited: the job and the first and last tick of each gate that was not open.
+        inputs: the same for the open gates that one failed tick would shut.
+        previous_ms: as in `SubmitRun`, if its past has ended the run.
+        bundle, job_read_after_ms: the job as the run had it, and a time after which that was read from the applied job.
+        read_again_at_s: when it is read again, None = never.
+        scope: the project and the namespace of the run.
+        workspace, ended_ms: its folder, and its end.
+        unapproved: an approval was rejected or has timed out.
+        shut_by: the gate that has ended the run.
+    """
+
+    why: str = ""
+    why_without_item: str = ""
+    instance: str = ""
+    output: str = ""
+    output_explains: bool = False
+    awaited: tuple[tuple[str, int, int], ...] = ()
+    previous_ms: int | None = None
+    run_id: str = ""
+    bundle: str = ""
+    job_read_after_ms: int = 0
+    read_again_at_s: float | None = None
+    scope: tuple[str, str] | None = None
+    hook: str = ""
+    inputs: tuple[tuple[str, int, int], ...] = ()
+    workspace: Workspace | None = None
+    ended_ms: int | None = None
+    step: str = ""
+    unapproved: bool = False
+    shut_by: Gate | None = None
+
+    @classmethod
+    def because(cls, why: str) -> Ending:
+        """Return an ending of which only one sentence is known."""
+        return cls(why=why, why_without_item=why)
+
+    @property
+    def has_cause(self) -> bool:
+        """Whether the cause is known. It is not if the record of the run is unavailable."""
+        return bool(self.why_without_item)
+
+    def why_with(self, day_of: TickName) -> str:
+        """Return why the run has ended. If a gate has ended it, `day_of` gives the words for the awaited tick."""
+        return self.why if self.shut_by is None else gate_sentence(self.shut_by, day_of)
+
+    @property
+    def awaited_jobs(self) -> list[str]:
+        """The upstream jobs for which the run still waited when a gate ended it. A message can name their ticks."""
+        return [path for path, _first_ms, _last_ms in self.awaited]
+
+
+class Endings:
+    """The endings that are known, and the reading of others.
+
+    Attributes:
+        read_output: set by the API, which knows where logs are.
+        count: how many runs were read.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self.read_output: ReadOutput | None = None
+        self.count = 0
+        self._known: dict[EndedRun, Ending] = {}
+        self._queue: dict[EndedRun, None] = {}  # the most urgent last
+        self._reading: set[EndedRun] = set()
+        self._readers: set[asyncio.Task[None]] = set()
+        self._waiting_requests: dict[asyncio.Event, set[EndedRun]] = {}  # each with the runs that it lacks
+
+    def get(self, run: EndedRun, reach: Reach = UNLIMITED) -> Ending | None:
+        """Return how a run has ended, or None if that is not read yet.
+
+        If its log was unavailable a while ago, queue the run again. A caller who may not read it gets no message.
+        """
+        ending = self._known.get(run)
+        if ending is None:
+            return None
+        if ending.read_again_at_s is not None and ending.read_again_at_s < loop_time():
+            self._known[run] = replace(ending, read_again_at_s=None)
+            self._enqueue([run])
+        # The job has moved, and the run is in a namespace that the caller may not read.
+        if ending.scope is not None and not reach.has(*ending.scope):
+            return replace(Ending.because(MOVED), awaited=ending.awaited, previous_ms=ending.previous_ms)
+        return ending
+
+    async def read(self, runs: Sequence[EndedRun], most: int, patience_s: float) -> None:
+        """Queue the unread ones of some runs, and wait for the first `most` of them, for at most `patience_s`."""
+        unread = [run for run in runs[:KEPT_MAX] if run not in self._known]
+        self._enqueue(unread)
+        awaited = set(unread[:most])
+        patience_s = patience_for_causes(patience_s)  # a consistent read waits longer
+        if not awaited or patience_s <= 0:
+            return
+        done = asyncio.Event()
+        self._waiting_requests[done] = awaited
+        try:
+            async with asyncio.timeout(patience_s):
+                await done.wait()
+        except TimeoutError:
+            log.debug("causes of failures are still being read", extra={"runs": len(awaited)})
+        finally:
+            del self._waiting_requests[done]
+
+    async def close(self) -> None:
+        """Stop reading."""
+        self._queue.clear()
+        for reader in self._readers:
+            reader.cancel()
+        await asyncio.gather(*self._readers, return_exceptions=True)
+
+    def _enqueue(self, runs: Sequence[EndedRun]) -> None:
+        """Put runs at the head of the queue in their order, and start readers until AT_ONCE are working."""
+        if len(self._queue) + len(runs) > 2 * KEPT_MAX:  # bounds the queue; later requests add what they still need
+            self._queue.clear()
+        for run in reversed(runs):  # readers take runs from the end of `_queue`
+            self._queue.pop(run, None)
+            if run not in self._reading:
+                self._queue[run] = None
+        self._readers = {reader for reader in self._readers if not reader.done()}
+        new_readers = min(AT_ONCE - len(self._readers), len(self._queue))
+        for _ in range(new_readers):
+            self._readers.add(asyncio.create_task(self._read_queue(), name="causes of failures"))
+
+    async def _read_queue(self) -> None:
+        """Read runs until the queue is empty. Pause after each, unless a request is waiting."""
+        while self._queue:
+            run, _ = self._queue.popitem()
+            self._reading.add(run)
+            try:
+                ending = await self._ending(run)
+            finally:
+                self._reading.discard(run)
+            self._remember(run, ending)
+            if self._queue and not self._waiting_requests:
+                await asyncio.sleep(PAUSE_S)
+
+    def _remember(self, run: EndedRun, ending: Ending) -> None:
+        """Keep the ending of a run, and wake the requests that waited for no other."""
+        if len(self._known) >= KEPT_MAX:
+            oldest = next(iter(self._known))
+            del self._known[oldest]
+        self._known[run] = ending
+        self.count += 1
+        for done, awaited in self._waiting_requests.items():
+            awaited.discard(run)
+            if not awaited:
+                done.set()
+
+    async def _ending(self, wanted: EndedRun) -> Ending:
+        """Read the record of a run and its last line. If either may become available later, note when to try again."""
+        later_s = loop_time() + AGAIN_S
+        run = await self._find_run(wanted)
+        if run is None:  # retention has deleted it, or this agent does not have it yet
+            may_arrive = self._context.replica.history.missing  # this agent's history still lacks records
+            return Ending(read_again_at_s=later_s if may_arrive else None)
+
+        ending = _from_record(run)
+        try:
+            async with asyncio.timeout(READ_S):
+                return replace(ending, output=await self._error_line(run))
+        except (Refusal, LogsError, OSError, TimeoutError) as error:
+            log.debug("a last line is not available", extra={"run": run.id, "error": str(error)})
+            is_gone = isinstance(error, Refusal) and error.status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}
+            return replace(ending, read_again_at_s=None if is_gone else later_s)
+
+    async def _find_run(self, wanted: EndedRun) -> Run | None:
+        """Return a run from memory or from the history, or None if neither has it."""
+        replica = self._context.replica
+        run_id = wanted.run_id if isinstance(wanted, RunEnd) else ""
+        try:
+            if isinstance(wanted, ForgottenRun):
+                tick = (wanted.project, wanted.job, wanted.tick_ms)
+                found_id = await asyncio.to_thread(replica.history.run_of_tick, *tick, wanted.state)
+                run_id = found_id or ""
+            run = replica.run(run_id)
+            if run is not None:
+                return run
+            row = await asyncio.to_thread(replica.history.get, run_id)
+            return None if row is None else run_of(row)
+        except HistoryError as error:
+            log.warning("the record of a run cannot be read", extra={"run": run_id, "error": str(error)})
+            return None
+
+    async def _error_line(self, run: Run) -> str:
+        """Return the last line of the attempt that made a run fail, or "" if no attempt did."""
+        failed = first_failed(run)
+        # No instance has failed, it had no attempt, or only an operator has marked it as failed.
+        if failed is None or failed.last is None or failed.reason is Reason.MARKED:
+            return ""
+        return await self.last_line(run, failed.plan.name, failed.last.number)
+
+    async def last_line(self, run: Run, instance: str, number: int) -> str:
+        """Return the masked last line of an attempt's stderr, or else of its stdout. Raises as `ReadOutput`.
+
+        Empty lines, warnings and notes are skipped. The result is "" for an approval, which has no output, and as long
+        as the API has not set `read_output`.
+        """
+        named = run.instance(instance)
+        is_approval = named is not None and named.plan.kind is InstanceKind.APPROVAL
+        if self.read_output is None or is_approval:
+            return ""
+        for stream in _STREAMS:
+            text = await self.read_output(run, instance, number, stream)
+            for raw_line in reversed(text.splitlines()):
+                line = _ESCAPE.sub("", raw_line).strip()
+                if line and not line.startswith(_REMARKS):
+                    return _shortened(line)
+        return ""
+
+
+def _shortened(line: str) -> str:
+    """Return a line of at most LENGTH_MAX characters. Its end stays, because wrapped errors have their cause there."""
+    if len(line) <= LENGTH_MAX:
+        return line
+    end = f" ... {line[-LENGTH_MAX // 3 :]}"
+    return line[: LENGTH_MAX - len(end)] + end
+
+
+def _from_record(run: Run) -> Ending:
+    """Return all of an ending that the record of the run has. Only the last line of output is lacking."""
+    passed_its_gates = run.shut_by is None
+    return replace(
+        _recorded_cause(run),
+        run_id=run.id,
+        bundle=run.bundle,
+        job_read_after_ms=0
+        if run.replay
+        else run.created_at_ms,  # a replay has the job as it was when the replay began
+        scope=(run.project, run.namespace),
+        inputs=_awaited_ranges(strict_gates(run)) if passed_its_gates else (),
+        workspace=run.workspace,
+        ended_ms=run.finished_at_ms,
+    )
+
+
+def _recorded_cause(run: Run) -> Ending:
+    """Return what has ended a run: a cancel, a failed instance, a dependency, or else whatever its record says."""
+    if run.state is RunState.CANCELLED:
+        why = f"cancelled by {run.cancelled_by or 'an operator'}{_given_reason(run, 'cancel')}"
+        why = why.removesuffix(f" ({run.cancelled_by})")  # a repair names itself in its reason too
+        return Ending.because(why)
+    failed = first_failed(run)
+    if failed is not None:
+        return _cause_in_instance(run, failed)
+    if run.shut_by is not None:
+        return _cause_at_gate(run, run.shut_by)
+    for instance in run.instances:
+        if instance.message:
+            why = f"{instance.plan.name}: {instance.message}"
+            return Ending.because(why)
+    why = (run.reason or run.state).replace("_", " ")
+    return Ending.because(why)
+
+
+def _cause_in_instance(run: Run, failed: Instance) -> Ending:
+    """Return the cause of a run whose instance was marked as failed, was not approved, or has failed at its work."""
+    name = failed.plan.name
+    if failed.reason is Reason.MARKED:
+        why = f"marked as failed{_given_reason(run, 'mark')}"
+        return replace(Ending.because(why), instance=name)
+    how = how_it_failed(failed)
+    if failed.plan.kind is InstanceKind.APPROVAL:
+        guarded = run.instance(step_of(failed.plan))  # the task or step that needed the approval
+        step = guarded.plan.name if guarded is not None and is_step(run, guarded) else ""
+        return replace(Ending.because(how), instance=name, step=step, unapproved=is_unapproved(failed))
+
+    _instance, why = cause(run)  # `how`, with the value of a failed item
+    is_hook = failed.plan.kind not in {InstanceKind.TASK, InstanceKind.SENSOR}
+    return Ending(
+        why=why,
+        why_without_item=how,
+        instance=name,
+        output_explains=failed.reason is Reason.EXIT_CODE,
+        hook=name if is_hook else "",
+        step=failed.plan.in_job if is_step(run, failed) else "",
+    )
+
+
+def _cause_at_gate(run: Run, shut_by: Gate) -> Ending:
+    """Return the cause of a run that a dependency or its own past has ended, with the ticks that it still awaited.
+
+    `shut_by` is the gate that has ended the run.
+    """
+    unmet = [gate.plan for gate in run.gates if gate.state is not GateState.OPEN and gate.plan.ticks_ms]
+    previous_ms = None
+    # `depends_on_past`; if the previous tick is unknown, the time just before stands in.
+    if shut_by.plan.kind is GateKind.PAST:
+        previous_ms = run.previous_ms or run.scheduled_at_ms - 1
+    ending = Ending.because(gate_sentence(shut_by))
+    return replace(ending, awaited=_awaited_ranges(unmet), previous_ms=previous_ms, shut_by=shut_by)
+
+
+def _awaited_ranges(plans: Iterable[GatePlan]) -> tuple[tuple[str, int, int], ...]:
+    """Return the upstream job of each gate, with the first and the last tick that the gate waits for."""
+    return tuple((path_in(plan), min(plan.ticks_ms), max(plan.ticks_ms)) for plan in plans)
+
+
+def _given_reason(run: Run, action: str) -> str:
+    """Return `: REASON` from the last entry for an action in the stored audit trail of a run, or "" without one."""
+    for entry in reversed(run.audit):
+        if entry.what.startswith(action):
+            text = re.sub(r"^cancel, as ", "cancel: ", entry.what)  # a cancel can also be stored as "cancel, as REASON"
+            _action, colon, reason = text.partition(": ")
+            return (colon + reason)[:LENGTH_MAX]
+    return ""

@@ -1,0 +1,156 @@
+"""The roots of a graph in groups, one for each cause. Users see a group as one problem."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Container
+from dataclasses import dataclass, field
+from functools import cache
+from typing import Final
+
+from agent.days.problems.census.open_kinds import KIND_BY_ENDED_STATE, OpenKind
+from agent.days.problems.census.waits import ended_without_success
+from agent.days.problems.survey.cause_patterns import common_patterns
+from agent.days.problems.survey.root_causes import FREED, NOT_FOLLOWED, general_cause
+from agent.days.problems.survey.wait_graph import WaitGraph
+from agent.days.problems.survey.wait_nodes import Node
+from agent.days.problems.tick_ranges import one_tick
+from agent.util.pacing import Steps
+
+ID_CHARACTERS: Final = 8
+UNFINISHED_KIND: Final = "unfinished"  # of roots that are not open themselves
+# An id is a hash of a cause, and scripts can keep ids. So a reworded cause is hashed in the words of its first release.
+_WORDS_IN_IDS: Final = {
+    FREED: "its input was missing, but no longer blocks it",
+    NOT_FOLLOWED: "it was not started after the job before it succeeded",
+}
+_URGENCY: Final = {kind: place for place, kind in enumerate((*OpenKind, UNFINISHED_KIND))}
+
+
+@dataclass(slots=True)
+class Group:
+    """The roots with one cause, or those that one repair or replay has.
+
+    Attributes:
+        kind: why they are open, or would be; UNFINISHED_KIND if they only take their time.
+        closed: they have ended and are not open, but hold up open ticks.
+        former_ids: the ids that the roots of a repair would have by their causes, unless other groups have them.
+    """
+
+    id: str
+    kind: str
+    closed: bool
+    roots: list[int] = field(default_factory=list)
+    tick_count: int = 0
+    holds_up_others: bool = False
+    former_ids: dict[int, str] = field(default_factory=dict)
+
+    @property
+    def ids(self) -> set[str]:
+        """The ids that select some of its roots: its own, and those that the roots had before a repair took them."""
+        return {self.id, *self.former_ids.values()}
+
+    def is_selected(self, root: int, ids: Container[str]) -> bool:
+        """Return whether `ids` has the id of this group, or the one that a root had before a repair took it."""
+        return self.id in ids or self.former_ids.get(root) in ids
+
+    @property
+    def order(self) -> tuple[int, bool, int, str]:
+        """Its place in a list apart from deadlines, the most urgent first.
+
+        Groups sort by their kind, failures first. Within a kind, those that block other ticks lead, and then the larger
+        ones.
+        """
+        return _URGENCY[self.kind], not self.holds_up_others, -self.tick_count, self.id
+
+
+def id_of(*cause: str) -> str:
+    """Return the id of a group. It is the same on every agent, for as long as the group has this cause."""
+    text = "\0".join(cause).encode(errors="replace")
+    return hashlib.sha256(text).hexdigest()[:ID_CHARACTERS]
+
+
+def kind_of(node: Node) -> str:
+    """Return why some ticks are open, or would be if they were not closed."""
+    if node.why_open is not None:
+        return node.why_open
+    if ended_without_success(node.ticks):  # they are closed, as by a dismissal
+        return KIND_BY_ENDED_STATE.get(node.ticks.state, OpenKind.MISSED)
+    return UNFINISHED_KIND  # they only take their time
+
+
+def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Group], dict[int, Group]]]:
+    """Return the groups of some roots, by id and by root. The roots of one repair are a group whatever their causes."""
+    cause_ids = yield from _cause_ids(graph, roots)
+    groups: dict[str, Group] = {}
+    group_of = {}
+    for number, cause_id in zip(roots, cause_ids, strict=True):
+        node = graph.nodes[number]
+        repair = _repair_of(graph, node)
+        group_id = cause_id if repair is None else id_of(OpenKind.REPAIRING, repair)
+        if group_id not in groups:
+            kind = kind_of(node) if repair is None else OpenKind.REPAIRING
+            groups[group_id] = Group(group_id, kind, node.is_closed)
+
+        group = groups[group_id]
+        group.roots.append(number)
+        group.tick_count += node.ticks.count
+        if number in graph.below:
+            group.holds_up_others = True
+        if repair is not None:
+            group.former_ids[number] = cause_id  # the id from before the repair still selects this root
+        group_of[number] = group
+        yield
+
+    for group in groups.values():  # an id that a group still has must select only that group
+        group.former_ids = {number: cause_id for number, cause_id in group.former_ids.items() if cause_id not in groups}
+        yield
+    return groups, group_of
+
+
+def _cause_ids(graph: WaitGraph, roots: list[int]) -> Steps[list[str]]:
+    """Return the id of each root's cause.
+
+    Two roots get the same id if their error lines have the same pattern, and their kinds and exit codes are equal.
+    A job that the caller may not read shares its id with no other job.
+    """
+    lines = []
+    exact_parts = []
+    for number in roots:
+        node = graph.nodes[number]
+        job = node.ticks.job_name
+        cause = general_cause(graph, number)
+        if cause.output_explains:  # the task has exited with an error, so its last line says why
+            lines.append((job, cause.output))
+            detail = cause.why_without_item  # such as "exit code 2"
+        else:
+            why = cause.why_without_item
+            lines.append((job, _WORDS_IN_IDS.get(why, why)))
+            detail = ""
+        if graph.is_hidden_from_caller(node.ticks.path):
+            detail = node.ticks.path
+        exact_parts.append((kind_of(node), str(node.is_closed), detail))
+        yield
+
+    patterns = yield from common_patterns(lines)
+    cached_id_of = cache(id_of)
+    ids = []
+    for exact, pattern in zip(exact_parts, patterns, strict=True):
+        ids.append(cached_id_of(*exact, *pattern))
+        yield
+    return ids
+
+
+def _repair_of(graph: WaitGraph, node: Node) -> str | None:
+    """Return the repair or replay that runs an open root again or has yet to, from its first tick to its last."""
+    ticks = node.ticks
+    if node.why_open is None or graph.is_hidden_from_caller(ticks.path):
+        return None
+    # It has not ended yet, and is no new try after a failure.
+    if node.why_open is not OpenKind.REPAIRING and not ended_without_success(ticks):
+        return None
+    of_last_tick = graph.finder.replay_of(ticks)
+    if not of_last_tick:
+        return None
+    of_first_tick = graph.finder.replay_of(one_tick(ticks.path, ticks.first_ms, ticks.state))
+    return of_last_tick if of_first_tick == of_last_tick else None

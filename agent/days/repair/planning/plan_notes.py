@@ -1,0 +1,167 @@
+"""The notes below a plan: hints, and warnings about what happens to new ticks during the repair."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.repair.planning.plan import LEFT_TO_OTHER_WORK, Including, LeftOut, PlannedJob, RepairPlan
+from agent.days.repair.planning.planning import Planning
+from agent.jobspec.intervals import rule_at, rule_of
+from agent.jobspec.needed_ticks import PastKind, followed_input
+from agent.jobspec.timeline import WindowRule
+from agent.runtable.rows.model import InstanceKind, Overlap
+from agent.runtable.rows.tick_rows import FOR_EVER
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+from agent.runtable.ticks.tick_data import has_newer_data
+from agent.runtable.views.tick_names import replay_command
+from agent.service.auth.reach import stopped_at
+from agent.util.text import listed
+
+FREQUENT_MS: Final = 3_600_000  # between two ticks
+_RUN_ELSEWHERE_OR_SUPERSEDED: Final = LEFT_TO_OTHER_WORK | {LeftOut.SUPERSEDED}  # such a tick needs no operator
+
+
+def notes_on(planning: Planning) -> Iterator[str]:
+    """Yield the notes on a plan whose ticks are all decided."""
+    plan = planning.plan
+    need_older = dict.fromkeys(tick.job_name for tick in plan.left_out if Including.OLDER in tick.cured_by)
+    if need_older:
+        cure = "write `needs_ticks: all` under `behavior`, and its older days are no longer left out"
+        yield f"{listed(need_older)}: if each run writes only its own day, {cure}"
+    yield from _notes_on_older_batches(planning)
+    yield from _notes_on_former_windows(plan)
+    yield from _notes_on_unloaded_sources(planning)
+    yield from _notes_on_new_ticks(plan, planning.finder)
+    ignoring = sorted(key[1] for key in plan.not_repeated if planning.caller_may_run(key))
+    if ignoring:
+        yield f"{listed(ignoring)}: not repeated, because of `on_stale: ignore`; to repeat such a job, name it"
+    if planning.rules.full_refresh and not any(plan.models.values()):
+        anyway = "`prime job run JOB --select MODEL+ --full-refresh` refreshes one anyway"
+        yield f"no dbt model of these jobs is out of date, so none is refreshed; {anyway}"
+    if plan.up_to_date:
+        yield f"up to date, because their latest run covers all days: {listed(plan.up_to_date)}"
+
+
+def notes_on_approvals(plan: RepairPlan) -> Iterator[str]:
+    """Yield a note if runs of the plan will wait for a person's approval."""
+    names = [job.name for job in plan.jobs.values() if _asks_for_approval(job)]
+    if names:
+        yield f"each run of {listed(names)} asks for approval; `prime approval list` shows them"
+
+
+def notes_on_retry(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[str]:
+    """Yield which ticks below a retried run follow it, and which do not. repair_id: "" = none follows."""
+    if repair_id:
+        names = listed([plan.name_of(tick) for tick in plan.ticks])
+        yield f"the repair {repair_id} runs these after it, with the jobs as they are applied now: {names}"
+    left = [plan.name_of(tick) for tick in plan.left_out if tick.why_left_out not in _RUN_ELSEWHERE_OR_SUPERSEDED]
+    if left:
+        yield f"these do not follow it: {listed(left)}; `prime repair --dry-run` shows why"
+    yield from stopped_at(table, plan.jobs_of_other_teams)
+
+
+def _notes_on_older_batches(planning: Planning) -> Iterator[str]:
+    """Warn of the jobs that get an older batch of a job with state after a newer one.
+
+    That is right for a job that appends each batch. A job that publishes a price list would publish an old one.
+    """
+    names = []
+    for job in planning.plan.jobs.values():
+        if not job.ticks_to_run or not _takes_batches(planning, job):
+            continue
+        if has_newer_data(planning.table, *job.key, job.ticks_to_run[0].tick_ms):
+            names.append(job.name)
+    if names:
+        cure = "if each batch replaces the data of such a job, give it `needs_ticks: latest` instead of running this"
+        yield f"warning: {listed(names)} will get an older batch after a newer one; {cure}"
+
+
+def _takes_batches(planning: Planning, job: PlannedJob) -> bool:
+    """Return whether a job takes the values of a job with state, directly or through jobs that need all their ticks."""
+    if job.prepared is None or not followed_input(job.key[0], job.prepared.bundle.job):
+        return False
+    for path in job_names.followed_jobs(planning.table, job.path):
+        kind = planning.finder.needs(path).kind
+        if kind.closes_earlier:
+            return kind is PastKind.CURSOR
+    return False
+
+
+def _notes_on_former_windows(plan: RepairPlan) -> Iterator[str]:
+    """Warn of the jobs in which a run gets a window of another size than the job has now."""
+    for job in plan.jobs.values():
+        if job.windows is None or not job.windows.bundle.former_windows:
+            continue
+        bundle = job.windows.bundle
+        present = _size_of(rule_of(bundle))
+        sizes = {_size_of(rule_at(bundle, tick.tick_ms)) for tick in job.ticks_to_run} - {present}
+        if sizes:
+            former = f"past ticks keep their window of {listed(sorted(sizes))}, although the job now has {present}"
+            yield f"{job.name}: {former}; check that its code does not assume that size"
+
+
+def _size_of(rule: WindowRule) -> str:
+    """Return the size of a window as written. Only version 1 has a length without a size."""
+    return "the time since the previous tick" if rule.is_incremental else rule.spec.size or "24h"
+
+
+def _notes_on_unloaded_sources(planning: Planning) -> Iterator[str]:
+    """Name the command that runs a job although its sources have no runs. Only a replay can ignore them."""
+    for job in planning.plan.jobs.values():
+        sources = {tick.tick_ms: tick.unloaded_source[1] for tick in job.ticks.values() if tick.unloaded_source}
+        if not sources:
+            continue
+        command = replay_command(job.path, min(sources), max(sources)) + " --ignore-dependencies"
+        if not planning.rules.again:  # without `--again`, successful ticks must not run again
+            command += " --reprocess failed"
+        names = listed(sorted(set(sources.values())))
+        yield f"prime has not run {names} for these days; if that data is there, `{command}` runs {job.name} anyway"
+
+
+def _notes_on_new_ticks(plan: RepairPlan, finder: OpenTickFinder) -> Iterator[str]:
+    """Name the jobs whose next scheduled ticks wait for the repair, cut it short, or may be skipped during it."""
+    jobs = plan.jobs.values()
+    waiting = [job.path for job in jobs if job.delays_schedule]
+    if waiting:
+        risk = "if you cancel the repair, these days can no longer run"
+        yield f"scheduled runs of {listed(waiting)} wait until the older days are repaired; {risk}"
+    overtaken = [job.path for job in jobs if _is_soon_overtaken(job, finder)]
+    if overtaken:
+        yield f"{listed(overtaken)} will soon run by schedule; what is not repaired by then needs --older"
+    skipping = [job.path for job in jobs if _may_skip_new_ticks(job, finder)]
+    if skipping:
+        yield f"`overlap: skip` may skip scheduled runs of {listed(skipping)} during the repair"
+
+
+def _is_soon_overtaken(job: PlannedJob, finder: OpenTickFinder) -> bool:
+    """Return whether a job that is due at least hourly has several ticks to run, which must precede its next one.
+
+    If the repair of 08:00 and 09:00 is still at 08:00 when the schedule starts 10:00, then 09:00 may no longer run.
+    """
+    if not job.must_run_in_order or job.needs_only_latest:
+        return False
+    if len(job.ticks_to_run) < 2:
+        return False
+    next_ms = finder.timelines.next_ms(job.path, finder.now_ms)
+    if next_ms >= FOR_EVER:  # its schedule has ended
+        return False
+    interval_ms = finder.timelines.next_ms(job.path, next_ms) - next_ms
+    return interval_ms <= FREQUENT_MS
+
+
+def _may_skip_new_ticks(job: PlannedJob, finder: OpenTickFinder) -> bool:
+    """Return whether a job with `overlap: skip` can become due while a run of the repair takes its place."""
+    if job.prepared is None or job.prepared.overlap is not Overlap.SKIP:
+        return False
+    has_next_tick = finder.timelines.next_ms(job.path, finder.now_ms) < FOR_EVER
+    return has_next_tick and bool(job.ticks_to_run)
+
+
+def _asks_for_approval(job: PlannedJob) -> bool:
+    """Return whether a job has an approval, and the task of one of its planned ticks runs."""
+    if job.prepared is None or not job.writing_ticks:
+        return False
+    return any(instance.kind is InstanceKind.APPROVAL for instance in job.prepared.plans)

@@ -1,0 +1,353 @@
+"""The repair of an ended run: `retry --latest` creates a run in its place, and the ticks below it follow."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from msgspec import structs
+
+from agent.days.repair.repairs import Repairs
+from agent.days.repair.retry_gates import RetryGates
+from agent.days.repair.reuse.inheritance import EarlierRuns, alarms_of
+from agent.days.repair.selection.request import Rules
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.files.params import as_given, defaults
+from agent.jobspec.jobspec import JobSpec
+from agent.leader.schedules.timelines import previous_ms
+from agent.lineage.times import Tick
+from agent.runtable import commands as c
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.audit import EVENT_REPEATED
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
+from agent.runtable.runs import state_hooks
+from agent.service.actions.retry_selection import NAMES_SHOWN, for_clear, for_retry, held_up_by, to_clear
+from agent.service.actions.run_actions import RunActions, later_note
+from agent.service.actions.run_again import (
+    as_named_now,
+    check,
+    command_for,
+    may_be_event,
+    refuse_unfinished,
+    refuse_unproven,
+    repair_command,
+    run_again,
+)
+from agent.service.auth.caller import Caller
+from agent.service.context import Accepted, Context, RunRequest, new_id, one_line
+from agent.service.jobs.catalog import Catalog
+from agent.service.queries import Queries
+from agent.service.submit.instance_plans import without_sensors
+from agent.service.submit.overrides import audited, require_user
+from agent.service.submit.runs import Prepared, Runs, check_request, request_key
+from agent.util.text import listed
+from agent.util.timestamps import moment
+
+
+class _Retry(NamedTuple):
+    """An ended run, and what its successor is made of.
+
+    Attributes:
+        job: as it is applied now.
+        request: the operator's, completed with the values of the ended run.
+        notes: for the operator.
+    """
+
+    ended: Run
+    job: JobSpec
+    request: RunRequest
+    prepared: Prepared
+    notes: tuple[str, ...]
+
+
+class Retries:
+    """Repeats ended runs with the applied job, or together with the ticks below them."""
+
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs, repairs: Repairs) -> None:
+        self._repairs = repairs
+        self._context = context
+        self._catalog = catalog
+        self._queries = queries
+        self._runs = runs
+        self._gates = RetryGates(context, catalog, queries)
+
+    async def clear(
+        self, run_id: str, request: RunRequest, caller: Caller, instances: Collection[str], *, only_failed: bool
+    ) -> Accepted:
+        """Repeat some instances of an ended run and those after them, with the applied job. See `repeat`."""
+        run = await self._queries.run(run_id)
+        await refuse_unfinished(self._context, run)
+        rows = self._context.replica.table.rows
+        row = rows.finished.get(run.id)
+        is_replaced = row is not None and row.replaced
+        key, _keep_ms = request_key(self._context, request, run.project, caller)
+        is_repeated_request = key in rows.requests  # its first try has then replaced the run
+        if is_replaced and not is_repeated_request:
+            raise Refusal("run_replaced", f"a later run has replaced run {run.id} and its results; clear that one", 409)
+        selected = to_clear(run, instances, downstream=False, only_failed=only_failed)
+        if only_failed and not selected:
+            raise Refusal("nothing_to_clear", f"none of these instances of run {run.id} has failed", 409)
+        with_later = for_clear(self._context, run, selected, downstream=True, only_failed=False)
+        done = await self.repeat(run.id, request, caller, only_failed=False, cleared=with_later.names)
+        assert done.run is not None
+        return replace(done, notes=(_note_on_kept_tasks(done.run), *done.notes))
+
+    async def repeat(
+        self,
+        run_id: str,
+        request: RunRequest,
+        caller: Caller,
+        *,
+        only_failed: bool = True,
+        downstream: bool = False,
+        cleared: Collection[str] = (),
+    ) -> Accepted:
+        """Create a run for the same scheduled time, with the job, plugins and variables that are applied now.
+
+        It takes the place of the ended run, which stays as it is. The ticks that it has held up follow, with the jobs
+        as they are applied now. Raises Refusal.
+
+        Args:
+            run_id: the ended run.
+            request: config and params to change. The others are those of the ended run.
+            caller: the operator.
+            only_failed: refuse a run that has succeeded.
+            downstream: all open ticks below it follow; without `only_failed` also the successful ones.
+            cleared: these instances run again, and the others keep their results. Default: all run again.
+        """
+        context = self._context
+        run = as_named_now(self._context, await self._queries.run(run_id))
+        if downstream:
+            self._refuse_downstream(run)
+        key, keep_ms = request_key(context, request, run.project, caller)
+        if key not in context.replica.table.rows.requests:  # a repeated request has passed these checks before
+            await self._refuse_repetition(run, caller, only_failed=only_failed)
+        check_request(request)
+        retry = await self._prepare(run, request, caller)
+        later = held_up_by(context.replica.table, run)  # later runs that `depends_on_past` has ended
+        new_run = await self._new_run(retry, caller, key, keep_ms)
+        command = await self._command(retry, new_run, caller, cleared)
+
+        retries_later_runs = bool(later) and not downstream and _stays_in_replay(retry)
+        below: tuple[str, ...] = ()
+        if run.origin in TICK_ORIGINS and not retries_later_runs:  # a repair takes the ticks below it
+            rules = Rules(retried=_tick_of(run), takes_own_failures=downstream, stale=downstream and not only_failed)
+            applied, below = await self._repairs.after_retry(command, rules, caller)
+        else:
+            # It is of no tick, or its replay's later runs are retried as they are.
+            applied = await context.propose(command)
+            if later and applied.run_id == new_run.run_id:  # not for a repeated request
+                below = (await self._retry_later(later, caller),)
+
+        on_event = await self._close_event(run, applied.run_id, caller)
+        is_duplicate = applied.code == "duplicate" and applied.run_id != new_run.run_id
+        accepted = await self._queries.accepted(applied.run_id)
+        return Accepted(applied.index, accepted, is_duplicate, notes=(*retry.notes, *below, *on_event))
+
+    async def _prepare(self, run: Run, request: RunRequest, caller: Caller) -> _Retry:
+        """Check the caller's rights, and prepare the applied job with the values of an ended run and of the request."""
+        row = self._catalog.job(run.project, run.job)
+        blob = await self._catalog.job_blob(row)
+        require_user(caller, run.project, row.namespace, blob.job, request)
+        request, hints = await self._with_earlier_values(run, blob.job, request)
+        if row.namespace != run.namespace:  # no user of this namespace has chosen the earlier values
+            require_user(caller, run.project, row.namespace, blob.job, request)
+        at = moment(run.scheduled_at_ms)
+        prepared = await self._runs.prepare(run.project, row.namespace, blob, request, at)
+        saves_state = any(state_hooks.is_save(instance.plan) for instance in run.instances)
+        # The ended run has read the job's state without saving it, as a manual run of a past day does. Decide anew
+        # whether this one may save it.
+        if state_hooks.load_of(run) is not None and not saves_state:
+            prepared = await self._runs.with_state_rules(prepared, at)
+        return _Retry(run, blob.job, request, prepared, (*prepared.notes, *hints))
+
+    async def _new_run(self, retry: _Retry, caller: Caller, key: str, keep_ms: int) -> c.SubmitRun:
+        """Return a run with the time, origin and replay of the ended one. key, keep_ms: its idempotency key."""
+        context = self._context
+        run = retry.ended
+        prepared = retry.prepared
+        waits = await self._gates.has_waited(run)  # False if the ended run has skipped its dependencies
+        gates = await self._gates.of(run, prepared.bundle, waits=waits)
+        run_id = new_id()
+        what = f"run {run_id} of {run.project}/{prepared.bundle.namespace}/{run.job}, retry of {run.id}"
+        return prepared.command(
+            context,
+            caller,
+            run.origin,
+            run_id=run_id,
+            scheduled_at_ms=run.scheduled_at_ms,
+            request=key,
+            body_hash=retry.request.body_hash,
+            keep_ms=keep_ms,
+            overlap=prepared.overlap_of_operator,
+            instances=prepared.plans if waits else without_sensors(prepared.plans),
+            gates=gates,
+            replay=run.replay,
+            previous_ms=previous_ms(context.replica.table, run.project, run.job, run.scheduled_at_ms),
+            override=audited(context, caller, what, retry.job, retry.request),
+        )
+
+    async def _command(
+        self, retry: _Retry, new_run: c.SubmitRun, caller: Caller, cleared: Collection[str]
+    ) -> c.RepeatRun:
+        """Store the bundle of a new run, and return the command that puts that run in place of the ended one.
+
+        cleared: if there are any, only these instances run again.
+        """
+        context = self._context
+        run = retry.ended
+        bundle = retry.prepared.bundle
+        _record, ended_index = await self._queries.record(run.id)
+        kept: tuple[c.KeptInstance, ...] = ()
+        earlier = EarlierRuns(context, self._catalog)
+        if cleared:
+            kept = await earlier.kept_by_clear(run, bundle, new_run.instances, cleared)
+        kept_code = await earlier.kept_code(run, new_run, bundle, kept)
+        await context.store([bundles.encode(bundle)], also=bundle.blobs)
+        now_ms = context.now_ms()  # storing may have taken a while
+        return c.RepeatRun(
+            time_ms=now_ms,
+            run=structs.replace(new_run, time_ms=now_ms),
+            repeats=run.id,  # the run that it replaces
+            ended_index=ended_index,
+            alarms=alarms_of(run),  # the notified failures that its success resolves
+            assume_stopped=caller.assume_stopped,
+            address=caller.address,
+            why=one_line(caller.why),
+            kept=kept,
+            workspace=run.workspace if kept else None,
+            kept_code=kept_code,
+        )
+
+    async def _close_event(self, run: Run, successor: str, caller: Caller) -> tuple[str, ...]:
+        """Note in the failed run of an event that another run has replaced it. Return a hint if that fails.
+
+        Without the note, `prime problems` would list the run again once the table has forgotten its successor.
+        """
+        if not may_be_event(run) or run.state is not RunState.FAILED:
+            return ()
+        text = f"{EVENT_REPEATED}{successor}"
+        if any(entry.what.endswith(text) for entry in run.audit):  # a repeated request has left the note already
+            return ()
+        try:
+            await RunActions(self._context, self._queries).note(run.id, text, caller)
+        except Refusal as refusal:
+            return (f"run {run.id} may show in `prime problems` again; dismiss it then ({refusal.message})",)
+        return ()
+
+    async def retry_downstream(self, run_id: str, caller: Caller, *, only_failed: bool = True) -> Accepted:
+        """Retry the run of a tick, and repair the open ticks below it. Raises Refusal.
+
+        only_failed: if not, all its instances run again, and so do the successful ticks below it.
+        """
+        context = self._context
+        run = as_named_now(self._context, await self._queries.run(run_id))
+        self._refuse_downstream(run)
+        chosen = for_retry(context, run, only_failed=only_failed)
+        if run.state is RunState.SUCCESS and only_failed:
+            text = f"run {run.id} has succeeded; `prime repair` runs what is missing downstream, and --all repeats it"
+            raise Refusal("nothing_to_retry", text, 409)
+        command = await command_for(context, self._queries, [chosen], caller)
+        rules = Rules(retried=_tick_of(run), stale=not only_failed)
+        applied, notes = await self._repairs.after_retry(command, rules, caller)
+        return Accepted(applied.index, await self._queries.accepted(run.id), names=chosen.names, notes=notes)
+
+    def _refuse_downstream(self, run: Run) -> None:
+        """Refuse `--downstream` for a run that nothing can wait for: it is of no tick and in no pipeline."""
+        if run.pipeline or run.origin in TICK_ORIGINS:
+            return
+        text = f"run {run.id} belongs to no pipeline and no tick, so no runs are downstream of it; retry it alone"
+        raise Refusal("no_pipeline", f"{text}, or run the missing days with {repair_command(run)}", 409)
+
+    async def _refuse_repetition(self, run: Run, caller: Caller, *, only_failed: bool) -> None:
+        """Refuse to replace a run that is part of a pipeline, cannot be retried, or may still be at work."""
+        if run.final and run.pipeline:
+            text = (
+                f"run {run.id} belongs to pipeline {run.pipeline}, whose other runs wait for this very run; start "
+                f"a new pipeline with `prime job run {run.job} --pipeline`, or use `prime repair` for missing days"
+            )
+            raise Refusal("in_pipeline", text, 409)
+        await check(self._context, for_retry(self._context, run, only_failed=only_failed))
+        refuse_unproven(run, caller)
+
+    async def _with_earlier_values(
+        self, run: Run, job: JobSpec, request: RunRequest
+    ) -> tuple[RunRequest, tuple[str, ...]]:
+        """Return the request with the params, config and window of the ended run's request, and notes.
+
+        The values of the new request win. Assets that the earlier request had replaced are not taken over, and a note
+        says so.
+        """
+        is_first_scheduled_run = run.origin is Origin.SCHEDULE and not run.repeats  # it has replaced no other run
+        if is_first_scheduled_run:  # no request has given it values
+            return request, ()
+        bundle = await self._queries.bundle(run)
+        params = {**_chosen_params(bundle, job), **request.params}
+        config = {**bundle.overrides, **request.config}
+        request = replace(request, params=params, config=config, interval=bundle.interval)
+        if not bundle.own_assets:  # the earlier request had replaced no asset
+            return request, ()
+        own = ", ".join(bundle.own_assets)
+        return request, (f"run {run.id} had its own {own}; this run has what is applied",)
+
+    async def _retry_later(self, later: Sequence[str], caller: Caller) -> str:
+        """Retry later runs that could not start because of the ended run, each with the spec that it had.
+
+        Return a note that names them, or that says why their retry was refused.
+        """
+        try:
+            runs = [await self._queries.run(run_id, caller.rights) for run_id in later]
+            for run in runs:  # the job may have moved
+                caller.rights.require(Role.OPERATOR, run.project, run.namespace)
+            chosen = [for_retry(self._context, run) for run in runs]
+            await run_again(self._context, self._queries, chosen, caller.stating(caller.why, assume_stopped=False))
+        except Refusal as refusal:
+            return (
+                f"later runs that waited for it do not run again: {refusal.message}; use `prime run retry {later[0]}`"
+            )
+        return later_note(later)
+
+
+def _chosen_params(bundle: Bundle, applied: JobSpec) -> dict[str, object]:
+    """Return the params of an earlier run that differed from their defaults, as far as the applied job has them."""
+    usual = defaults(bundle.job.params)
+    chosen: dict[str, object] = {}
+    for name, value in bundle.params.items():
+        is_default = name in usual and usual[name] == value
+        if name in applied.params and not is_default:
+            chosen[name] = as_given(bundle.job.params[name], value)
+    return chosen
+
+
+def _stays_in_replay(retry: _Retry) -> bool:
+    """Return whether the runs that a replay's run has held up should be retried as they are, and not repaired.
+
+    A repair would lose the replay's own config and params. If the job is unchanged, it would gain nothing.
+    """
+    if not retry.ended.replay:
+        return False
+    has_own_values = bool(retry.request.config or retry.request.params)
+    return has_own_values or retry.prepared.digest == retry.ended.bundle
+
+
+def _note_on_kept_tasks(run: Run) -> str:
+    """Return a sentence that names the tasks or steps which a new run repeats, and those whose results it keeps."""
+    again = []
+    kept = []
+    for instance in run.instances:
+        if instance.plan.kind is not InstanceKind.TASK or instance.plan.item_of:
+            continue
+        if instance.kept is None:
+            again.append(instance.plan.name)
+        else:
+            kept.append(instance.plan.name)
+    return f"runs again: {listed(again, NAMES_SHOWN) or 'no task'}; kept: {listed(kept, NAMES_SHOWN) or 'no task'}"
+
+
+def _tick_of(run: Run) -> Tick:
+    """Return the job and the scheduled time of a run."""
+    return Tick(run.project, run.job, run.scheduled_at_ms)

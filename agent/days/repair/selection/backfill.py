@@ -1,0 +1,159 @@
+"""The ticks that a backfill selects: those with the data of some days."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+from typing import Final
+
+from agent.days.repair.selection.cursors import (
+    is_stopped_by_operator,
+    needs_first_load,
+    select_batch_readers,
+    with_batches,
+)
+from agent.days.repair.selection.gap_ticks import GapTicks
+from agent.days.repair.selection.request import Backfill, RepairRequest, Selection, named_jobs
+from agent.errors import Refusal
+from agent.jobspec.data_windows import DataWindows
+from agent.lineage.job_keys import has_record
+from agent.lineage.times import Stretch
+from agent.runtable.indexes.dependencies import JobKey
+from agent.service.auth.reach import Reach
+from agent.service.jobs.catalog import Catalog
+from agent.service.schedules.windows import records_windows
+from agent.util.pacing import in_slices
+from agent.util.text import listed
+
+_HAS_STATE: Final = (
+    "left out, as a job with state has no days; to go back, use `prime job state JOB --set JSON --reason TEXT`"
+)
+_DISABLED: Final = "left out as disabled, although its tables may be empty; name the job to run its first load"
+
+
+async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, reach: Reach) -> Selection:
+    """Return what a backfill selects. reach: the jobs that may run. Raises Refusal, BlobError."""
+    table = catalog.table
+    choice = request.choice
+    days = request.backfill
+    readable = Reach.of(request.rights)
+    assert days is not None
+    if days.first > days.last:
+        raise Refusal("invalid", f"the first day {days.first} is after the last day {days.last}", 422)
+    excepted = set(choice.called(table, readable, choice.excepted))
+    selection = Selection(excepted=excepted, reach=reach, named_jobs=named_jobs(table, request))
+    ticks = _DayTicks(days, now_ms)
+    windows: dict[JobKey, DataWindows] = {}
+    async for key in in_slices(choice.with_excepted(table, readable, reach)):
+        if not has_record(table, key):  # it has never had a schedule
+            if choice.jobs:  # the request names its jobs, so say why this one is missing
+                ticks.note(key, "no schedule, so no days to load; use `prime job run`")
+            continue
+        try:
+            windows[key] = DataWindows.of(await catalog.timing_of_runs(*key, again=days.again))
+            await _select_job(catalog, key, windows[key], ticks, selection)
+        except ValueError as error:
+            if key not in excepted:
+                raise Refusal("invalid", f"the window of {key[1]}: {error}; leave it out with --except", 422) from error
+    if records_windows(table):
+        try:
+            await GapTicks(catalog, days, selection, now_ms, ticks.note).change_selection(windows)
+        except ValueError as error:
+            raise Refusal("invalid", f"the gaps in these days cannot be computed: {error}", 422) from error
+    await select_batch_readers(catalog, selection)  # the jobs that take the rows of a first load
+    selection.notes = ticks.notes(excepted)
+    return selection
+
+
+async def _select_job(
+    catalog: Catalog, key: JobKey, windows: DataWindows, ticks: _DayTicks, selection: Selection
+) -> None:
+    """Add the ticks of one scheduled job to a selection. Raises ValueError if its window cannot be computed."""
+    if needs_first_load(catalog.table, key):  # a job with state that has never run gets one run
+        if is_stopped_by_operator(catalog.table, key) and key not in selection.named_jobs:
+            ticks.note(key, _DISABLED)
+            selection.periods[key] = []
+            return
+        selection.periods[key] = ticks.newest_due(key, windows)
+        selection.first_loads.add(key)
+        return
+    periods = ticks.of(key, windows)
+    # A job without a window that needs all ticks may take the values of a job with state. It then runs only where that
+    # job has run.
+    if not windows.has_length and not windows.latest:
+        periods = await with_batches(catalog, key, periods)
+    selection.periods[key] = periods
+
+
+@dataclass(slots=True)
+class _DayTicks:
+    """Finds the ticks of one job after another. lacking: the jobs that lack some of the days, by the reason."""
+
+    days: Backfill
+    now_ms: int
+    lacking: dict[str, list[JobKey]] = field(default_factory=lambda: defaultdict(list))
+
+    def of(self, key: JobKey, windows: DataWindows) -> list[Stretch]:
+        """Return the due ticks with data of the days. Of a job that needs only its latest tick, return that one."""
+        bundle = windows.bundle
+        if bundle.job.state:  # it continues from its state, and has no days
+            self.note(key, _HAS_STATE)
+            return []
+        if windows.latest and not windows.kind.is_dated:  # each logical date of a DAG runs
+            return self.newest_due(key, windows)
+        start_ms, end_ms = windows.period(self.days.first, self.days.last)
+        self._note_early_days(key, windows, start_ms)
+        self._note_late_days(key, windows, end_ms)
+        return [Stretch(*span) for span in windows.spans_of_days(self.days.first, self.days.last, self.now_ms)]
+
+    def note(self, key: JobKey, reason: str) -> None:
+        """Record why the backfill cannot load all of its days for a job."""
+        if key not in self.lacking[reason][-1:]:
+            self.lacking[reason].append(key)
+
+    def notes(self, excepted: set[JobKey]) -> list[str]:
+        """Return one sentence for each recorded reason, with its jobs. Excepted jobs are not mentioned."""
+        notes = []
+        for reason, keys in self.lacking.items():
+            names = [key[1] for key in keys if key not in excepted]
+            if names:
+                notes.append(f"{listed(names)}: {reason}")
+        return notes
+
+    def newest_due(self, key: JobKey, windows: DataWindows) -> list[Stretch]:
+        """Return the newest due tick of a job as a period, whichever days it has."""
+        tick_ms = windows.timeline.latest_ms(self.now_ms)
+        if tick_ms is None:
+            self.note(key, "the first run is not due yet")
+            return []
+        return [Stretch(tick_ms, tick_ms)]
+
+    def _note_early_days(self, key: JobKey, windows: DataWindows, start_ms: int) -> None:
+        """Note if the backfill begins before a job's data: it asks for March 1, and the first tick has March 3."""
+        first_ms = windows.timeline.next_ms(-1)
+        if first_ms is None:  # the job has no tick at all
+            return
+        first_day, _last_day = windows.days(first_ms)
+        if windows.has_length:  # without a window, only the days can be compared
+            data_start_ms, _data_end_ms = windows.at(first_ms)
+            begins_later = data_start_ms > start_ms
+        else:
+            begins_later = first_day > self.days.first
+        if begins_later:
+            self.note(key, f"the data begins on {first_day}; for earlier days, set an earlier schedule.start_date")
+
+    def _note_late_days(self, key: JobKey, windows: DataWindows, end_ms: int) -> None:
+        """Note if the backfill ends after a job's data: it asks for today, which is due tomorrow or never."""
+        next_ms = windows.timeline.next_ms(self.now_ms)
+        if next_ms is not None:  # the schedule goes on
+            data_start_ms, _data_end_ms = windows.at(next_ms)
+            if data_start_ms < end_ms:
+                next_day, _last_day = windows.days(next_ms)
+                self.note(key, f"the days from {next_day} on are not due yet")
+            return
+        last_ms = windows.timeline.latest_ms(self.now_ms)
+        if last_ms is None:  # it has never had a tick
+            return
+        _first_day, last_day = windows.days(last_ms)
+        if last_day < self.days.last:
+            self.note(key, f"the schedule ends with the data of {last_day}")

@@ -1,0 +1,88 @@
+"""What the leader reads from the applied jobs and the history when it starts the ticks of a repair."""
+
+from __future__ import annotations
+
+from agent.days.reconciler.goal_ticks import InputsAt, TickInputs
+from agent.days.repair.reuse.inheritance import EarlierRuns, alarms_of
+from agent.days.repair.reuse.kept_work import ONCE_SUCCESSFUL, repeats_task
+from agent.days.repair.reuse.new_input import has_new_input
+from agent.days.repair.reuse.partial_builds import NewRun, PartialBuilds
+from agent.days.repair.reuse.tick_inputs import inputs_at
+from agent.lineage import job_links
+from agent.runtable import codec
+from agent.runtable.commands import Inheritance, KeptInstance
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import FinishedRow, InstanceState, Kept, Run
+from agent.runtable.rows.replay_rows import ReplayJob
+from agent.runtable.runs import past
+from agent.runtable.ticks.tick_data import last_run
+from agent.runtable.ticks.tick_record import state_of
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.submit.gates import upstreams_of
+
+
+class RepairTickSource:
+    """The leader's `TickSource`. It applies the rules of the plan again, to the table as it is at a tick's start."""
+
+    def __init__(self, context: Context, catalog: Catalog) -> None:
+        self._context = context
+        self._catalog = catalog
+        self._earlier = EarlierRuns(context, catalog)
+        self._builds = PartialBuilds(context, catalog)
+
+    def upstreams(self, key: JobKey) -> list[JobKey]:
+        """Return the jobs on which a job depends."""
+        return job_links.upstreams(self._context.replica.table, key)
+
+    async def inputs_of(self, job: ReplayJob, *, backfill: bool) -> InputsAt:
+        """Return a function that gives the inputs of any tick of a repair's job."""
+        upstreams = await upstreams_of(self._catalog, await self._earlier.bundle(job.bundle))
+        return lambda tick_ms: inputs_at(self._context.replica.table, upstreams, tick_ms, backfill=backfill)
+
+    async def inheritance(self, job: ReplayJob, tick_ms: int, above: TickInputs) -> Inheritance:
+        """Return what the new run of a tick takes from its last run. Raises BlobError.
+
+        That is the successful instances and their workspace, unless an input has changed since. A failed dbt task can
+        also continue with its remaining models.
+        """
+        table = self._context.replica.table
+        key = job.project, job.job
+        run_id, row = last_run(table, *key, tick_ms)
+        ended_index = row.index if isinstance(row, FinishedRow) else 0  # 0 = the table has no ended run
+        state = state_of(table, *key, tick_ms)
+        runs = await self._earlier.read([run_id])
+        run = runs.get(run_id)
+        notified_failures = () if run is None else alarms_of(run)  # a success of the new run resolves these
+        # Nothing is kept without a record of the run, or of a tick that has succeeded, even if it was marked as failed
+        # since.
+        if run is None or state in ONCE_SUCCESSFUL:
+            repeats_successful_task = repeats_task(table, key, tick_ms, run, kept=())
+            return Inheritance(run_id, ended_index, (), repeats_successful_task, notified_failures, None)
+
+        bundle = await self._earlier.bundle(job.bundle)
+        template = codec.run_of(job)
+        plans = template.instances
+        # The tick that it builds on with `depends_on_past`.
+        own_past = past.as_input(table, *key, bundle.timeline.previous_ms(tick_ms))
+        kept: tuple[KeptInstance, ...] = ()
+        if not has_new_input(table, run, above, own_past):
+            kept = await self._earlier.kept(run, bundle, plans)
+        workspace = run.workspace if kept else None
+        repeats_successful_task = repeats_task(table, key, tick_ms, run, kept)
+        kept_code = await self._earlier.kept_code(run, template, bundle, kept)
+        kept += await self._continued_dbt_task(run, NewRun(bundle, plans, kept, above, own_past))
+        return Inheritance(run_id, ended_index, kept, repeats_successful_task, notified_failures, workspace, kept_code)
+
+    async def _continued_dbt_task(self, run: Run, new: NewRun) -> tuple[KeptInstance, ...]:
+        """Return a failed dbt task as pending, with outputs that name the models to skip. Nothing if it builds all."""
+        rebuild = await self._builds.of(run, new)
+        if rebuild is None or rebuild.failed is None:  # no dbt task has failed, or it builds all models
+            return ()
+        (outputs,) = await self._context.store([rebuild.outputs])
+        failed = rebuild.failed
+        origin = Kept(run.id, outputs)
+        continued = KeptInstance(
+            failed.plan.name, InstanceState.PENDING, origin, read_index=failed.read_index, read_ms=failed.read_ms
+        )
+        return (continued,)
