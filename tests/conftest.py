@@ -11,11 +11,11 @@ from contextlib import ExitStack
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.docker_engine import NoEngine, OwnEngine, any_engine, own_engine, without_engine
-from tests.effort import examples
-from tests.postgresql import NoDatabase, postgresql, without_database
+from tests.framework.docker_engine import NoEngine, OwnEngine, any_engine, own_engine, without_engine
+from tests.framework.effort import examples
+from tests.framework.postgresql import NoDatabase, postgresql, without_database
 
-pytest_plugins = ["tests.selection", "tests.stalls"]
+pytest_plugins = ["tests.framework.selection", "tests.framework.stalls"]
 
 # Failed asserts of the shared contract say what they compared, as those of test modules do.
 pytest.register_assert_rewrite("tests.executors.contract")

@@ -9,7 +9,7 @@ import pytest
 
 from agent.days.problems import problems
 from agent.days.problems.survey.endings import EndedRun, Endings
-from tests.waiting import WAIT_S
+from tests.framework.waiting import WAIT_S
 
 
 @pytest.fixture(autouse=True)

@@ -53,9 +53,9 @@ from consensus.disk.wal_identity import Identity
 from executors.given import GivenExecutor
 from executors.host import boottime_s
 from executors.mock import MockEngine, MockExecutor
+from tests.framework.waiting import async_until
 from tests.leader.notifiers import notifier_of
 from tests.leases.fakes import NoLease
-from tests.waiting import async_until
 from transport.gossip import Metadata
 
 TEST_TIMEOUT_S = 150

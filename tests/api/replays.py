@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.api.harness import Prime
-from tests.times import time_at
+from tests.framework.times import time_at
 
 REPLAYS = "/api/v1/replays"
 PLANS = "/api/v1/replay-plans"

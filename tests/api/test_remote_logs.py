@@ -25,8 +25,8 @@ from executors.base import LogLine, Stream
 from executors.log_segments import Gap
 from executors.log_writer import SegmentWriter
 from tests.cluster.replicas import Member, cluster
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
 from transport.frames import Lane
 
 ATTEMPT = ("r1", "shell", 1)

@@ -18,7 +18,7 @@ from executors.mock import MockExecutor
 from tests.api import harness
 from tests.api.harness import AGENT, in_loop, prime
 from tests.cluster.replicas import cluster
-from tests.virtual_time import in_virtual_time
+from tests.framework.virtual_time import in_virtual_time
 
 WHY = "Unschedulable: 0/1 nodes are available"
 HUNG = "its supervisor does not respond"

@@ -11,7 +11,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import urllib3
 
-from tests.waiting import WAIT_S
+from tests.framework.waiting import WAIT_S
 
 _ERROR = "<Error><Code>{}</Code><Message>refused by the test</Message></Error>"
 _OWN_HEADERS = ("connection", "content-length", "transfer-encoding", "date", "server")

@@ -43,10 +43,13 @@ from consensus.disk.wal_identity import Identity as NodeIdentity
 from consensus.errors import LogError, LogLocked
 from tests.api.harness import in_loop, job_yaml
 from tests.api.harness import prime as agent_in_loop
-from tests.blobs import lose, stored
 from tests.cluster.left_behind import NOW_MS, Left, left_behind
+from tests.framework.blobs import lose, stored
 from tests.runtable import invariants
 from tests.runtable.builders import START_MS, Driver, task
+
+pytestmark = pytest.mark.system
+
 
 # -- a new generation --------------------------------------------------------------------------------------------------
 

@@ -20,11 +20,11 @@ from agent.config.settings import AgentConfig, SettingsError
 from agent.config.task_environment import passed
 from agent.daemon.components import Components
 from tests.api.harness import in_loop
-from tests.blobs import lose
 from tests.cli.terminal import Answer, prime
 from tests.daemon.whole_agent import running
-from tests.small_disk import fill, small_disk
-from tests.waiting import async_until
+from tests.framework.blobs import lose
+from tests.framework.small_disk import fill, small_disk
+from tests.framework.waiting import async_until
 
 
 @asynccontextmanager

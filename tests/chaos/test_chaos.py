@@ -18,7 +18,7 @@ import pytest
 from tests.chaos.mutants import ALL
 from tests.chaos.plan import LONG_TERMS, Chaos, Strike, Trouble, led_anew, make, tense, with_scaling
 from tests.chaos.run import run
-from tests.effort import effort
+from tests.framework.effort import effort
 
 pytestmark = pytest.mark.no_cover  # measured, a simulation takes three times as long
 

@@ -18,9 +18,9 @@ from agent.project.watch import Watch
 from tests.cli.project import PLUGIN, Prime, shell_job
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM, AgentProcess
-from tests.waiting import until
+from tests.framework.waiting import until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
 
 
 class Loop:

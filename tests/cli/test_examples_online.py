@@ -15,7 +15,7 @@ from tests.cli.examples import EXAMPLES
 from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import PROGRAM, AgentProcess
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
 
 Prime = Callable[..., Answer]
 AT = "2026-03-02T02:00:00Z"

@@ -17,13 +17,13 @@ from agent.cli.connection.known_agents import KnownAgents
 from agent.client import Client, Refused, Unreachable
 from agent.client_connections import Connections
 from agent.util.proxies import from_environment
-from tests import certificates
 from tests.api.harness import in_loop
 from tests.cli.server import Request, drops, says, serving
 from tests.cli.terminal import prime
+from tests.framework import certificates
+from tests.framework.waiting import WAIT_S
 from tests.leader.addresses import closed_port
 from tests.leader.proxy_server import proxying
-from tests.waiting import WAIT_S
 
 HOST = "prime.invalid"
 LOGIN = "ann:s%40cret%2F@"

@@ -20,7 +20,7 @@ from tests.cli.terminal import SHOP, UNUSED_URL, prime
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.ports import free_ports
 
-pytestmark = [pytest.mark.slow, pytest.mark.no_cover]  # it starts real agents
+pytestmark = [pytest.mark.system, pytest.mark.slow, pytest.mark.no_cover]  # it starts real agents
 
 # -- without an agent --------------------------------------------------------------------------------------------------
 

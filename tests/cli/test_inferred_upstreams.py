@@ -5,7 +5,12 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.cli.terminal import prime
+
+pytestmark = pytest.mark.system
+
 
 PROJECT = "project: {name: shop}\nnamespaces: [{name: n, job: {path: jobs}}]\n"
 PLUGIN = """

@@ -19,6 +19,8 @@ from tests.cli.project import PLUGIN
 from tests.cli.terminal import prime
 from tests.plugins.real_packages import CACHE, DBT_DUCKDB
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.e2e
 @pytest.mark.timeout(600)  # the first run installs dbt

@@ -29,6 +29,9 @@ from tests.cli.terminal import UNUSED_URL, prime
 from tests.plugins.attempts import wheel, write
 from tests.project.captures import captured
 
+pytestmark = pytest.mark.system
+
+
 PYTHON = f"3.{sys.version_info.minor}"
 INDEX = {  # each version with the year of its release
     "apache_airflow": {"2.9.3": 2011, "2.10.3": 2012, "2.10.5": 2013, "3.1.5": 2015, "2.11.2": 2016, "3.3.2": 2017},
@@ -189,7 +192,6 @@ def test_init_knows_the_versions_that_the_reader_accepts() -> None:
     assert (*version2.SUPPORTED, *version3.SUPPORTED) == tuple(RELEASES)
 
 
-@pytest.mark.system
 def test_a_project_of_astronomer(init: Init) -> None:
     settings = """\
 airflow:
@@ -274,7 +276,6 @@ def test_a_project_with_the_official_compose_file(init: Init, tmp_path: Path) ->
     )
 
 
-@pytest.mark.system
 def test_a_compose_file_that_builds_its_image(init: Init) -> None:
     build = "{context: .., dockerfile: ops/Dockerfile, args: {VERSION: 2.10.5}}"
     made = init(
@@ -306,7 +307,6 @@ def test_no_login_reaches_the_files_of_the_project(init: Init) -> None:
     assert (made.airflow.env["AIRFLOW__A__B"], "logins" in made.notes) == ("{{ .secret.AIRFLOW__A__B }}", True)
 
 
-@pytest.mark.system
 def test_a_project_of_mwaa(init: Init) -> None:
     made = init(
         {
@@ -321,7 +321,6 @@ def test_a_project_of_mwaa(init: Init) -> None:
     assert ("libaio" in made.notes, "constraints" in made.notes) == (True, True)
 
 
-@pytest.mark.system
 def test_a_project_of_composer(init: Init) -> None:
     dag = DAG + "from airflow.providers.google.cloud.operators import bigquery\n"
     upload = {"upload.sh": 'gsutil -m cp -r schemas/* gs://"${bucket}"/dags/schemas/', "schemas/a.json": "[]"}
@@ -385,7 +384,6 @@ def test_constraints_that_cannot_be_read_get_a_note_with_their_url(
     assert f"{base}/constraints-2.9.3/constraints-{PYTHON}.txt" in setup.repository.notes[-1]
 
 
-@pytest.mark.system
 def test_a_saved_file_of_constraints_replaces_the_download(init: Init) -> None:
     saved = {f"constraints-{PYTHON}.txt": "apache-airflow-providers-sqlite==3.8.1\ntiny==1.5"}
     made = init({"requirements.txt": "apache-airflow==2.10.5\ntiny", "dags/a.py": DAG, **saved})
@@ -448,20 +446,17 @@ def test_broken_files_and_unknown_packages_still_give_a_project(init: Init) -> N
     assert ("no version of Airflow was found" in made.notes, "cannot be resolved" in made.notes) == (True, True)
 
 
-@pytest.mark.system
 def test_a_folder_with_only_airflow_cfg_is_not_listed_and_an_old_image_decides_the_python(init: Init) -> None:
     files = {"compose.yaml": COMPOSE.replace("2.9.3", "2.8.1"), "pipelines/orders.py": DAG, ".python-version": "3.12"}
     made = init({**files, "config/airflow.cfg": "[core]\n"})
     assert (made.sent, "Python 3.8" in made.notes) == ({"pipelines/orders.py"}, True)
 
 
-@pytest.mark.system
 def test_a_pin_that_does_not_fit_gives_way_to_a_version_that_behaves_like_the_image(init: Init) -> None:
     files = {"Dockerfile": f"FROM apache/airflow:3.1.5-python{PYTHON}", "requirements.txt": "sqlalchemy==2.0.45"}
     assert init({**files, "dags/orders.py": DAG}).requirements == ["apache-airflow==3.3.2", "sqlalchemy==2.0.59"]
 
 
-@pytest.mark.system
 def test_the_local_runner_of_mwaa_with_dbt(init: Init) -> None:
     volumes = "['${PWD}/dags:/usr/local/airflow/dags', '${PWD}/data:/data/']"
     compose = f"services: {{runner: {{image: 'amazon/mwaa-local:2_10', volumes: {volumes}}}}}"

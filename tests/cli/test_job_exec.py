@@ -11,9 +11,12 @@ from pathlib import Path
 import pytest
 
 from tests.cli.terminal import Answer, prime
-from tests.docker_engine import IMAGE
 from tests.e2e.agents import PROGRAM
+from tests.framework.docker_engine import IMAGE
 from tests.plugins.real_packages import CACHE
+
+pytestmark = pytest.mark.system
+
 
 ENVIRONMENTS = """
 dev:

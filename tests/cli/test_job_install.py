@@ -7,8 +7,13 @@ import sys
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from tests.cli.terminal import prime
 from tests.plugins.attempts import Files, Host, wheel, write
+
+pytestmark = pytest.mark.system
+
 
 PROJECT: Final = """\
 version: 1

@@ -318,6 +318,7 @@ def test_a_plugin_that_its_executor_cannot_run_is_told_with_what_it_lacks(shop: 
     assert "plugin sql has no command and no entrypoint script" in error["message"]
 
 
+@pytest.mark.system
 @pytest.mark.no_cover  # measured, it takes three times as long
 def test_a_thousand_jobs_are_checked(shop: Path) -> None:
     for number in range(999):

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from tests.cli.project import Prime
+from tests.framework.waiting import until
 from tests.leader.addresses import closed_port
-from tests.waiting import until
 
 TOLD = """
 version: 2

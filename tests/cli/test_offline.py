@@ -15,7 +15,7 @@ from agent.jobspec.errors import Severity
 from agent.project.checks.offline_checks import validate
 from agent.project.folder import load_folder
 from tests.cli.terminal import BROKEN, DATA, SHOP, prime
-from tests.effort import examples
+from tests.framework.effort import examples
 
 AT = "2022-07-05T02:10:10Z"
 JOB = "version: 2\nname: {name}\nowner: me\ntask: {{name: shell, config: {{SCRIPT: echo}}}}\n"

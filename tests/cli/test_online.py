@@ -14,14 +14,14 @@ import pytest
 
 from agent.cli.commands.follow import wait_for_run
 from agent.client import ApiPath, Client
-from tests import certificates
 from tests.cli.project import SHELL, Prime, shell_job
 from tests.cli.terminal import SHOP, UNUSED_URL, Answer, prime
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.ports import free_ports
-from tests.waiting import until
+from tests.framework import certificates
+from tests.framework.waiting import until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
 
 WAITS = "while [ ! -e {gate} ]; do sleep 0.2; done; echo through"
 

@@ -13,7 +13,7 @@ from agent import __version__
 from agent.cli.main import EQUIVALENTS, knows
 from tests.cli.terminal import SHOP, prime
 
-pytestmark = pytest.mark.no_cover  # measured, each process takes twice as long to start
+pytestmark = [pytest.mark.system, pytest.mark.no_cover]  # measured, each process takes twice as long to start
 
 RUN = "import sys; from agent.cli.main import optimus; sys.argv[0] = {me!r}; optimus()"
 

@@ -21,7 +21,7 @@ from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.plugins.attempts import wheel, write
 
 __all__ = ["client", "folder"]
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
 
 SHOP = """\
 # /// script

@@ -16,11 +16,11 @@ import pytest
 import prime as package
 from tests.cli.functions import client, folder, free_places, ok
 from tests.cli.project import Prime
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.plugins.attempts import write
 
 __all__ = ["client", "folder", "free_places"]
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
 
 KINDS = '''\
 import dataclasses, enum, importlib, tempfile, typing

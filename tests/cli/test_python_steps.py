@@ -18,7 +18,7 @@ from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.plugins.attempts import write
 
 __all__ = ["client", "folder"]
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
 
 EXPORT = """\
 import prime
@@ -250,7 +250,6 @@ def load(orders, refunds): ...
 """
 
 
-@pytest.mark.system
 def test_skipped_work_is_no_input(ask: Prime, folder: Path, client: package.Client) -> None:
     write(folder, {"jobs/jobs.py": SKIPS})
     ok(ask, "job", "apply")

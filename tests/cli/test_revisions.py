@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.project import Prime
-from tests.waiting import until
+from tests.framework.waiting import until
 
 pytestmark = pytest.mark.e2e
 

@@ -13,6 +13,9 @@ from tests.cli.project import Prime
 from tests.cli.terminal import prime
 from tests.plugins.attempts import write
 
+pytestmark = pytest.mark.system
+
+
 JOB = """
 version: 3
 name: load

@@ -6,10 +6,14 @@ import sys
 from pathlib import Path
 
 import psycopg
+import pytest
 
 from tests.cli.project import Prime
 from tests.cli.terminal import prime
 from tests.plugins.attempts import write
+
+pytestmark = pytest.mark.system
+
 
 AT = "2026-03-02T00:00:00Z"
 SCHEDULED = """

@@ -25,7 +25,7 @@ from tests.cli.project import Prime, shell_job
 from tests.cli.terminal import SHOP, on_terminal, prime
 from tests.e2e.agents import AgentProcess
 
-pytestmark = pytest.mark.no_cover  # measured, each process takes twice as long to start
+pytestmark = [pytest.mark.system, pytest.mark.no_cover]  # measured, each process takes twice as long to start
 
 LOUD = r'printf "\033]0;title\007\033[31mred\033[0m\rover\342\200\256\n"'
 LOUD_BYTES = b"\x1b]0;title\x07\x1b[31mred\x1b[0m\rover\xe2\x80\xae\n"

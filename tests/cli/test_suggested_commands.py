@@ -16,9 +16,9 @@ from tests.cli.project import Prime
 from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.endpoint import taking
-from tests.waiting import until
+from tests.framework.waiting import until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
 
 SCRIPT = (
     'test ! -e "{0}/$JOB_NAME.broken" || exit 3; echo "$JOB_NAME $(echo "$SCHEDULED_AT" | cut -c10)" >> {0}/written'

@@ -14,9 +14,9 @@ import pytest
 from executors.docker_engine.docker_context import adopt_context
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM
-from tests.old_kernel import old_kernel
+from tests.framework.old_kernel import old_kernel
 
-pytestmark = [pytest.mark.e2e, pytest.mark.no_cover]
+pytestmark = [pytest.mark.system, pytest.mark.e2e, pytest.mark.no_cover]
 
 WINDOWS = """
 import asyncio, getpass, os, pathlib, select, shutil, socket, subprocess, sys, tempfile  # they look at the real system

@@ -24,11 +24,14 @@ from agent.runtable import commands as c
 from agent.runtable.table import Table
 from agent.service.jobs import unchanged_jobs
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.blobs import damage, lose
 from tests.cli import terminal
 from tests.cli.server import problem, says, serving
 from tests.cli.terminal import Answer
+from tests.framework.blobs import damage, lose
 from tests.project.trees import write
+
+pytestmark = pytest.mark.system
+
 
 P = "/api/v1/projects/p"
 PROJECT = """

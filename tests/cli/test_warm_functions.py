@@ -19,8 +19,8 @@ from tests.cli.functions import client, folder, free_places, ok, servers
 from tests.cli.project import Prime
 from tests.e2e.agents import AgentProcess
 from tests.executors.processes import kill
+from tests.framework.waiting import until
 from tests.plugins.attempts import wheel, write
-from tests.waiting import until
 
 __all__ = ["client", "folder", "free_places"]
 pytestmark = pytest.mark.e2e

@@ -1,6 +1,6 @@
 """Agents' records in one process: replicas with their histories, over a network in memory that can be cut.
 
-Tests run them on virtual time (`tests/virtual_time.py`).
+Tests run them on virtual time (`tests/framework/virtual_time.py`).
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from agent.util.clock import loop_time
 from consensus.configuration import Change, ConfChange, ConfChangeKind
 from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_identity import Identity
-from tests.members import UnsyncedFiles
+from tests.framework.members import UnsyncedFiles
+from tests.framework.waiting import async_until
 from tests.runtable.builders import START_MS, Driver, task
 from tests.transport.memory import Network, Transport
-from tests.waiting import async_until
 from transport.frames import Envelope
 
 

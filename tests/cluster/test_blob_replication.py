@@ -22,11 +22,14 @@ from agent.runtable import commands as c
 from agent.runtable.rows.agent_rows import Agent
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobDamaged, BlobError, BlobLost, BlobMissing
-from tests.blobs import damage
 from tests.cluster.replicas import Cluster, Member, cluster
-from tests.refusals import refused
+from tests.framework.blobs import damage
+from tests.framework.refusals import refused
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
+
+pytestmark = pytest.mark.system
+
 
 LARGE = bytes(range(256)) * (PIECE_BYTES // 256 * 5) + b"end"
 

@@ -22,11 +22,11 @@ from agent.errors import AgentStopped, ConfigError, Refusal
 from agent.replication.peers import Peers
 from consensus.disk.filesystem import RealFileSystem
 from tests.api.harness import in_loop
+from tests.framework.waiting import async_until
 from tests.transport.memory import Network, Transport
-from tests.waiting import async_until
 from transport.frames import Envelope
 
-pytestmark = pytest.mark.slow  # founders wait for each other
+pytestmark = [pytest.mark.system, pytest.mark.slow]  # founders wait for each other
 
 ADDRESSES = ("127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3")
 

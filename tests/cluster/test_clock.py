@@ -18,8 +18,8 @@ from agent.replication.divergence import SKEW_MS
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from tests.cluster.replicas import Cluster, Member, cluster
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
 
 DAY_MS = 86_400_000
 

@@ -17,9 +17,9 @@ from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
 from tests.cluster.replicas import Cluster, Member, cluster
-from tests.refusals import refused
+from tests.framework.refusals import refused
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
 
 
 class RecordingTransport:

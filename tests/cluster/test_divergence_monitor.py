@@ -17,9 +17,9 @@ from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.store import data_dir
 from tests.cluster.replicas import Cluster, Member, cluster, drop_log
-from tests.refusals import refused
+from tests.framework.refusals import refused
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
 
 EVERY = 4
 

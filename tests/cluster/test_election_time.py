@@ -22,10 +22,10 @@ from agent.service.agents import Agents
 from agent.service.auth.caller import Caller
 from agent.util.clock import loop_time
 from tests.cluster.replicas import Member, cluster, propose
+from tests.framework.refusals import refused
+from tests.framework.virtual_time import in_virtual_time
 from tests.leases.fakes import Unwatched
-from tests.refusals import refused
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
 
 
 @asynccontextmanager

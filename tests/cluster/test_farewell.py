@@ -11,7 +11,7 @@ from agent.cluster import gossip
 from agent.cluster.gossip import GossipService
 from agent.cluster.membership import MembershipController
 from tests.cluster.replicas import Member, cluster
-from tests.virtual_time import in_virtual_time
+from tests.framework.virtual_time import in_virtual_time
 from transport.gossip import Metadata
 
 

@@ -11,13 +11,14 @@ from agent.cluster.bootstrap.events import Action, FoundCluster, Membership
 from agent.cluster.bootstrap.messages import BootstrapState
 from agent.cluster.bootstrap.protocol import BootstrapProtocol
 from tests.cluster.formation_world import World, failure
-from tests.effort import effort
+from tests.framework.effort import effort
 
 pytestmark = pytest.mark.no_cover  # measured, a simulation takes three times as long
 
 SEEDS = effort(short=100, long=500)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("first", [0, *(pytest.param(one, marks=pytest.mark.slow) for one in range(100, SEEDS, 100))])
 def test_no_seed_founds_two_clusters_and_every_seed_ends_with_one(first: int) -> None:
     failed = {seed: why for seed in range(first, first + 100) if (why := failure(seed)) is not None}

@@ -18,9 +18,9 @@ from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
 from tests.cluster.replicas import Cluster, Member, cluster
-from tests.refusals import refused
+from tests.framework.refusals import refused
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS, of_next_release
-from tests.virtual_time import in_virtual_time
 
 
 def project(name: str) -> c.PutProject:

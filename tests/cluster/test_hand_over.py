@@ -15,8 +15,8 @@ from agent.store.errors import BlobMissing
 from agent.store.values import ValueStore
 from agent.util.value_file import Held
 from tests.cluster.replicas import Member, cluster
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
 
 
 class Host:

@@ -12,7 +12,9 @@ from agent.runtable.rows.agent_rows import Agent
 from agent.store.errors import HistoryError
 from agent.store.history.history import HistoryGap, end_of
 from tests.cluster.replicas import Cluster, Member, cluster, drop_log, finish
-from tests.virtual_time import in_virtual_time
+from tests.framework.virtual_time import in_virtual_time
+
+pytestmark = pytest.mark.system
 
 
 def names(first: int, count: int) -> list[str]:

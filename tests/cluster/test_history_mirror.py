@@ -5,14 +5,19 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from agent.maintenance.mirror_sync import Mirroring
 from agent.store.history.history import START
 from agent.store.mirror.mirror import Mirror
 from agent.store.run_records import mirrored as decode
 from tests.cluster.replicas import Cluster, Member, cluster, drop_log, finish
+from tests.framework.virtual_time import in_virtual_time
+from tests.framework.waiting import async_until
 from tests.store.mirrors import query, url
-from tests.virtual_time import in_virtual_time
-from tests.waiting import async_until
+
+pytestmark = pytest.mark.system
+
 
 __all__ = ["url"]  # a fixture: each test runs against SQLite and PostgreSQL
 

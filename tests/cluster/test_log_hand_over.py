@@ -17,8 +17,8 @@ from agent.errors import Refusal
 from agent.store import logs as log_store
 from agent.store.logs import LogRef, LogStore
 from tests.cluster.replicas import cluster
-from tests.logs import read, texts, write
-from tests.virtual_time import in_virtual_time
+from tests.framework.logs import read, texts, write
+from tests.framework.virtual_time import in_virtual_time
 
 KEY = ("r1", "shell", 1)
 

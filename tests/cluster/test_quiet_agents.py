@@ -9,9 +9,9 @@ from agent.leader.dispatcher import lead
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Origin
 from tests.cluster.replicas import cluster
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import task
 from tests.runtable.replaying import template
-from tests.virtual_time import in_virtual_time
 
 
 @in_virtual_time

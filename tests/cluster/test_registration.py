@@ -18,8 +18,8 @@ from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
 from tests.cluster.replicas import Cluster, Member, cluster
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
 
 
 @dataclass

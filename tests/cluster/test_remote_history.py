@@ -14,8 +14,8 @@ from agent.cluster.remote_history import REMOTE, RemoteHistory, serve_history
 from agent.store.errors import HistoryError
 from agent.store.history.history import START, History, RunFilter
 from tests.cluster.replicas import cluster, finish
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
 
 LOCAL = {  # writes, and what only concerns the file of this agent
     *("open", "close", "append", "after", "pruned", "prune", "covered_index", "set_covered", "check_covers"),

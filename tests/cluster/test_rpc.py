@@ -18,7 +18,7 @@ from agent.jobspec.errors import Problem
 from agent.replication.peers import Peers
 from agent.util import request_id
 from tests.api.harness import in_loop
-from tests.refusals import refused
+from tests.framework.refusals import refused
 from tests.transport.harness import trying
 from tests.transport.memory import Network, Transport
 from transport import zmq

@@ -20,10 +20,13 @@ from agent.store.value_eviction import Demand, Needs, demands, evicted
 from agent.store.values import ValueStore
 from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of
 from tests.cluster.replicas import cluster
+from tests.framework.small_disk import fill, small_disk
+from tests.framework.virtual_time import in_virtual_time
+from tests.framework.waiting import async_until
 from tests.runtable.builders import START_MS, table_at
-from tests.small_disk import fill, small_disk
-from tests.virtual_time import in_virtual_time
-from tests.waiting import async_until
+
+pytestmark = pytest.mark.system
+
 
 LARGE = os.urandom(PIECE_BYTES + 300_000)
 DAY_MS = 86_400_000

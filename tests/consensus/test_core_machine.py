@@ -23,14 +23,14 @@ from consensus.configuration import Change, ConfChange, ConfChangeKind, Transiti
 from consensus.messages import EntryKind
 from consensus.node import Node
 from consensus.ready import Role
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.simulator import steady_state
 from tests.simulator.machine import Kind
 from tests.simulator.manual_cluster import ManualCluster
 from tests.simulator.member import Member, Options
 from tests.simulator.plan import Limits
 
-pytestmark = pytest.mark.no_cover  # measured, a simulation takes three times as long
+pytestmark = [pytest.mark.system, pytest.mark.no_cover]  # measured, a simulation takes three times as long
 
 EXAMPLES: Final = int(os.environ.get("EXAMPLES", effort(short=30, long=120)))
 STEPS: Final = 60

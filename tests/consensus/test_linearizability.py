@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.linearizability import IMPOSSIBLE, UNKNOWN, Operation, check
+from tests.framework.linearizability import IMPOSSIBLE, UNKNOWN, Operation, check
 
 WRITE, READ, SWAP = "write", "read", "swap"
 

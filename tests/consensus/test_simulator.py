@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from consensus.raft import Raft
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.simulator.__main__ import many, outcome_of
 from tests.simulator.plan import Fault, make
 from tests.simulator.run import run
@@ -31,6 +31,7 @@ ONCE_FAILED = {
 }
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("first", [0, *(pytest.param(one, marks=pytest.mark.slow) for one in range(100, SEEDS, 100))])
 def test_no_seed_breaks_a_promise(first: int) -> None:
     failed = [(one.plan.seed, one.failure) for one in many(range(first, first + 100), 1) if one.failure is not None]
@@ -53,6 +54,7 @@ def test_every_fault_happens_in_the_batch_but_those_that_are_asked_for() -> None
     assert frozenset(Fault) - met == {Fault.LOST_COMMIT}
 
 
+@pytest.mark.system
 def test_a_node_that_votes_twice_is_found_and_the_run_is_shrunk(monkeypatch: pytest.MonkeyPatch) -> None:
     vote = Raft._vote
 

@@ -27,7 +27,7 @@ from agent.runtable import levels
 from agent.runtable.rows.model import Limits
 from tests.api.harness import in_loop
 from tests.e2e.ports import free_ports
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.transport.harness import envelope
 from transport.zmq import CurveKey, Transport
 

@@ -18,7 +18,7 @@ from executors.log_writer import SegmentWriter
 from tests.api.harness import in_loop
 from tests.cli.terminal import prime
 from tests.daemon.whole_agent import running
-from tests.waiting import until
+from tests.framework.waiting import until
 
 
 def old_output(data_dir: Path, run_id: str) -> Path:

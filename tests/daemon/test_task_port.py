@@ -33,7 +33,10 @@ from executors.mock import MockEngine
 from tests.api.harness import in_loop_for
 from tests.e2e.ports import free_ports
 from tests.executors.shared_mock import SharedMockExecutor
-from tests.waiting import async_until
+from tests.framework.waiting import async_until
+
+pytestmark = pytest.mark.system
+
 
 HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 EPHEMERAL = "127.0.0.4"

@@ -140,6 +140,7 @@ def _has_place(page: Path, anchor: str) -> bool:
     return not anchor or anchor in anchors
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_the_site_has_every_page_and_no_dead_link(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "sphinx", "--quiet", "--builder", "dummy", "-c", "docs", ".", str(tmp_path)]

@@ -18,8 +18,8 @@ from executors.local.process_records import Record, load
 from executors.process_state import EXIT, RECORD
 from tests.e2e import preloaded
 from tests.e2e.preloaded import Forked
+from tests.framework.waiting import pauses, until
 from tests.project.trees import lib
-from tests.waiting import pauses, until
 
 READY_S = 90.0  # an agent is there in a second where the machine has nothing else to do
 PROGRAM = [sys.executable, "-m", "agent.cli.main"]

@@ -16,7 +16,7 @@ import urllib3
 
 from tests.e2e.documents.reader import Shell, follow
 from tests.e2e.ports import free_ports
-from tests.waiting import until
+from tests.framework.waiting import until
 
 START_S: Final = 600.0  # for what takes Airflow ten seconds of a core, which a busy machine gives late
 STOP_S: Final = 20.0  # the LocalExecutor can wait for its workers without end

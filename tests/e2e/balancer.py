@@ -12,7 +12,7 @@ from typing import Final, NoReturn
 
 import pytest
 
-from tests.packages import install
+from tests.framework.packages import install
 
 CONFIG: Final = """
 global

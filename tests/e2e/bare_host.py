@@ -16,10 +16,10 @@ from typing import Any
 
 import pytest
 
-from tests import certificates
 from tests.e2e import python_jobs
 from tests.e2e.agents import JOB, READY_S
-from tests.waiting import until
+from tests.framework import certificates
+from tests.framework.waiting import until
 
 ROOT = Path(__file__).parents[2]
 # Of its mounts nothing is left once the last process has ended.

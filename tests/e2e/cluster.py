@@ -19,8 +19,8 @@ from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.monotonic_client import MonotonicClient, Seen
 from tests.e2e.ports import free_ports
-from tests.freezing import freeze
-from tests.waiting import WAIT_S, until
+from tests.framework.freezing import freeze
+from tests.framework.waiting import WAIT_S, until
 
 ASK_S: Final = 15.0
 TRIES: Final = 5

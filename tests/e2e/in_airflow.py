@@ -22,8 +22,8 @@ from tests.e2e.airflow_home import START_S, AirflowHome
 from tests.e2e.cluster import Member
 from tests.e2e.documents.reader import chapter, document
 from tests.e2e.ports import free_ports
-from tests.times import time_at
-from tests.waiting import until
+from tests.framework.times import time_at
+from tests.framework.waiting import until
 
 DAG_FILE = Path(__file__).parents[2] / "examples" / "airflow" / "prime_dag.py"
 CASE = """

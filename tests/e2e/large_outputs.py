@@ -7,8 +7,8 @@ from typing import Final
 
 from agent.client import path
 from prime._contract import OUTPUTS_BYTES_MAX
-from tests.docker_engine import IMAGE
 from tests.e2e.agents import AgentProcess
+from tests.framework.docker_engine import IMAGE
 
 LENGTH: Final = OUTPUTS_BYTES_MAX - len('{"text":""}')
 SCRIPT: Final = f"""\

@@ -16,8 +16,8 @@ from typing import Final
 
 import pytest
 
-from tests import certificates
-from tests.packages import install
+from tests.framework import certificates
+from tests.framework.packages import install
 
 PAGE: Final = Path(__file__).parents[2] / "docs" / "access.md"
 TEMPORARY: Final = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")

@@ -16,7 +16,7 @@ import urllib3
 import yaml
 
 from tests.e2e.ports import free_ports
-from tests.waiting import until
+from tests.framework.waiting import until
 
 ROOT: Final = Path(__file__).parent.parent.parent
 CONFIGS: Final = ROOT / "deploy" / "prometheus"

@@ -17,8 +17,8 @@ import pytest
 from agent.client import Client, path
 from tests.e2e.agents import JOB, AgentProcess
 from tests.e2e.ports import free_ports
-from tests.times import time_at
-from tests.waiting import until
+from tests.framework.times import time_at
+from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(120)]
 

@@ -20,9 +20,9 @@ from tests.e2e.agents import JOB, PROGRAM
 from tests.e2e.balancer import NoBalancer, balancer, without_balancer
 from tests.e2e.cluster import Cluster, Member, wait_final
 from tests.e2e.ports import free_ports
-from tests.waiting import until
+from tests.framework.waiting import until
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.failover, pytest.mark.timeout(240)]
 
 TOKENS = "/api/v1/tokens"
 GATED = "echo before\nwhile [ ! -e {gate} ]; do sleep 0.2; done\necho after\n"

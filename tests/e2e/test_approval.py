@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.value_jobs import Project
-from tests.waiting import until
+from tests.framework.waiting import until
 
 JOBS = """
 def names():

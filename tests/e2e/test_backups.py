@@ -26,8 +26,8 @@ from tests.backup.gateway import Gateway, gateway
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster, Member, submit, wait_final
 from tests.e2e.ports import free_ports
-from tests.s3 import S3, s3
-from tests.waiting import until
+from tests.framework.s3 import S3, s3
+from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.failover]
 

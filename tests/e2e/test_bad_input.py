@@ -17,9 +17,9 @@ from agent.client import Refused, path
 from consensus.disk import vote_file
 from tests.e2e.agents import JOB, AgentProcess
 from tests.e2e.conftest import Start
-from tests.effort import effort
-from tests.small_disk import fill
-from tests.waiting import until
+from tests.framework.effort import effort
+from tests.framework.small_disk import fill
+from tests.framework.waiting import until
 
 MIB = 2**20
 

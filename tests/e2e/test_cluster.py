@@ -15,9 +15,9 @@ import pytest
 
 from agent.client import ClientError, path
 from tests.e2e.cluster import Cluster, Member, ask, cluster, run_list, submit, view, wait_final
-from tests.waiting import until
+from tests.framework.waiting import until
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.failover, pytest.mark.timeout(240)]
 
 WORK = """
 echo "start $PRIME_RUN_ID $PRIME_ATTEMPT" >> {evidence}

@@ -12,11 +12,14 @@ import pytest
 from agent.cli.common import REFUSED
 from agent.client import Refused, path
 from agent.security.cluster_keys import Keys, create, new_key
-from tests.blobs import stored
 from tests.e2e.cluster import Cluster, Member, cluster, submit, view, wait_final
 from tests.e2e.ports import free_ports
-from tests.small_disk import fill, small_disk
-from tests.waiting import until
+from tests.framework.blobs import stored
+from tests.framework.small_disk import fill, small_disk
+from tests.framework.waiting import until
+
+pytestmark = pytest.mark.failover
+
 
 PRIME = [sys.executable, "-m", "agent.cli.main"]
 

@@ -14,7 +14,7 @@ import pytest
 from agent.config.task_environment import DEVELOPMENT
 from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import AgentProcess
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE, DBT_DUCKDB
 

@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from tests.docker_engine import IMAGE
 from tests.e2e import python_jobs
 from tests.e2e.agents import PROGRAM, AgentProcess, submit_file
 from tests.e2e.conftest import Start
-from tests.masks import PEM, TOKEN
+from tests.framework.docker_engine import IMAGE
+from tests.framework.masks import PEM, TOKEN
+from tests.framework.waiting import until
 from tests.project.trees import write
-from tests.waiting import until
 
 pytestmark = pytest.mark.docker
 EXAMPLES = Path(__file__).parents[2] / "examples"

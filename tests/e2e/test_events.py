@@ -10,14 +10,15 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+import pytest
 import urllib3
 
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import cluster, run_list
 from tests.e2e.documents.reader import commands_of
-from tests.packages import need
-from tests.waiting import until
+from tests.framework.packages import need
+from tests.framework.waiting import until
 
 ROOT: Final = Path(__file__).parents[2]
 SECRET: Final = "0123456789abcdef"
@@ -113,6 +114,7 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     assert "figures checked" in user("run", "show", waiting)
 
 
+@pytest.mark.failover
 def test_p2_an_event_that_is_sent_to_three_agents_while_the_leader_dies_gives_one_run(tmp_path: Path) -> None:
     with cluster(tmp_path, short_leases=True) as three, ThreadPoolExecutor(30) as senders:
         leader, keys = three.leader(), [f"event-{number}" for number in range(10)]

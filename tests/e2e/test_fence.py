@@ -24,8 +24,11 @@ from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.chaos.site import engines, parent
 from tests.e2e.cluster import SHORTER_TERMS, Cluster, Member, cluster, submit, wait_final
 from tests.e2e.conftest import Start
-from tests.freezing import freeze
-from tests.waiting import until
+from tests.framework.freezing import freeze
+from tests.framework.waiting import until
+
+pytestmark = pytest.mark.failover
+
 
 SCRIPT = """
 trap '' TERM

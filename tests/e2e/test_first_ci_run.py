@@ -23,14 +23,14 @@ import yaml
 from agent.cli.project.init_jobs import job_files
 from agent.client import path
 from agent.plugins.programs.uv_settings import with_pip_settings
-from tests.built_images import BASE, copy_source, make_base
-from tests.ci_server import FILES, run_scripts, scripts_of
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import wait_final
 from tests.e2e.conftest import Start
 from tests.e2e.dags.dag_project import VERSIONS, long
 from tests.executors.pods.rules import RIGHTS
-from tests.kubernetes_cluster import NoCluster, load, own_cluster, without_cluster
+from tests.framework.built_images import BASE, copy_source, make_base
+from tests.framework.ci_server import FILES, run_scripts, scripts_of
+from tests.framework.kubernetes_cluster import NoCluster, load, own_cluster, without_cluster
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from agent.client import Refused
 from tests.e2e.agents import AgentProcess
-from tests.small_disk import fill, small_disk
-from tests.waiting import until
+from tests.framework.small_disk import fill, small_disk
+from tests.framework.waiting import until
 
 
 def test_an_agent_alone_on_a_full_disk_refuses_new_work_and_does_what_it_has_accepted_once_there_is_room_p1(

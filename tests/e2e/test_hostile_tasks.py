@@ -16,7 +16,7 @@ import pytest
 from agent.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.conftest import Start
-from tests.small_disk import fill, small_disk
+from tests.framework.small_disk import fill, small_disk
 
 END_S = 60.0
 

@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from agent.client import path
-from tests.docker_engine import IMAGE, OwnEngine
 from tests.e2e.cluster import SHORTER_TERMS, Cluster, carry_out, submit, wait_final
-from tests.waiting import until
+from tests.framework.docker_engine import IMAGE, OwnEngine
+from tests.framework.waiting import until
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = [pytest.mark.failover, pytest.mark.docker, pytest.mark.slow]
 
 HUNG_S = 12.0  # past ttl + margin of SHORTER_TERMS
 JOB = f"""

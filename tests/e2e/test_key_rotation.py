@@ -11,8 +11,11 @@ from agent.security.cluster_keys import KeyRing, replace
 from agent.security.keyring import Keyring
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster, Member, cluster, submit, wait_final
-from tests.effort import effort
-from tests.waiting import until
+from tests.framework.effort import effort
+from tests.framework.waiting import until
+
+pytestmark = pytest.mark.failover
+
 
 SCRIPT = """
 test "$(printf %s '{{.secret.PASSWORD}}' | md5sum | cut -c1-8)" = e8636ea0 && sleep 0.5

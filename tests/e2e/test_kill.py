@@ -17,8 +17,8 @@ import pytest
 from tests.e2e.agents import AgentProcess, try_submit
 from tests.e2e.cluster import Cluster, Member, cluster, submit, wait_final
 from tests.e2e.conftest import Start
-from tests.effort import effort
-from tests.waiting import until
+from tests.framework.effort import effort
+from tests.framework.waiting import until
 
 KILLS = int(os.environ.get("KILLS", effort(short=6, long=12)))
 ROUNDS = max(2, KILLS // 5)  # of several seconds each
@@ -117,6 +117,7 @@ def test_killed_at_random_moments_nothing_accepted_is_lost_doubled_or_stuck(star
     until(lambda: agent.client().get("/api/v1/cluster")["mirror"]["behind"] == 0, "the agent reports that")
 
 
+@pytest.mark.failover
 @pytest.mark.timeout(120 + 60 * ROUNDS)
 def test_work_whose_agent_is_killed_and_returns_is_done_once_unless_the_agent_was_lost_p3(tmp_path: Path) -> None:
     seed = int(os.environ.get("SEED", str(time.time_ns())))

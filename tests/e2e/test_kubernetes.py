@@ -50,9 +50,9 @@ from tests.executors.contract import (
 )
 from tests.executors.kubernetes_api import IMAGE, SETTINGS, Cluster
 from tests.executors.pods.rules import RIGHTS
-from tests.kubernetes_cluster import NoCluster, RunningCluster, load, real_cluster, without_cluster
+from tests.framework.kubernetes_cluster import NoCluster, RunningCluster, load, real_cluster, without_cluster
+from tests.framework.waiting import async_until, until
 from tests.project.trees import lib
-from tests.waiting import async_until, until
 
 pytestmark = pytest.mark.docker
 TEMPLATE = RIGHTS.with_name("pod-template.yaml")

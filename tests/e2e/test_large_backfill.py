@@ -7,8 +7,8 @@ import pytest
 
 from agent.client import path
 from tests.e2e.cluster import Cluster
-from tests.effort import effort
-from tests.waiting import until
+from tests.framework.effort import effort
+from tests.framework.waiting import until
 
 JOBS = effort(short=30, long=1000)
 KILLS = effort(short=1, long=3)

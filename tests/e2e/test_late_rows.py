@@ -12,10 +12,10 @@ import pytest
 from agent.config.task_environment import DEVELOPMENT
 from tests.cli.terminal import Answer, prime
 from tests.e2e.cluster import Cluster
-from tests.effort import effort
+from tests.framework.effort import effort
+from tests.framework.waiting import until
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE, DBT_DUCKDB
-from tests.waiting import until
 
 ONLY_LONG = pytest.mark.skipif(effort(short=True, long=False), reason="it takes minutes; `make long` runs it")
 pytestmark = [ONLY_LONG, pytest.mark.slow, pytest.mark.timeout(900)]

@@ -9,9 +9,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from socketserver import BaseRequestHandler, ThreadingTCPServer
 
+import pytest
+
 from tests.e2e.cluster import cluster, submit, wait_final
-from tests.waiting import until
+from tests.framework.waiting import until
 from transport.frames import Lane
+
+pytestmark = pytest.mark.failover
 
 
 class Server(ThreadingTCPServer):

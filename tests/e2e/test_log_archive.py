@@ -11,10 +11,10 @@ from agent.client import path
 from tests.e2e.agents import JOB, PROGRAM
 from tests.e2e.cluster import Cluster, Member, wait_final
 from tests.e2e.ports import free_ports
-from tests.s3 import s3
-from tests.waiting import until
+from tests.framework.s3 import s3
+from tests.framework.waiting import until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.failover, pytest.mark.e2e, pytest.mark.timeout(240)]
 
 
 def prime(asked: Member, *words: str) -> subprocess.CompletedProcess[str]:

@@ -17,10 +17,10 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from agent.api.metric_definitions import MEASURES
 from agent.client import Client, path
-from tests import certificates
 from tests.e2e.cluster import Cluster, Member, submit, wait_final
 from tests.e2e.prometheus import CONFIGS, ROOT, Prometheus, programs, prometheus
-from tests.waiting import until
+from tests.framework import certificates
+from tests.framework.waiting import until
 
 RULES: Final = yaml.safe_load((CONFIGS / "alerts.yaml").read_text())["groups"][0]["rules"]
 DASHBOARD: Final = json.loads((ROOT / "deploy" / "grafana" / "prime.json").read_text())

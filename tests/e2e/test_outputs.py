@@ -11,7 +11,7 @@ from tests.e2e.agents import AgentProcess, submit_file
 from tests.e2e.cluster import carry_out, cluster, submit, wait_final
 from tests.e2e.conftest import Start
 from tests.e2e.large_outputs import check_api_and_outputs
-from tests.packages import need
+from tests.framework.packages import need
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -53,6 +53,7 @@ hooks:
 """
 
 
+@pytest.mark.failover
 def test_outputs_outlive_the_agent_of_their_task_p1(tmp_path: Path) -> None:
     gate = tmp_path / "gate"
     with cluster(tmp_path, short_leases=True) as three:

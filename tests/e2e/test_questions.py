@@ -13,7 +13,7 @@ from agent.client import Client, path
 from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import JOB
 from tests.e2e.cluster import Cluster, Member
-from tests.waiting import until
+from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(240)]
 

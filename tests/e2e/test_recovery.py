@@ -15,13 +15,13 @@ import pytest
 
 from agent.client import Refused, path
 from agent.security.cluster_keys import Keys, create, new_key
-from tests.blobs import stored
 from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import Cluster, Member, submit, wait_final
-from tests.waiting import until
+from tests.framework.blobs import stored
+from tests.framework.waiting import until
 
-pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.failover, pytest.mark.timeout(240), pytest.mark.slow]
 
 TERMS = {"ttl": 3, "stop": 1, "kill": 1, "rho": 0.01}
 GATED = """

@@ -15,9 +15,9 @@ from agent.client import Refused, path
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import Cluster
-from tests.waiting import until
+from tests.framework.waiting import until
 
-pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.failover, pytest.mark.timeout(240), pytest.mark.slow]
 
 EVERY_SECOND = "schedule: {start_date: '2020-01-01', interval: '@every 1s'}\n"
 

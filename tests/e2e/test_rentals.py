@@ -16,10 +16,10 @@ import pytest
 from agent.config.task_environment import DEVELOPMENT
 from tests.cli.terminal import Answer, prime
 from tests.e2e.cluster import Cluster, Member
-from tests.effort import effort
+from tests.framework.effort import effort
+from tests.framework.postgresql import NoDatabase, own_server, without_database
+from tests.framework.waiting import until
 from tests.plugins.real_packages import CACHE, DBT_DUCKDB, DBT_POSTGRES
-from tests.postgresql import NoDatabase, own_server, without_database
-from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -59,6 +59,7 @@ def test_its_own_tests_pass() -> None:
     assert done.code == 0, done.out + done.err
 
 
+@pytest.mark.failover
 def test_a_month_with_a_killed_agent_and_a_bad_day_ends_with_the_sums_of_the_source(tmp_path: Path) -> None:
     project, three = shutil.copytree(EXAMPLE, tmp_path / "project"), Cluster(tmp_path, short_leases=True)
     for member in three.members:

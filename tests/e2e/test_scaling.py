@@ -16,9 +16,9 @@ import pytest
 from agent.client import path
 from agent.cluster.autopilot import READY_S, SILENT_S
 from tests.e2e.cluster import Cluster, Member, ask, carry_out, roles, wait_final
-from tests.waiting import until
+from tests.framework.waiting import until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = [pytest.mark.failover, pytest.mark.e2e, pytest.mark.slow]
 
 VOTERS = Counter(leader=1, follower=2)
 LOOK_S = 0.5

@@ -18,8 +18,11 @@ import pytest
 
 from agent.client import path
 from tests.e2e.cluster import Cluster, carry_out, cluster
-from tests.effort import effort
-from tests.waiting import until
+from tests.framework.effort import effort
+from tests.framework.waiting import until
+
+pytestmark = pytest.mark.failover
+
 
 SECONDS = int(os.environ.get("SOAK", effort(short=26, long=40)))
 JOBS = 200 if "SOAK" in os.environ else 12

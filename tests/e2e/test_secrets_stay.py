@@ -23,10 +23,10 @@ from agent.security import token_file
 from agent.service.auth.tokens import new_token
 from executors import procfs
 from executors.privileges import look_up
-from tests import certificates
-from tests.blobs import readable
 from tests.e2e import python_jobs
 from tests.e2e.agents import PROGRAM, AgentProcess
+from tests.framework import certificates
+from tests.framework.blobs import readable
 
 CANARY = "canary\"'9f3e'\"7c21"  # quoted in another way by whoever writes it down
 WORKER = "nobody" if os.geteuid() == 0 else ""  # "": the agent's own user

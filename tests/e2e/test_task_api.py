@@ -8,7 +8,7 @@ from pathlib import Path
 
 from agent.client import path
 from tests.e2e.conftest import Start
-from tests.waiting import until
+from tests.framework.waiting import until
 
 PROGRAM = """\
 import prime

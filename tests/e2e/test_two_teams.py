@@ -21,7 +21,7 @@ from agent.service.auth.tokens import new_token
 from tests.cli import terminal
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import Member, ask, cluster, wait_final
-from tests.waiting import WAIT_S, until
+from tests.framework.waiting import WAIT_S, until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can run work as somebody else")
 PAY, ADS = "52001", "52002"

@@ -10,9 +10,9 @@ import pytest
 
 from agent.client import Refused, path
 from tests.e2e.cluster import SHORTER_TERMS, ask, carry_out, cluster, submit, wait_final
-from tests.waiting import until
+from tests.framework.waiting import until
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.failover, pytest.mark.timeout(240)]
 
 OUTSIDE = """
 from executors.mock import MockExecutor

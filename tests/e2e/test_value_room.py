@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.blobs import lose, stored
 from tests.e2e.value_jobs import Project
+from tests.framework.blobs import lose, stored
 
 pytestmark = pytest.mark.system
 

@@ -11,9 +11,9 @@ from agent.util.value_file import gone_value, header_of
 from tests.cli.terminal import prime
 from tests.e2e.cluster import cluster
 from tests.e2e.value_jobs import Project
+from tests.framework.waiting import until
 from tests.plugins.attempts import write
 from tests.releases.programs import installed
-from tests.waiting import until
 
 MIB = 1024 * 1024
 JOBS = """

@@ -10,7 +10,7 @@ import pytest
 from tests.cli.terminal import prime
 from tests.e2e.cluster import carry_out, cluster, submit, wait_final
 from tests.e2e.conftest import Start
-from tests.waiting import until
+from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(240)]
 
@@ -30,6 +30,7 @@ def agents_of(run: dict[str, Any]) -> list[list[str]]:
     return [[attempt["agent"] for attempt in instance["attempts"]] for instance in run["instances"]]
 
 
+@pytest.mark.failover
 def test_runs_of_a_killed_agent_fail_and_a_retry_keeps_their_files_only_if_it_has_returned(tmp_path: Path) -> None:
     begun = tmp_path / "begun"
     begun.touch()

@@ -11,8 +11,8 @@ import pytest
 
 from executors import supervisor_client
 from tests.executors.processes import Processes, left_of
-from tests.open_files import open_files, opened_since
-from tests.waiting import WAIT_S
+from tests.framework.open_files import open_files, opened_since
+from tests.framework.waiting import WAIT_S
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -14,7 +14,7 @@ from pathlib import Path
 from executors.base import AttemptSpec
 from executors.docker import DockerExecutor, Settings
 from executors.log_writer import SegmentWriter
-from tests.docker_engine import IMAGE
+from tests.framework.docker_engine import IMAGE
 
 
 async def main(url: str, name: str, directory: Path, segments: Path, script: str) -> None:

@@ -25,7 +25,7 @@ from tests.executors.contract import (
 )
 from tests.executors.processes import left_of
 from tests.executors.shared_mock import SharedMockExecutor
-from tests.open_files import open_files, opened_since
+from tests.framework.open_files import open_files, opened_since
 
 
 class ProcessUnderTest(ShellUnderTest):
@@ -81,6 +81,7 @@ class TestProcess(ExecutorContract, ShellContract, CapturedLogContract):
         yield from undisturbed(ProcessUnderTest(tmp_path))
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can run work as somebody else")
 class TestProcessAsAnotherUser(ExecutorContract, ShellContract):

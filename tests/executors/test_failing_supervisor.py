@@ -16,8 +16,8 @@ import pytest
 from executors.errors import NoSupervisor
 from tests.executors.contract import AT_GATE, in_loop, run, shell_release, shell_starts
 from tests.executors.processes import Processes, left_of, record_of, state_of
-from tests.freezing import freeze
-from tests.waiting import async_until
+from tests.framework.freezing import freeze
+from tests.framework.waiting import async_until
 
 SEIZE, INTERRUPT, DETACH, ANY_THREAD = 0x4206, 0x4207, 17, 0x40000000  # linux/ptrace.h, linux/wait.h
 

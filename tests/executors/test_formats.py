@@ -20,7 +20,7 @@ from executors.supervisor_client import SupervisorClient
 from tests.executors.contract import AT_GATE, in_loop, shell_release, shell_starts
 from tests.executors.processes import Processes, left_of, state_of, task_of
 from tests.executors.watchdogs import end_of
-from tests.waiting import async_until
+from tests.framework.waiting import async_until
 
 LATER = json.dumps({"format": FORMAT + 1, "name": ["of another shape"]})
 

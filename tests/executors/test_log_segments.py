@@ -28,8 +28,8 @@ from executors.log_segments import (
     tail,
 )
 from executors.log_writer import SegmentWriter
-from tests.effort import examples
-from tests.small_disk import small_disk
+from tests.framework.effort import examples
+from tests.framework.small_disk import small_disk
 
 KIB = 1024
 MIB = 1024 * KIB

@@ -12,8 +12,8 @@ from urllib.parse import quote, urlencode
 import pytest
 
 from executors.masking import CUT_BYTES_MIN, LINES_MAX, PARTS_MAX, STEP_BYTES, Masker, mask_text, sought_texts
-from tests.effort import effort
-from tests.masks import PEM, TOKEN, random_case
+from tests.framework.effort import effort
+from tests.framework.masks import PEM, TOKEN, random_case
 
 
 def masked_whole(text: bytes, values: list[str]) -> bytes:
@@ -27,6 +27,7 @@ def masked_whole(text: bytes, values: list[str]) -> bytes:
     return re.sub(rb"\0+", b"***", marked)
 
 
+@pytest.mark.system
 def test_any_chunking_gives_what_masking_the_whole_text_gives(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("executors.masking.STEP_BYTES", 10)
     changed = 0

@@ -38,9 +38,12 @@ from tests.executors.contract import (
     until_seen,
 )
 from tests.executors.processes import Processes, left_of, record_of, state_of, supervisor_of, task_of
-from tests.freezing import freeze
-from tests.small_disk import fill, small_disk
-from tests.waiting import until
+from tests.framework.freezing import freeze
+from tests.framework.small_disk import fill, small_disk
+from tests.framework.waiting import until
+
+pytestmark = pytest.mark.system
+
 
 ROOT = Path(__file__).parents[2]
 

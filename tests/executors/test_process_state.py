@@ -32,8 +32,11 @@ from tests.executors.contract import (
     until_seen,
 )
 from tests.executors.processes import Processes, left_of, record_of, state_of, task_of
-from tests.small_disk import fill, small_disk
-from tests.waiting import async_until
+from tests.framework.small_disk import fill, small_disk
+from tests.framework.waiting import async_until
+
+pytestmark = pytest.mark.system
+
 
 ROOT = Path(__file__).parents[2]
 OTHER_LIMIT = "prlimit --rttime=1099511627777"

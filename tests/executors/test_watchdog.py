@@ -26,7 +26,6 @@ from executors.host import boottime_s
 from executors.process import create
 from executors.process_state import EXIT
 from executors.watchdog_state import FILE, Guard
-from tests.docker_engine import IMAGE, OwnEngine
 from tests.executors.contract import Work, attempts_root, shell_spec
 from tests.executors.processes import kill, kill_left, left_of, state_of
 from tests.executors.watchdogs import (
@@ -39,10 +38,11 @@ from tests.executors.watchdogs import (
     wait_gone,
     wait_until,
 )
-from tests.freezing import freeze
-from tests.small_disk import fill, small_disk
+from tests.framework.docker_engine import IMAGE, OwnEngine
+from tests.framework.freezing import freeze
+from tests.framework.small_disk import fill, small_disk
 
-pytestmark = pytest.mark.slow  # every lease has to run out
+pytestmark = [pytest.mark.failover, pytest.mark.system, pytest.mark.slow]  # every lease has to run out
 
 LEASE_S = 1.5
 STOP_S = 1.0

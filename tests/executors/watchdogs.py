@@ -20,7 +20,7 @@ from executors import procfs, watchdog
 from executors.base import AttemptSpec
 from executors.host import boottime_s
 from executors.process import ProcessExecutor
-from tests.waiting import until
+from tests.framework.waiting import until
 
 WAIT_S = 20.0
 PROGRAM = Path(watchdog.__file__)

@@ -159,6 +159,7 @@ def test_what_all_have_forgotten_is_not_brought_back_by_one_who_comes_late() -> 
     assert all(len(cluster.members[one].gossip.rumors) == 0 for one in range(1, 8))
 
 
+@pytest.mark.system
 def test_lifeguard_keeps_slow_members_from_having_others_declared_dead() -> None:
     with_it = quiet(20, FAST, 3, 60, slow=3)
     assert with_it.dead == 0

@@ -137,6 +137,7 @@ def test_a_dry_run_finds_the_mistakes_of_each_step() -> None:
     assert [one.file for one in tried(text(a=step(), b=step()), q_sql="{{ .SCRIPT }}").problems] == ["q.sql"]
 
 
+@pytest.mark.system
 @pytest.mark.no_cover  # measured, it takes three times as long
 def test_many_steps_can_each_have_a_query() -> None:
     steps = {f"s{number}": step() for number in range(60)}

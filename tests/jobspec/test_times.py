@@ -17,7 +17,7 @@ from agent.jobspec.intervals import interval_of
 from agent.jobspec.ticks import next_ticks
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, Part, Timeline, reaching_back
 from agent.util.timestamps import milliseconds
-from tests.effort import examples
+from tests.framework.effort import examples
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 WORK = {"task": {"name": "shell", "window": {"preset": "incremental"}}}

@@ -15,7 +15,7 @@ from typing import Any
 
 from aiosmtpd.smtp import SMTP, AuthResult, Envelope, Session
 
-from tests import certificates
+from tests.framework import certificates
 
 
 @dataclass

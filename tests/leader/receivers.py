@@ -14,7 +14,7 @@ from aiohttp import web
 
 from agent.leader.notify.notifier import Notifier
 from tests.api.harness import Prime
-from tests.waiting import async_until, set_again
+from tests.framework.waiting import async_until, set_again
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 

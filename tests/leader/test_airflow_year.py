@@ -10,7 +10,7 @@ from agent.service.schedules.terms import terms_of
 from agent.util.timestamps import milliseconds
 from tests.jobspec.airflow_year import BEGIN, END, NAMES, read_jobs, ticks_of
 
-pytestmark = pytest.mark.no_cover  # measured, a year takes three times as long
+pytestmark = [pytest.mark.system, pytest.mark.no_cover]  # measured, a year takes three times as long
 
 _JOBS = read_jobs()
 

@@ -19,9 +19,9 @@ from agent.jobspec.render.http_dependency import HttpRequest
 from agent.leader import due_requests, http_sensors
 from agent.leader.http_sensors import get
 from agent.service.submit import gates as gating
-from tests import certificates
 from tests.api.harness import Prime, in_loop, prime
-from tests.blobs import stored
+from tests.framework import certificates
+from tests.framework.blobs import stored
 from tests.leader.addresses import closed_port, reserve
 
 JOB = """

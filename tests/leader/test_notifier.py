@@ -24,8 +24,9 @@ from agent.leader.notify.pagerduty import PAGERDUTY_REFUSALS
 from agent.leader.notify.post import Message, WebhookClient
 from agent.leader.notify.slack import SLACK_REFUSALS
 from agent.rendering.external_secrets import ExternalSecrets
-from tests import certificates
 from tests.api.harness import in_loop, prime
+from tests.framework import certificates
+from tests.framework.times import time_at
 from tests.leader.addresses import closed_port, reserve
 from tests.leader.mail_server import mail_server
 from tests.leader.receivers import (
@@ -44,7 +45,9 @@ from tests.leader.receivers import (
     taken,
     waiting,
 )
-from tests.times import time_at
+
+pytestmark = pytest.mark.system
+
 
 ROUTING_KEY = "0" * 32
 WEBHOOK = """  webhook:

@@ -29,6 +29,9 @@ from tests.leader.scheduling import at
 from tests.leader.upgrading import Upgrading
 from tests.runtable.builders import HOUR_MS
 
+pytestmark = pytest.mark.system
+
+
 SUCCESS, FAILED = RunState.SUCCESS, RunState.FAILED
 DAILY = "0 2 * * *"
 

@@ -15,7 +15,7 @@ from agent.runtable import commands as c
 from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.rows.model import Reason
 from agent.runtable.table import Table
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.leader.waking import Leader, Story
 from tests.runtable.hourly import at, on
 from tests.runtable.repairing import repaired

@@ -16,6 +16,9 @@ from agent.runtable.rows.schedule_rows import MissedReason
 from tests.leader.scheduling import Timeline, at
 from tests.runtable.builders import HOUR_MS, task
 
+pytestmark = pytest.mark.system
+
+
 DAYS = ["03-02 02:00", "03-03 02:00"]
 
 

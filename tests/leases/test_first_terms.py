@@ -14,8 +14,8 @@ from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent, LeaseTerms
 from tests.cluster.replicas import cluster, propose
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
 
 LONG = LeaseTerms(ttl_ms=120_000)
 

@@ -243,6 +243,7 @@ def simulate(seed: int, rho: float) -> World:
     return world
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("seed", range(60))
 def test_work_never_runs_when_its_agent_is_declared_lost_p3(seed: int) -> None:
     world = simulate(seed, RHO)

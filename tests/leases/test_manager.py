@@ -18,9 +18,9 @@ from agent.runtable.rows.agent_rows import Agent, LeaseTerms
 from agent.runtable.rows.model import InstanceState, OnAgentLost, Origin
 from agent.util.clock import loop_time
 from tests.cluster.replicas import Member, cluster
+from tests.framework.virtual_time import in_virtual_time
 from tests.leases.fakes import Unwatched
 from tests.runtable.builders import HOUR_MS, START_MS, task
-from tests.virtual_time import in_virtual_time
 
 
 def leases_of(member: Member, watchdog: Unwatched | None = None) -> Leases:

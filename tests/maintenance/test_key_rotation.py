@@ -21,8 +21,8 @@ from agent.security.keyring import Keyring, SecretError, sealed_with
 from agent.util.files import write_whole
 from tests.api.harness import Prime, in_loop, prime
 from tests.cluster.replicas import Cluster, Member, cluster
+from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
-from tests.virtual_time import in_virtual_time
 
 NEW = "11" * 32
 PATH = "/api/v1/projects/p/secrets"

@@ -12,8 +12,8 @@ from agent.store.blobs import BlobStore
 from agent.store.logs import LogStore
 from consensus.messages import NONE
 from tests.cluster.replicas import cluster, finish
-from tests.logs import write
-from tests.virtual_time import in_virtual_time
+from tests.framework.logs import write
+from tests.framework.virtual_time import in_virtual_time
 
 
 @in_virtual_time

@@ -17,7 +17,7 @@ from agent.maintenance.log_sweep import LogSweep
 from agent.store import logs as log_store
 from agent.store.logs import LogRef, LogStore, Usage
 from agent.store.packs import log_pack
-from tests.logs import read, texts, write
+from tests.framework.logs import read, texts, write
 
 DAY_MS = 24 * 3600 * 1000
 NO_LIMIT = Usage(sys.maxsize, sys.maxsize)

@@ -9,9 +9,9 @@ from pathlib import Path
 from agent.maintenance.disk_space import DiskSpaceMonitor, shortage
 from agent.maintenance.python_cache import make_room
 from prime._contract import NOT_INSTALLED
+from tests.framework.small_disk import fill, small_disk
+from tests.framework.waiting import async_until
 from tests.plugins.attempts import Host, finish, wheel, write
-from tests.small_disk import fill, small_disk
-from tests.waiting import async_until
 
 SHOW = "import sys, tiny\nprint('waits')\nsys.stdin.read()\nprint(tiny.VERSION)\n"
 

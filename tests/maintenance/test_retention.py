@@ -19,11 +19,13 @@ from agent.store.blobs import YOUNG_MS
 from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, StoreError
 from agent.store.log_tombstones import LogTombstones
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.blobs import damage, grow_old, lose, stored
-from tests.log_records import logged
+from tests.framework.blobs import damage, grow_old, lose, stored
+from tests.framework.log_records import logged
+from tests.framework.small_disk import fill, small_disk
 from tests.maintenance.housekeeping import FOREVER, housekeeper, nobody_has_it
 from tests.project.trees import lib
-from tests.small_disk import fill, small_disk
+
+pytestmark = pytest.mark.system
 
 
 def blobs(root: Path) -> set[str]:

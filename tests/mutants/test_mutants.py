@@ -6,13 +6,16 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.mutants import operators
 from tests.mutants.bench import CORE_MODULES
 from tests.mutants.equivalent import EQUIVALENT, REASONS
 from tests.mutants.listed import LISTED
 from tests.mutants.mutant import Mutant, Patch, PatchError, source_of
 from tests.mutants.runner import BaselineError, Field, field, sample
+
+pytestmark = pytest.mark.system
+
 
 SOURCE = '''\
 class Thing:

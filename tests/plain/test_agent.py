@@ -14,6 +14,8 @@ from agent.leases.watchdog import fenceable
 from tests.api.harness import in_loop
 from tests.api.repairing import job, warehouse
 
+pytestmark = pytest.mark.system
+
 
 def test_p3_containers_cannot_be_fenced_without_a_watchdog(tmp_path: Path) -> None:
     executors = executors_of(AgentConfig(data_dir=tmp_path, executors=("process", "docker"), plain=True))

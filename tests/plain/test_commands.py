@@ -15,12 +15,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.built_images import ROOT, copy_source
 from tests.e2e.documents.reader import Shell, document, follow, section
+from tests.framework.built_images import ROOT, copy_source
+from tests.framework.waiting import WAIT_S, until
 from tests.plain.macos import variables_of_mac
-from tests.waiting import WAIT_S, until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.no_cover, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.system, pytest.mark.e2e, pytest.mark.no_cover, pytest.mark.timeout(900)]
 
 FEW_FILES = ("sh", "-c", 'ulimit -S -n 256 && exec "$@"', "sh")
 # Each attempt notes whether it got a lock that the one before held while it lived.

@@ -33,7 +33,10 @@ from tests.executors.contract import (
     run,
     until_seen,
 )
-from tests.packages import need
+from tests.framework.packages import need
+
+pytestmark = pytest.mark.system
+
 
 LOOP = "sh -c \"trap '' TERM; while :; do echo alive; sleep 0.02; done\" > out/child &"
 WITH_CHILD = f"{LOOP}\nuntil [ -s out/child ]; do sleep 0.02; done; echo ready"
@@ -57,7 +60,6 @@ async def begin(executor: Executor, spec: AttemptSpec) -> int:
     return int(started.facts["pid"])
 
 
-@pytest.mark.system
 class TestContract(contract.ExecutorContract, contract.ShellContract, contract.CapturedLogContract):
     """Without the stated limits: the survival of tasks, daemons and memory. The tests below take their place."""
 

@@ -15,9 +15,12 @@ from agent.plugins.programs.dbt.packages import install_packages
 from agent.plugins.programs.dbt.task import find_project
 from agent.plugins.programs.reporting import FAILED, Failure
 from prime._contract import WRONG_CONFIG
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.plugins.attempts import Host, write
 from tests.plugins.real_packages import DBT_DUCKDB, online, online_host, outputs_of
+
+pytestmark = pytest.mark.system
+
 
 PROJECT = {
     "dbt/dbt_project.yml": "{name: shop, profile: shop, models: {+tags: daily}}",

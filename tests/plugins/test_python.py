@@ -15,6 +15,9 @@ from agent.worker.start.attempt_folder import AttemptFolder
 from prime._contract import NOT_INSTALLED, WRONG_CONFIG
 from tests.plugins.attempts import Files, Host, finish, wheel, write
 
+pytestmark = pytest.mark.system
+
+
 SHOW = "import tiny\nprint(tiny.VERSION)\n"
 WAIT = "import sys\nprint('waits')\nsys.stdin.read()\n"
 LINKS = "--no-index\n--find-links wheels\n"

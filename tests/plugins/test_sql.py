@@ -17,12 +17,12 @@ from agent.jobspec.template import render
 from agent.plugins.programs.reporting import BAD_DATA, FAILED
 from agent.worker.results.output_collector import collect, read_data_report
 from prime._contract import COMPARES, STOPPED, WRONG_CONFIG
+from tests.framework.waiting import until
 from tests.plugins.attempts import Files, Host, finish
 from tests.plugins.real_packages import online, online_host, outputs_of
 from tests.plugins.sql_texts import HARD_TEXTS
-from tests.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.no_cover]
+pytestmark = [pytest.mark.system, pytest.mark.slow, pytest.mark.no_cover]
 
 THROUGH_SQLALCHEMY = "postgresql+psycopg2"
 EMBEDDED = ["duckdb", "sqlite"]

@@ -13,7 +13,7 @@ from agent.plugins.programs.sql.compared_rows import report_of
 from agent.plugins.programs.sql.databases import Database, PostgreSQL, Result, SQLite
 from agent.plugins.programs.sql.script import Statement
 from agent.plugins.programs.sql.url import parse_url
-from tests.effort import effort
+from tests.framework.effort import effort
 
 CELLS = st.sampled_from(["null", "0", "1", "1.0", "''", "'1'", "'None'", "'a'", "'a, b'", "x'31'"])
 ROWS = st.lists(st.tuples(CELLS, CELLS), min_size=1, max_size=4)

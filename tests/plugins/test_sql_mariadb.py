@@ -15,14 +15,14 @@ from agent.jobspec.template import render
 from agent.plugins.programs.reporting import BAD_DATA, FAILED
 from agent.plugins.programs.sql.dialects import MYSQL
 from prime._contract import STOPPED
-from tests.mariadb import MariaDB, mariadb
+from tests.framework.mariadb import MariaDB, mariadb
+from tests.framework.postgresql import NoDatabase, without_database
+from tests.framework.waiting import until
 from tests.plugins.attempts import Files, Host, finish
 from tests.plugins.real_packages import online, online_host
 from tests.plugins.sql_texts import HARD_TEXTS
-from tests.postgresql import NoDatabase, without_database
-from tests.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.no_cover]
+pytestmark = [pytest.mark.system, pytest.mark.slow, pytest.mark.no_cover]
 
 POSITIVE = {"checks/positive.sql": "select a from t where a < 0"}
 ROLLED_BACK = "the transaction was rolled back"

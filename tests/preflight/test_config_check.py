@@ -16,10 +16,13 @@ import pytest
 
 from agent.store import data_dir
 from agent.store.identity import load_identity
-from tests import certificates
 from tests.cli.terminal import prime
-from tests.old_kernel import old_kernel, without_hard_links
-from tests.small_disk import fill, small_disk
+from tests.framework import certificates
+from tests.framework.old_kernel import old_kernel, without_hard_links
+from tests.framework.small_disk import fill, small_disk
+
+pytestmark = pytest.mark.system
+
 
 PATIENT = ("--timeout", "1h")  # a check that runs out of time ends its process, which is that of the tests
 

@@ -25,7 +25,7 @@ from prime import _values
 from prime._basics import REPORTS
 from prime._contract import VALUE_ROOM
 from prime._data_report import DataReport
-from tests.effort import effort
+from tests.framework.effort import effort
 
 Rows = list[tuple[Any, ...]]
 

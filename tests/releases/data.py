@@ -21,7 +21,7 @@ from agent import __version__
 from agent.client import Client
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
-from tests.waiting import until
+from tests.framework.waiting import until
 
 ROOT: Final = Path(__file__).parents[2]
 HERE: Final = Path(__file__).parent

@@ -22,8 +22,8 @@ from typing import Final
 
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM, AgentProcess
+from tests.framework.waiting import until
 from tests.releases.installations import Installation, unpack_earlier
-from tests.waiting import until
 
 HERE: Final = Path(__file__).parent
 APPLY: Final = ("job", "apply", "--prune", "--yes", "--python", sys.executable)

@@ -12,7 +12,7 @@ import pytest
 
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.dags.dag_project import OPTIONS
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.plugins.namespaces import needs_mounts
 from tests.plugins.real_packages import CACHE
 from tests.releases.programs import HERE, installed

@@ -29,8 +29,8 @@ from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.chaos.site import wall_clock
 from tests.e2e.ports import free_ports, moved_port
-from tests.times import time_at
-from tests.waiting import until
+from tests.framework.times import time_at
+from tests.framework.waiting import until
 
 FIRST: Final = "0.1.0"
 RELEASES: Final = sorted(path.parent.name for path in Path(__file__).parent.glob("*/data.tar.gz"))
@@ -91,7 +91,7 @@ VARIABLES: Final = frozenset(
 )
 RUNNING: Final = re.compile(r"^/api/v1/cluster(/limits)?$")
 
-pytestmark = [pytest.mark.e2e, pytest.mark.no_cover]
+pytestmark = [pytest.mark.system, pytest.mark.e2e, pytest.mark.no_cover]
 
 
 @pytest.fixture(params=RELEASES)

@@ -9,6 +9,9 @@ from agent.runtable.commands import SubmitRun
 from agent.runtable.table import Table, unpack_run
 from tests.releases.logs import HERE, kept, play
 
+pytestmark = pytest.mark.system
+
+
 RELEASES = sorted((path.parent.name for path in HERE.glob("*/logs.xz")), key=lambda name: [*map(int, name.split("."))])
 
 

@@ -30,6 +30,7 @@ def test_an_archive_has_the_rules_of_its_commit(level: int, commit: str, tmp_pat
         assert members(built) == members(released.archives()[f"rules_{level}"])
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("level", COMMITS)
 def test_the_types_of_an_archive_fit_the_store(level: int, tmp_path: Path) -> None:

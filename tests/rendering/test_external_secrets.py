@@ -15,8 +15,8 @@ from agent.rendering import external_secrets
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets, SourceError, failures, read_source
 from agent.runtable.rows.catalog_rows import SECRET_BYTES_MAX
 from tests.api.harness import Prime, in_loop, prime
-from tests.blobs import stored
-from tests.log_records import logged
+from tests.framework.blobs import stored
+from tests.framework.log_records import logged
 
 SECRET = "hunter2 and a half"
 

@@ -25,7 +25,7 @@ from agent.rendering.renderer import OpenedSecrets, encrypted_secrets
 from agent.store.errors import BlobMissing
 from agent.worker.start.attempt_folder import AttemptFolder, safe_path, shell_lines
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.blobs import readable, stored
+from tests.framework.blobs import readable, stored
 
 SECRET = "hunter2 and a half"
 AT = datetime(2022, 7, 5, tzinfo=UTC)

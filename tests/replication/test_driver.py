@@ -25,9 +25,9 @@ from consensus.disk.wal_snapshot import SnapshotHead
 from consensus.errors import LogFull
 from consensus.messages import NONE, ConfState, Entry, Message, MessageType, SnapshotMeta
 from consensus.snapshot_chunks import GIVE_UP_TICKS, make_chunk
-from tests.members import Cluster, Member, Pages, agree, cluster
-from tests.refusals import refused
-from tests.virtual_time import Gate, in_virtual_time
+from tests.framework.members import Cluster, Member, Pages, agree, cluster
+from tests.framework.refusals import refused
+from tests.framework.virtual_time import Gate, in_virtual_time
 
 Body = Callable[[Cluster], Awaitable[None]]
 

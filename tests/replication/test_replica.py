@@ -30,7 +30,7 @@ from consensus.disk.durable_log import DurableLog
 from consensus.disk.filesystem import RealFileSystem
 from consensus.disk.wal_identity import Identity
 from consensus.messages import ConfState, SnapshotMeta
-from tests.refusals import refused
+from tests.framework.refusals import refused
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
 from transport.gossip import Metadata
 

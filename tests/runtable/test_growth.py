@@ -17,6 +17,9 @@ from agent.runtable.table import Table
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
 from tests.runtable.invariants import all_deadlines
 
+pytestmark = pytest.mark.system
+
+
 DAY_MS = 24 * HOUR_MS
 MANY = 10_000
 

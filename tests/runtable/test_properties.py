@@ -54,7 +54,7 @@ from agent.runtable.table import Table, unpack_run
 from agent.runtable.views.explain import explain
 from agent.runtable.views.explain_gates import explain_gates
 from agent.runtable.views.explain_replay import explain_replay
-from tests.effort import examples
+from tests.framework.effort import examples
 from tests.runtable.announcing import announcement
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, sensor, task
 from tests.runtable.repairing import Source, proposals_of

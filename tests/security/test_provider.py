@@ -14,9 +14,9 @@ from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 from agent.security.proofs import ProofError, UnknownKey, check, signing_keys
 from agent.security.provider import FRESH_S, KEYS_KEPT_S, PROBE_S, REFRESH_S, Code, Provider, ProviderError
 from agent.util.proxies import Proxy
-from tests import certificates
 from tests.api.harness import in_loop
 from tests.api.provider import REDIRECT, FakeProvider, fake_provider, new_key
+from tests.framework import certificates
 
 
 @in_loop

@@ -18,6 +18,8 @@ from agent.service.auth.caller import Caller
 from agent.service.jobs.catalog import JOB_BLOBS_MAX
 from tests.api.harness import Prime, in_loop, prime
 
+pytestmark = pytest.mark.system
+
 
 def job(name: str, *upstream: str, more: str = "", **config: str) -> dict[str, str]:
     """A job on the mock engine that depends on these."""

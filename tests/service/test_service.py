@@ -20,7 +20,7 @@ from agent.service.schedules.terms import limits_of
 from agent.store.blobs import name_of
 from agent.store.history.history import RunFilter
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.blobs import damage, lose, stored
+from tests.framework.blobs import damage, lose, stored
 from tests.service.calls import CALLER, code, file, refused
 
 PRE_HOOK = "hooks:\n  - name: container\n    executor: mock\n    hooktype: pre\n    config: {IMAGE: none}\n"

@@ -1,6 +1,6 @@
 """Simulated clients: each sends one request after another, or a few at once, to any node, with a time-out.
 
-Responses are checked at once by index, and after the run as a history (`tests.linearizability`).
+Responses are checked at once by index, and after the run as a history (`tests.framework.linearizability`).
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Final
 
-from tests.linearizability import IMPOSSIBLE, UNKNOWN, Contradiction, Operation, TooHard, check
+from tests.framework.linearizability import IMPOSSIBLE, UNKNOWN, Contradiction, Operation, TooHard, check
 from tests.simulator.cluster import Cluster, Process
 from tests.simulator.invariants import Violation
 from tests.simulator.machine import NUMBER_BYTES, Command, Kind

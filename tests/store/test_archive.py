@@ -17,7 +17,7 @@ from agent.store.archive import MANIFEST, Archive
 from agent.store.errors import ArchiveAway, ArchiveDamaged, LogsError
 from agent.store.url_store import check_url
 from executors.log_segments import read
-from tests.effort import examples
+from tests.framework.effort import examples
 from tests.store.archives import KEY, contents, fetched, write
 
 

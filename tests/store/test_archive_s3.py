@@ -15,10 +15,10 @@ import urllib3
 from agent.store.archive import MANIFEST, Archive
 from agent.store.errors import ArchiveAway, ArchiveDamaged
 from tests.e2e.ports import free_ports
-from tests.s3 import S3, s3
+from tests.framework.s3 import S3, s3
 from tests.store.archives import KEY, contents, fetched, write
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
 
 
 @pytest.fixture(scope="module")

@@ -21,6 +21,9 @@ from agent.store.identity import FILE, load_identity
 from agent.store.journal import Journal
 from tests.cli.terminal import prime
 
+pytestmark = pytest.mark.system
+
+
 PARTS = ("log", "history.db", "journal.db", "secret.key")
 
 

@@ -15,6 +15,9 @@ from agent.store.history.history import START, History, HistoryGap, HistoryRow, 
 from agent.store.mirror.mirror import FencedOut, Mirror, MirroredRun, Progress, open_database
 from tests.store.mirrors import TABLES, decode, ended, mirrored, query, step_all, url
 
+pytestmark = pytest.mark.system
+
+
 __all__ = ["url"]  # a fixture: each test runs against SQLite and PostgreSQL
 
 BIG = 2**20

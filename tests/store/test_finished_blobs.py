@@ -70,6 +70,7 @@ def histories() -> Iterator[tuple[Path, History, History]]:
         yield folder, own, other
 
 
+@pytest.mark.system
 @settings(max_examples=40, deadline=None)
 @given(
     st.lists(st.sampled_from(["end", "end", "miss", "fill", "fill", "prune", "read", "restart"]), max_size=40),

@@ -14,7 +14,7 @@ from agent.store.errors import LogsError
 from agent.store.logs import LogStore
 from executors.base import LogLine, Stream
 from executors.log_segments import Gap
-from tests.logs import follow, read, texts, write, writing
+from tests.framework.logs import follow, read, texts, write, writing
 
 SEGMENT_BYTES = 16 * 1024 + 41  # the least a segment may have
 

@@ -24,10 +24,13 @@ import pytest
 from agent.store.errors import HistoryError, MirrorError
 from agent.store.history.history import START, History, HistoryRow
 from agent.store.mirror.mirror import FencedOut, Mirror, MirroredRun, Progress, open_database, run
-from tests.pgbouncer import pgbouncer
-from tests.postgresql import NoDatabase, without_database
+from tests.framework.pgbouncer import pgbouncer
+from tests.framework.postgresql import NoDatabase, without_database
+from tests.framework.waiting import async_until, set_again
 from tests.store.mirrors import NOON_MS, TABLES, decode, ended, mirrored, query, step_all, url
-from tests.waiting import async_until, set_again
+
+pytestmark = pytest.mark.system
+
 
 __all__ = ["url"]  # a fixture: each test runs against SQLite and PostgreSQL
 

@@ -20,9 +20,12 @@ from agent.store.errors import BlobDamaged, BlobError, LogsError, is_full
 from agent.store.logs import LogRef, LogStore
 from agent.store.packs import pack_file
 from executors.base import Stream
-from tests.blobs import damage, grow_old, stored
-from tests.logs import read, texts, write, writing
-from tests.small_disk import fill, small_disk
+from tests.framework.blobs import damage, grow_old, stored
+from tests.framework.logs import read, texts, write, writing
+from tests.framework.small_disk import fill, small_disk
+
+pytestmark = pytest.mark.system
+
 
 KEY = ("RUN", "task", 1)
 LARGE = 1000

@@ -7,7 +7,7 @@ import pytest
 from tests.cli.examples import EXAMPLES
 from tests.cli.terminal import prime
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
 
 
 @pytest.mark.parametrize("project", [".", "countries", "pipeline/shop", "warehouse"])

@@ -9,6 +9,9 @@ import pytest
 from tests.cli.terminal import prime
 from tests.testing.project import make_project, with_items
 
+pytestmark = pytest.mark.system
+
+
 TESTS = """\
 - {name: nothing, with: {secrets: {PASSWORD: x}}, given: {/load: {outputs: {rows: 1}}}}
 - {name: the task, with: {secrets: {PASSWORD: x}}, given: {/load: real}}

@@ -21,12 +21,12 @@ from agent.testing.expected_values import OF_INSTANCE, OF_RUN, OF_TEST
 from agent.testing.sandbox import NotPossible, Sandbox
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM, AgentProcess
-from tests.packages import need
+from tests.framework.packages import need
+from tests.framework.waiting import until
 from tests.project.trees import write
 from tests.testing.project import make_project, with_items
-from tests.waiting import until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
 SECRET = "with: {secrets: {PASSWORD: open sesame}}"
 
 

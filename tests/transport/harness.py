@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
-from tests.waiting import async_until, set_again
+from tests.framework.waiting import async_until, set_again
 from transport.frames import Envelope, Frame
 
 WAIT_S: Final = 60.0

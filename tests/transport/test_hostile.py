@@ -16,7 +16,7 @@ import pytest
 import zmq as libzmq
 
 import transport.zmq
-from tests.open_files import open_files
+from tests.framework.open_files import open_files
 from tests.transport.harness import WAIT_S, Inbox, envelope, run, trying
 from tests.transport.victim import (
     GREETING,
@@ -33,6 +33,9 @@ from tests.transport.victim import (
 from tests.transport.wiretap import say
 from transport.frames import PAYLOAD_BYTES_MAX, Codec, Kind, Lane
 from transport.zmq import Transport
+
+pytestmark = pytest.mark.system
+
 
 GROWTH_BYTES_MAX: Final = 16 * 1024 * 1024
 FRAMES: Final = 200_000

@@ -19,6 +19,8 @@ from tests.transport.victim import OURS, SECOND, Victim, intruder, refused
 from transport.frames import Frame, Kind, Lane
 from transport.zmq import CurveKey, Transport
 
+pytestmark = pytest.mark.system
+
 
 class Agents:
     """Three transports that are connected to each other, and who has heard which numbers of whom."""

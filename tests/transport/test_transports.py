@@ -17,6 +17,9 @@ from transport.base import Transport
 from transport.errors import BindFailed, PayloadTooLarge, TransportClosed
 from transport.frames import PAYLOAD_BYTES_MAX, Envelope, Kind, Lane
 
+pytestmark = pytest.mark.system
+
+
 KEY = zmq.CurveKey.of_cluster(bytes(range(32)))
 ONE, TWO = 1, 2
 

@@ -25,6 +25,9 @@ from tests.api.harness import Prime, in_loop, prime
 from tests.executors.shared_mock import SharedMockExecutor
 from tests.worker.fixtures import GATE, attempts, cleaned, entries, journaled, kill, name_of, records, shown, start
 
+pytestmark = pytest.mark.system
+
+
 ME, OTHER = "agent-1", "agent-2"
 NOWHERE = Path("/nonexistent")
 OUTPUT = {"MOCK_OUTPUT": "before\n", "MOCK_DURATION_MS": GATE, "MOCK_OUTPUT_AT_END": "after\n"}

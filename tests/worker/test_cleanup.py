@@ -9,7 +9,7 @@ import pytest
 from agent.worker import cleanup
 from executors.errors import EngineUnreachable, ExecutorError
 from tests.api.harness import in_loop, prime
-from tests.log_records import logged
+from tests.framework.log_records import logged
 from tests.worker.fixtures import (
     GATE,
     Faulty,

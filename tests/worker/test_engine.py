@@ -10,7 +10,7 @@ from agent.worker import attempt_runner, log_copier
 from executors.errors import EngineUnreachable, ExecutorError, StartRefused, Unsettled
 from executors.mock import MockExecutor
 from tests.api.harness import in_loop, prime
-from tests.log_records import logged
+from tests.framework.log_records import logged
 from tests.worker.fixtures import GATE, attempts, faulty, journaled, kill, name_of, records, run_task, shown, start
 
 # -- an engine that fails ----------------------------------------------------------------------------------------------

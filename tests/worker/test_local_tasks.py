@@ -21,10 +21,13 @@ from executors.base import AttemptSpec, LogLine, Started, Stream
 from executors.process import ProcessExecutor
 from executors.process_state import EXIT, RECORD
 from tests.api.harness import AGENT, Prime, in_loop, prime
-from tests.logs import follow
-from tests.masks import PEM, TOKEN
-from tests.waiting import async_until
+from tests.framework.logs import follow
+from tests.framework.masks import PEM, TOKEN
+from tests.framework.waiting import async_until
 from tests.worker.fixtures import kill, message_of, shown, start
+
+pytestmark = pytest.mark.system
+
 
 PRINTS = f"exec {sys.executable} -c 'import time; print(1); time.sleep(60)'"
 

@@ -23,7 +23,7 @@ from executors.log_segments import ResumePoint
 from executors.log_writer import SegmentWriter
 from executors.mock import MockEngine, MockExecutor
 from tests.api.harness import in_loop
-from tests.log_records import logged
+from tests.framework.log_records import logged
 
 LIMIT = 1 << 20
 NAME = "attempt"

@@ -16,8 +16,11 @@ from agent.util.timestamps import timestamp
 from agent.worker import engine_retry, worker
 from executors.errors import ExecutorError, StateLost, StillRunning, Unsettled
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.log_records import logged
+from tests.framework.log_records import logged
 from tests.worker.fixtures import GATE, accepts_work, attempts, faulty, kill, message_of, run_task, shown, start
+
+pytestmark = pytest.mark.system
+
 
 ERROR = RuntimeError("what it says may quote a s3cr3t")
 

@@ -22,11 +22,11 @@ from executors.log_writer import SegmentWriter
 from executors.masking import Masker
 from executors.mock import MockEngine, MockExecutor
 from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
-from tests.blobs import readable
-from tests.effort import effort
 from tests.executors.shared_mock import SharedMockExecutor
-from tests.masks import PEM, TOKEN, random_case
-from tests.waiting import async_until
+from tests.framework.blobs import readable
+from tests.framework.effort import effort
+from tests.framework.masks import PEM, TOKEN, random_case
+from tests.framework.waiting import async_until
 from tests.worker.fixtures import attempts, kill, message_of, name_of, records, run_task, start
 
 USED = "{{ .secret.TOKEN }}"

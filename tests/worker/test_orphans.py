@@ -18,7 +18,7 @@ from executors.base import AttemptSpec
 from executors.errors import EngineUnreachable
 from executors.process import ProcessExecutor
 from tests.api.harness import in_loop, prime
-from tests.log_records import logged
+from tests.framework.log_records import logged
 from tests.worker.fixtures import GATE, Faulty, accepts_work, entries, journaled, kill, run_task, start
 
 ERROR = RuntimeError("its text may quote a s3cr3t")

@@ -19,7 +19,7 @@ from agent.worker.results.output_collector import Fetched, collect
 from executors.errors import ExecutorError
 from prime._contract import OUTPUTS_BYTES_MAX
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.blobs import grow_old, lose, stored
+from tests.framework.blobs import grow_old, lose, stored
 from tests.maintenance.housekeeping import housekeeper
 from tests.worker.fixtures import GATE, OtherAgents, attempts, cleaned, kill, shown, start
 

@@ -16,7 +16,7 @@ from agent.runtable.rows.model import Run
 from agent.worker.attempt import LocalAttempt
 from agent.worker.start.preparation import Blocked, Preparer, Settings
 from tests.api.harness import Prime, in_loop, prime
-from tests.blobs import readable
+from tests.framework.blobs import readable
 from tests.worker.fixtures import GATE, cleaned, kill, shown, start
 
 SECRET = "hunter2 and a half"

@@ -14,8 +14,8 @@ from agent.store.blob_references import blob_references
 from agent.store.errors import BlobMissing
 from agent.worker import reporter
 from tests.api.harness import AGENT, in_loop, prime
-from tests.blobs import damage, lose, stored
-from tests.log_records import logged
+from tests.framework.blobs import damage, lose, stored
+from tests.framework.log_records import logged
 from tests.worker.fixtures import GATE, OtherAgents, run_task, shown
 
 

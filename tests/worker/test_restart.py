@@ -17,7 +17,7 @@ from agent.worker.attempt import EndNote
 from agent.worker.worker import Worker
 from executors.host import boottime_s
 from tests.api.harness import Prime, in_loop, prime
-from tests.logs import follow
+from tests.framework.logs import follow
 from tests.worker.fixtures import (
     GATE,
     Faulty,

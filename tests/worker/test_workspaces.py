@@ -20,6 +20,9 @@ from tests.api.incidents import problems
 from tests.api.repairing import Warehouse, day, hook, job, warehouse
 from tests.worker.fixtures import kill, start
 
+pytestmark = pytest.mark.system
+
+
 SHARING = {"catch_up": True, "max_active_runs": 10, "workspace": True}
 ALL = ["load.get 1 v1", "load 1 v1", "load.send 1 v1"]
 

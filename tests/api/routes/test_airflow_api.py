@@ -19,6 +19,9 @@ from tests.api.harness import Prime, in_loop, prime
 from tests.api.tasks import apply, running
 from tests.api.teams import spec, teams
 
+pytestmark = pytest.mark.system
+
+
 V1, V2 = "/airflow/shop/api/v1", "/airflow/shop/api/v2"
 RUNS = "dags/orders/dagRuns"
 SHOP = "/api/v1/projects/shop"

@@ -14,7 +14,7 @@ from agent.jobspec.checks import dry_run
 from agent.jobspec.render.compile import Rendering, render_instance
 from agent.service.jobs import job_checker
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.blobs import stored
+from tests.framework.blobs import stored
 
 P = "/api/v1/projects/p"
 JOBS = f"{P}/namespaces/n/jobs"

@@ -11,7 +11,10 @@ import pytest
 from tests.api.harness import Prime, in_loop
 from tests.api.repairing import BAD, LATEST, PLANS, REPAIRS, WINDOW, Warehouse, hook, job, warehouse
 from tests.api.teams import MARKER, SHOP, spec, teams
-from tests.effort import effort
+from tests.framework.effort import effort
+
+pytestmark = pytest.mark.system
+
 
 APPROVALS = "/api/v1/approvals"
 BY = '{{ (index .tasks "approve-publish").outputs.reason }}'

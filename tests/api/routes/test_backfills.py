@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from agent.api.schemas import repair_schema
 from agent.cli.commands.goal_plans import show_plan
 from tests.api.backfilling import ALL, daily, days, taken, weekly
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
 from tests.api.repairing import BAD, PLANS, REPAIRS, REPLAYS, job, short, warehouse
+
+pytestmark = pytest.mark.system
 
 
 @in_loop

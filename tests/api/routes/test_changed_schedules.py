@@ -11,8 +11,8 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.util.timestamps import milliseconds, moment
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.replays import PLANS, REPLAYS, ended, ran, runs
+from tests.framework.times import time_at
 from tests.runtable.builders import mentions
-from tests.times import time_at
 
 JOBS = "/api/v1/projects/p/jobs"
 

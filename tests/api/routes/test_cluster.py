@@ -21,9 +21,9 @@ from agent.service.context import RunRequest
 from agent.store.mirror.mirror import MirrorStatus
 from agent.worker.engine_retry import retry_until_answered
 from executors.errors import EngineUnreachable, ExecutorError
-from tests import certificates
 from tests.api.asking import metrics, of
 from tests.api.harness import AGENT, TEST_TIMEOUT_S, in_loop, job_yaml, prime
+from tests.framework import certificates
 
 ALERTS = Path(__file__).parents[3] / "deploy" / "prometheus" / "alerts.yaml"
 COUNTED = re.compile(r'(?:increase|rate)\((prime_\w+_total)(?:\{(\w+)=~?"([^"]*)"\})?\[')

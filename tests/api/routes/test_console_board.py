@@ -17,6 +17,9 @@ from agent.runtable.views import run_progress
 from tests.api.asking import event
 from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
 
+pytestmark = pytest.mark.system
+
+
 P = "/api/v1/projects/p"
 OVERVIEW = "/api/v1/overview?project=p&consistent=true"
 DAILY = 'schedule: {start_date: "2024-01-01", interval: "0 2 * * *"}\n'

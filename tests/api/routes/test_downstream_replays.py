@@ -13,6 +13,9 @@ from agent.service.replays import replays
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.replays import PLANS, REPLAYS, ran
 
+pytestmark = pytest.mark.system
+
+
 DAILY = "0 2 * * *"
 
 

@@ -23,8 +23,11 @@ from agent.project.folder import load_folder
 from agent.project.requests import job_body, send_jobs
 from agent.service import file_archives
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.blobs import damage, lose, stored
+from tests.framework.blobs import damage, lose, stored
 from tests.project.trees import handmade, lib, sent, write
+
+pytestmark = pytest.mark.system
+
 
 P = "/api/v1/projects/p"
 JOBS, PLAN, RUNS = (f"{P}/namespaces/n/{last}" for last in ("jobs", "plan", "runs"))

@@ -51,6 +51,7 @@ async def test_a_list_is_full_although_the_newest_runs_that_matched_are_run_agai
         assert whole == [runs[:3], runs[3:6], runs[6:]]
 
 
+@pytest.mark.system
 @in_loop
 async def test_a_run_that_does_not_change_is_on_one_page_while_others_are_run_again(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:

@@ -22,9 +22,12 @@ from agent.runtable.rows.model import Reason
 from agent.store.archive import Archive
 from executors.base import Stream
 from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
-from tests.logs import writing
+from tests.framework.logs import writing
+from tests.framework.waiting import async_until
 from tests.maintenance.housekeeping import FOREVER, nobody_has_it
-from tests.waiting import async_until
+
+pytestmark = pytest.mark.system
+
 
 DAY_MS = 86_400_000
 

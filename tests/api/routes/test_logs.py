@@ -17,7 +17,7 @@ from executors.base import Stream
 from executors.log_segments import Position
 from tests.api.asking import event, rest
 from tests.api.harness import Prime, in_loop, prime, refusal
-from tests.logs import writing
+from tests.framework.logs import writing
 
 
 async def text(agent: Prime, path: str, **headers: str) -> bytes:

@@ -11,6 +11,9 @@ from tests.api.dbt_jobs import HOOK, PARENTS, Dbt, dbt_house
 from tests.api.harness import in_loop
 from tests.api.repairing import PLANS, REPAIRS, hook, job
 
+pytestmark = pytest.mark.system
+
+
 ALL = [*PARENTS]
 SECRET, CONFIG = "/api/v1/projects/p/secrets/KEY", {"KEY": "{{ .secret.KEY }}"}
 

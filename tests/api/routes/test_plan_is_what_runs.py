@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.api.backfilling import ALL, daily, days, taken, weekly
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
 from tests.api.repairing import REPAIRS, REPLAYS, WINDOW, day, job, short, warehouse
+
+pytestmark = pytest.mark.system
+
 
 LATEST = {**ALL, "needs_ticks": "latest"}
 JOB = "/api/v1/projects/p/jobs"

@@ -25,6 +25,9 @@ from tests.api.harness import AGENT, in_loop
 from tests.api.incidents import problems
 from tests.api.repairing import BAD, LATEST, PLANS, Warehouse, day, dismiss, hook, job, named, settle, warehouse
 
+pytestmark = pytest.mark.system
+
+
 RUNS = "/api/v1/runs"
 
 

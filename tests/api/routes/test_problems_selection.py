@@ -17,6 +17,9 @@ from tests.api.harness import in_loop
 from tests.api.incidents import problems
 from tests.api.repairing import PLANS, REPAIRS, REPLAYS, Warehouse, job, warehouse
 
+pytestmark = pytest.mark.system
+
+
 DISMISS = "/api/v1/problems/dismiss"
 
 

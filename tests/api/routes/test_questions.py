@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.blobs import lose, stored
+from tests.framework.blobs import lose, stored
 from tests.service.calls import code
 
 IMPORTED = "/api/v1/projects/p/jobs/elsewhere/imported"

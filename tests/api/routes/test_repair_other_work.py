@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.api.backfilling import daily
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
@@ -21,6 +23,8 @@ from tests.api.repairing import (
     settle,
     warehouse,
 )
+
+pytestmark = pytest.mark.system
 
 
 async def replay(house: Warehouse, name: str, first: int, last: int, **sent: object) -> None:

@@ -19,8 +19,11 @@ from agent.runtable.rows.model import Limits
 from agent.runtable.rows.replay_rows import ReplayJob, ReplayPlan
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.replays import PLANS, REPLAYS, ended, runs
-from tests.blobs import lose, stored
-from tests.times import time_at
+from tests.framework.blobs import lose, stored
+from tests.framework.times import time_at
+
+pytestmark = pytest.mark.system
+
 
 DAILY = "schedule: {start_date: 2023-12-31, end_date: 2024-02-29, interval: '0 2 * * *'}\n"
 

@@ -19,8 +19,8 @@ from agent.service.schedules.statistics import Group
 from agent.util.timestamps import milliseconds
 from tests.api.asking import metrics, of
 from tests.api.harness import Prime, dag_yaml, in_loop, job_yaml, prime
-from tests.times import time_at
-from tests.waiting import async_until
+from tests.framework.times import time_at
+from tests.framework.waiting import async_until
 
 P = "/api/v1/projects/p"
 SCHEDULES = f"{P}/schedules"

@@ -32,6 +32,9 @@ from tests.api.harness import Prime, in_loop, prime
 from tests.api.provider import LOGIN, REDIRECT, FakeProvider, binding, code_body, fake_provider, new_key, put_access
 from tests.api.tokens import RUNS, TOKENS, bearer
 
+pytestmark = pytest.mark.system
+
+
 ME, SESSIONS = "/api/v1/me", "/api/v1/sessions"
 CONSOLE = "https://prime.example.com/prime/ui/login"
 HOUR_MS = 3_600_000

@@ -20,6 +20,9 @@ from tests.api.harness import in_loop
 from tests.api.repairing import Warehouse, day, job, short, warehouse
 from tests.api.tokens import TOKENS, bearer
 
+pytestmark = pytest.mark.system
+
+
 API = "/api/v1"
 DAYS = 2
 UNSCHEDULED = {"schedule": {"start_date": "2024-01-01"}}

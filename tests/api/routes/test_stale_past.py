@@ -5,8 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.api.harness import in_loop
 from tests.api.repairing import Warehouse, day, hook, job, warehouse
+
+pytestmark = pytest.mark.system
+
 
 PAST = {"catch_up": True, "depends_on_past": True, "retry": {"count": 0}}
 BAD = {"state": "failed", "reason": "the source was wrong"}

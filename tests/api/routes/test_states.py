@@ -18,6 +18,9 @@ from tests.api.harness import Prime, in_loop, prime
 from tests.api.repairing import PLANS, Warehouse, day, hook, job, settle, warehouse
 from tests.api.tasks import CONFIG, apply, running
 
+pytestmark = pytest.mark.system
+
+
 STATE = "/api/v1/projects/p/jobs/poll/state"
 GROWS = '{"_state": {"seen": "{{ .state.seen }}x"}, "_prime_warning": "no fault"}'
 

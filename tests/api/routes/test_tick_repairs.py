@@ -15,6 +15,9 @@ from tests.api.harness import in_loop
 from tests.api.repairing import PLANS, REPAIRS, Warehouse, day, hook, job, named, short, warehouse
 from tests.project.trees import lib
 
+pytestmark = pytest.mark.system
+
+
 BY_WINDOW = {"behavior": {"retry": {"count": 0}}}
 GIVES_UP = {"job": "load", "on_failure": "fail"}
 

@@ -16,6 +16,9 @@ from stripe import WebhookSignature
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.webhooks import apply, send, signed
 
+pytestmark = pytest.mark.system
+
+
 SECRET = "whsec_" + base64.b64encode(b"0123456789abcdef" * 2).decode()
 OTHER = "whsec_" + base64.b64encode(b"x" * 32).decode()
 

@@ -17,7 +17,7 @@ from agent.api.app import ROUTES
 from agent.api.server import routing
 from agent.api.server.openapi import document
 from tests.api.harness import in_loop, in_loop_for, prime
-from tests.effort import effort
+from tests.framework.effort import effort
 
 LIMIT_S = 900  # some thousand requests, on one busy core
 ITEMS_MAX = effort(short=200, long=sys.maxsize)
@@ -55,6 +55,7 @@ expected-statuses = ["400", "401", "403", "404", "405", "406", "409", "413", "41
 """
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.timeout(LIMIT_S + 60)
 @in_loop_for(LIMIT_S + 30)

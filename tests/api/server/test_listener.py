@@ -19,8 +19,8 @@ from agent.api.server.connection_limits import ConnectionLimiter
 from agent.api.server.listener import Listener, build_waiting_app
 from agent.api.tls import Certificate
 from agent.errors import ConfigError
-from tests import certificates
 from tests.api.harness import in_loop
+from tests.framework import certificates
 
 ASKED = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"
 

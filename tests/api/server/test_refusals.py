@@ -91,6 +91,7 @@ async def test_p12_a_body_past_its_limit_is_refused_and_not_cut_off(tmp_path: Pa
             assert await refusal(response) == (413, "too_large")
 
 
+@pytest.mark.system
 @in_loop
 async def test_p12_an_asset_of_50_mb_is_refused_and_says_what_is_too_large(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
@@ -308,6 +309,7 @@ def told(tree: ast.AST) -> Iterator[ast.Constant]:
         yield from told(node)
 
 
+@pytest.mark.system
 def test_p11_no_text_for_users_names_a_promise_by_its_number() -> None:
     found = [
         f"{path.relative_to(ROOT)}:{text.lineno}"

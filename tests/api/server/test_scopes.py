@@ -137,6 +137,7 @@ def refuse(wrong: dict[str, object]) -> None:
     assert not lines, "\n".join(lines)
 
 
+@pytest.mark.system
 def test_a_route_needs_a_scope_that_fits_its_path_and_openapi_shows_it() -> None:
     route = next(route for route in ROUTES if route.name == "showJob")
     with pytest.raises(TypeError, match="scope"):
@@ -170,6 +171,7 @@ async def test_p8_no_route_shows_or_changes_what_belongs_to_another_team(tmp_pat
         refuse(wrong)
 
 
+@pytest.mark.system
 @in_loop
 async def test_p8_a_team_learns_no_text_of_another_by_its_own_jobs(tmp_path: Path) -> None:
     """One job waits for a failed job of `ads`. Another has moved from there, and has runs from before."""
@@ -196,6 +198,7 @@ async def test_p8_a_team_learns_no_text_of_another_by_its_own_jobs(tmp_path: Pat
         refuse(wrong)
 
 
+@pytest.mark.system
 @in_loop
 async def test_p8_a_team_learns_no_text_of_another_by_work_that_they_share(tmp_path: Path) -> None:
     """clicks (ads) -> refunds (pay) -> reports (ads). An admin runs them together in each way, and `clicks` fails."""
@@ -228,6 +231,7 @@ async def test_p8_a_team_learns_no_text_of_another_by_work_that_they_share(tmp_p
         assert {"showReplay", "showRepair", "showPipeline", "listProblems", "listEvents", "planRepair"} <= served
 
 
+@pytest.mark.system
 @in_loop
 async def test_p8_in_its_namespace_a_role_may_do_what_the_table_of_routes_says(tmp_path: Path) -> None:
     async with teams(tmp_path) as world:
@@ -256,6 +260,7 @@ async def test_p8_in_its_namespace_a_role_may_do_what_the_table_of_routes_says(t
         )
 
 
+@pytest.mark.system
 @in_loop
 async def test_a_grant_for_a_project_includes_its_settings_and_nothing_of_the_cluster(tmp_path: Path) -> None:
     async with teams(tmp_path) as world:
@@ -266,6 +271,7 @@ async def test_a_grant_for_a_project_includes_its_settings_and_nothing_of_the_cl
         assert refused == {route.name for route in routes if route.scope is Within.CLUSTER}
 
 
+@pytest.mark.system
 @in_loop
 async def test_p8_a_task_has_few_routes_and_of_another_team_only_states(tmp_path: Path) -> None:
     async with teams(tmp_path) as world:

@@ -23,7 +23,7 @@ from tests.bench.runs.system import cpu_s, memory_mib
 from tests.e2e.airflow_home import AirflowHome
 from tests.e2e.dags import systems
 from tests.e2e.dags.dag_project import PATIENCE_S, DagProject
-from tests.waiting import until
+from tests.framework.waiting import until
 
 LIMITS: Final = {"2": 0.28, "3": 0.12}  # of a task, by the major version of Airflow
 SKIPPED_LIMIT: Final = 0.07

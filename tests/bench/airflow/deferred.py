@@ -12,7 +12,7 @@ from tests.bench.runs.system import memory_mib
 from tests.e2e.agents import AgentProcess
 from tests.e2e.dags import systems
 from tests.e2e.dags.dag_project import PATIENCE_S
-from tests.waiting import until
+from tests.framework.waiting import until
 
 SLOTS: Final = 8  # of an agent with two cores
 RUNS: Final = 21

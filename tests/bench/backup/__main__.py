@@ -31,7 +31,7 @@ from tests.bench.runs.system import SHORT
 from tests.bench.shop.usage import cpu_s, memory_mib
 from tests.e2e.cluster import Member
 from tests.e2e.ports import free_ports
-from tests.s3 import s3
+from tests.framework.s3 import s3
 
 STALL_MAX_MS: Final = 300
 ADDED_MAX_MIB: Final = 50

@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 
 from executors import procfs
 from executors.privileges import PR_SET_CHILD_SUBREAPER, prctl
+from tests.framework.waiting import until
 from tests.plugins.attempts import write
-from tests.waiting import until
 
 FILES: Final = {
     "optimus.yaml": "project: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}]\n",

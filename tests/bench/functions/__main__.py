@@ -28,10 +28,10 @@ from executors import procfs
 from executors.privileges import PR_SET_CHILD_SUBREAPER, prctl
 from tests.bench.functions import shapes
 from tests.e2e.agents import PROGRAM
+from tests.framework.postgresql import own_server
+from tests.framework.waiting import until
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE
-from tests.postgresql import own_server
-from tests.waiting import until
 
 SECTIONS: Final = ("floor", "tasks", "shapes", "save")
 PACKAGES: Final = Path(sys.prefix, "bench-functions")  # an environment for the other systems and for the cold starts

@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Final
 
 from agent.client import path
-from tests.built_images import BASE, copy_source, make_base
-from tests.docker_engine import any_engine
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import wait_final
 from tests.e2e.dags.dag_project import PATIENCE_S, VERSIONS
+from tests.framework.built_images import BASE, copy_source, make_base
+from tests.framework.docker_engine import any_engine
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE
 

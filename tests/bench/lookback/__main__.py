@@ -16,12 +16,12 @@ from multiprocessing import get_context
 
 from agent.days.reconciler import reconciler
 from agent.util.collector import short_collections
-from tests.chaos.days.compared import ComparingProject
-from tests.chaos.days.late_incidents import next_evening
-from tests.chaos.days.oracle import DAY, Job
-from tests.chaos.days.project import Project
 from tests.chaos.mutants import patched
-from tests.chaos.warehouse import cluster, run
+from tests.days.compared import ComparingProject
+from tests.days.late_incidents import next_evening
+from tests.days.oracle import DAY, Job
+from tests.days.project import Project
+from tests.days.warehouse import cluster, run
 
 SECTIONS = ("growth", "quiet")
 READERS = 3  # of each load in a quiet night

@@ -24,7 +24,7 @@ from kubernetes import client, config, watch
 from agent.client import path
 from tests.bench.runs.system import cpu_s
 from tests.e2e.agents import AgentProcess
-from tests.kubernetes_cluster import real_cluster
+from tests.framework.kubernetes_cluster import real_cluster
 
 RATIO_MAX: Final = 1.3
 LIMIT_S: Final = 300  # for each phase of a round

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from tests.bench.runs.system import Missing, System
 from tests.e2e.ports import free_ports
-from tests.packages import install
+from tests.framework.packages import install
 
 ROOT: Final = Path(__file__).parents[3]
 READY_S: Final = 30.0

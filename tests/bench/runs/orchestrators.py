@@ -15,7 +15,7 @@ from typing import Final
 
 from tests.bench.runs.drivers.order import RESULT, VARIABLE, Order
 from tests.bench.runs.system import Missing
-from tests.postgresql import NoDatabase, own_server
+from tests.framework.postgresql import NoDatabase, own_server
 
 ROOT: Final = Path(__file__).parents[3]
 ENVIRONMENTS: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "prime", "peers")

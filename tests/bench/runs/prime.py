@@ -17,8 +17,8 @@ from agent.client import Client as ApiClient
 from agent.client import path
 from tests.bench.runs.system import SHORT, STAMP, System
 from tests.e2e.cluster import Cluster, Member
+from tests.framework.times import time_at
 from tests.releases.installations import Installation, unpack_earlier
-from tests.times import time_at
 
 JOB: Final = """\
 version: 2

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.bench.runs.system import Missing, System
-from tests.postgresql import NoDatabase, own_server
+from tests.framework.postgresql import NoDatabase, own_server
 
 ROOT: Final = Path(__file__).parents[3]
 POLL_S: Final = 0.02

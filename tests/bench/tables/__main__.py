@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.e2e.agents import PROGRAM, AgentProcess
-from tests.waiting import until
+from tests.framework.waiting import until
 
 RATIO_MAX: Final = 2.0
 PAGE: Final = 100

@@ -30,7 +30,7 @@ from tests.consensus.durable_model import (
     state,
 )
 from tests.consensus.faulty_disk import FaultyDisk
-from tests.effort import effort
+from tests.framework.effort import effort
 
 
 @pytest.fixture
@@ -64,6 +64,7 @@ def hurt(disk: FaultyDisk, path: Path, text: bytes = b"state after") -> None:
 # -- bits --------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_p9_no_flipped_bit_of_a_closed_log_loses_or_changes_anything(finished: Run) -> None:
     expected, refusals, mended, stride = finished.expected, 0, 0, effort(short=3, long=1)

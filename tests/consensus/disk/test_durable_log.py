@@ -14,7 +14,9 @@ from consensus.errors import LogFailed
 from consensus.messages import HardState, SnapshotMeta
 from tests.consensus.durable_model import CONF, Expected, Run, entries, head_of_state, state, work
 from tests.consensus.faulty_disk import FaultyDisk, PowerLoss
-from tests.effort import examples
+from tests.framework.effort import examples
+
+pytestmark = pytest.mark.system
 
 
 def steps_of_work() -> int:

@@ -25,7 +25,7 @@ from consensus.disk.vote_file import (
 )
 from consensus.errors import LogDamaged, LogFailed, LogFull, LogTooNew
 from tests.consensus.faulty_disk import FaultyDisk, PowerLoss
-from tests.effort import examples
+from tests.framework.effort import examples
 
 DIRECTORY = Path("/log")
 PATH = DIRECTORY / VOTE_NAME

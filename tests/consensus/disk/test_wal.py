@@ -26,7 +26,7 @@ from consensus.errors import (
     LogTooNew,
 )
 from tests.consensus.faulty_disk import FaultyDisk, PowerLoss, ticking
-from tests.effort import examples
+from tests.framework.effort import examples
 
 DIRECTORY = Path("/log")
 SEGMENT_BYTES = 1024
@@ -208,6 +208,7 @@ def disk() -> FaultyDisk:
     return disk
 
 
+@pytest.mark.system
 def test_p9_no_flipped_bit_of_a_marked_log_loses_or_changes_an_entry(disk: FaultyDisk) -> None:
     ledger = Ledger()
     work(FaultyDisk(7), ledger)

@@ -9,8 +9,8 @@ from itertools import pairwise
 from typing import Any, Final
 
 from tests.e2e.chaos.history import FINAL, Attempt, Call, Evidence, History, Instance, Kind, Record
-from tests.linearizability import IMPOSSIBLE, UNKNOWN, Operation
-from tests.linearizability import check as linearizable
+from tests.framework.linearizability import IMPOSSIBLE, UNKNOWN, Operation
+from tests.framework.linearizability import check as linearizable
 
 SLACK_S: Final = 4.0  # more than lies between two renewals of a lease, or two lines of evidence
 

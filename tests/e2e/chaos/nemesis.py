@@ -10,7 +10,7 @@ from typing import Final
 from tests.e2e.chaos.lan import Lan
 from tests.e2e.chaos.plan import OUTAGES, Fault, Step
 from tests.e2e.chaos.site import Site, uptime_s
-from tests.postgresql import Server
+from tests.framework.postgresql import Server
 
 Say = Callable[[str], None]
 _MAY_END_IT: Final = frozenset({Fault.KILL, Fault.POWER, Fault.PAUSE, Fault.DISK})

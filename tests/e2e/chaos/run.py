@@ -22,8 +22,8 @@ from tests.e2e.chaos.load import Load
 from tests.e2e.chaos.nemesis import Nemesis, Say
 from tests.e2e.chaos.plan import SHORT, Fault, Step, make, with_outages
 from tests.e2e.chaos.site import Site, uptime_s, wall_clock
-from tests.postgresql import NoDatabase, Server, own_server
-from tests.waiting import until
+from tests.framework.postgresql import NoDatabase, Server, own_server
+from tests.framework.waiting import until
 
 LEASES: Final = {"ttl": 4, "stop": 1, "kill": 2, "rho": 0.01}  # short: what follows from a lost agent is seen often
 QUIET_S: Final = 180.0  # for all that was accepted to end, once everything is mended

@@ -14,7 +14,7 @@ from typing import Any, Final
 from agent.client import Client
 from tests.e2e.agents import AgentProcess
 from tests.e2e.chaos import lan
-from tests.small_disk import BALLAST, fill
+from tests.framework.small_disk import BALLAST, fill
 
 DISK_MIB: Final = 320  # two segments of the log, a snapshot, and room
 ASK_S: Final = 5.0

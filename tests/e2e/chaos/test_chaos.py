@@ -10,6 +10,9 @@ import pytest
 from tests.e2e.chaos import lan
 from tests.e2e.documents.reader import Shell, document, follow, section
 
+pytestmark = pytest.mark.failover
+
+
 ROOT = Path(__file__).parent.parent.parent.parent
 
 

@@ -21,8 +21,8 @@ from tests.e2e.console import past
 from tests.e2e.console.browser import chromium, clean_page
 from tests.e2e.console.pictured_models import pictured_models
 from tests.e2e.console.threaded import in_thread
+from tests.framework.waiting import until
 from tests.project.trees import write
-from tests.waiting import until
 
 ROOT: Final = Path(__file__).parents[3]
 PICTURES: Final = ROOT / "docs" / "pictures"

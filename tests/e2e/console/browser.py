@@ -16,8 +16,8 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect, sync_playwright
 
-from tests.packages import install
-from tests.waiting import until
+from tests.framework.packages import install
+from tests.framework.waiting import until
 
 PATIENCE_MS = 90_000  # after slow reads, a page reads again within 70 s
 SHELL = "chromium-headless-shell"  # the same engine; a whole Chromium also draws a window for each page

@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 
 from tests.e2e.agents import AgentProcess
-from tests.waiting import until
+from tests.framework.waiting import until
 
 MONDAY, TUESDAY, WEDNESDAY = "2024-01-08", "2024-01-09", "2024-01-10"
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from tests.packages import install
+from tests.framework.packages import install
 
 ROOT: Final = Path(__file__).parents[3]
 FOLDER: Final = ROOT / ".venv" / "npm"

@@ -16,7 +16,7 @@ from prime._contract import DAG_ROLE
 from prime._dag_contract import ASKS, QUESTION_KEY
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import clean_page, cramped, hold, reread
-from tests.waiting import until
+from tests.framework.waiting import until
 
 TEXT = "Publish <b>12</b> rows?\n<img src=x onerror=alert(1)> `prime repair` **now**"
 ASKING = "Waiting for approval"

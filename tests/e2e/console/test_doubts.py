@@ -11,7 +11,7 @@ from playwright.sync_api import Page, expect
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import cramped
-from tests.waiting import until
+from tests.framework.waiting import until
 
 
 def test_empty_days_are_marked_and_are_reloaded_or_dismissed(agent: AgentProcess, page: Page, tmp_path: Path) -> None:

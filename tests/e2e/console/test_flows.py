@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.e2e.cluster import Cluster
 from tests.e2e.console.browser import clean_page
 from tests.e2e.console.node_packages import node_packages
-from tests.waiting import until
+from tests.framework.waiting import until
 
 LOST = ("net::ERR_", "ERR_CONNECTION", "ERR_INCOMPLETE")  # what a browser says of an agent that was killed
 ONCE = 'schedule: {start_date: "2024-01-01", end_date: "2024-01-02", interval: "0 2 * * *"}\n'
@@ -95,6 +96,7 @@ def test_a_log_goes_on_when_the_leader_that_sends_it_is_killed(agents: Cluster, 
     agents.heal()
 
 
+@pytest.mark.failover
 def test_a_run_shows_that_its_agent_is_silent_until_that_returns(agents: Cluster, browser: Browser) -> None:
     client = agents.client()
     run = agents.members[0].submit("sales.long")

@@ -7,7 +7,7 @@ from playwright.sync_api import Page, expect
 
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import hold
-from tests.waiting import until
+from tests.framework.waiting import until
 
 SOON_MS = 40_000  # less than the minute after which a page reads everything again by itself
 STATE = "h1 + .state"

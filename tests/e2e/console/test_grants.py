@@ -15,7 +15,7 @@ from agent.security import token_file
 from agent.service.auth.tokens import new_token
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import clean_page, cramped
-from tests.waiting import until
+from tests.framework.waiting import until
 
 ONCE = {"start_date": "2024-01-01", "end_date": "2024-01-02", "interval": "0 2 * * *"}
 PARAMS = {"note": {"default": "none"}, "country": {"default": "ID", "pattern": "[A-Z]{2}"}}

@@ -7,7 +7,7 @@ from playwright.sync_api import Page, expect
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import cramped
 from tests.e2e.console.daily_jobs import WEDNESDAY, apply
-from tests.waiting import until
+from tests.framework.waiting import until
 
 
 def test_a_click_on_a_change_of_code_opens_its_diff_and_its_repair(agent: AgentProcess, page: Page) -> None:

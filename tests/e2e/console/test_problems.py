@@ -12,7 +12,7 @@ from playwright.sync_api import Browser, Locator, Page, Route, expect
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import clean_page, cramped, reread
 from tests.e2e.console.daily_jobs import MONDAY, TUESDAY, WEDNESDAY, apply, wait_for
-from tests.waiting import until
+from tests.framework.waiting import until
 
 DAY = "{{ .DEND | Date }}"
 

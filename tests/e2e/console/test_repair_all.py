@@ -9,7 +9,7 @@ from playwright.sync_api import Page, expect
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import cramped
 from tests.e2e.console.daily_jobs import apply, wait_for
-from tests.waiting import until
+from tests.framework.waiting import until
 
 
 def run_of(agent: AgentProcess, job: str, state: str) -> str:

@@ -11,7 +11,7 @@ from playwright.sync_api import Page, expect
 from tests.api.harness import dag_yaml
 from tests.api.periods import encoded
 from tests.e2e.agents import AgentProcess
-from tests.waiting import until
+from tests.framework.waiting import until
 
 ONCE = 'schedule: {start_date: "2024-01-01", end_date: "2024-01-02", interval: "0 2 * * *"}\n'
 CATCH_UP = "retry: {count: 0}, catch_up: true"

@@ -23,7 +23,7 @@ from tests.e2e.console.browser import clean_page
 from tests.e2e.console.node_packages import node_packages
 from tests.e2e.documents.reader import Shell, chapter, document, follow
 from tests.e2e.nginx import nginx
-from tests.waiting import until
+from tests.framework.waiting import until
 
 ACCESS = """\
 issuers:

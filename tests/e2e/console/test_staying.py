@@ -9,7 +9,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import clean_page, cramped, redraw, reread
-from tests.waiting import until
+from tests.framework.waiting import until
 
 DAILY = 'schedule: {start_date: "2024-01-01", end_date: "2024-01-03", interval: "0 2 * * *"}\n'
 NOTE = "the supplier has sent the file of the day before once more, so that this result is of no use to anybody"

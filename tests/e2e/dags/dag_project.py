@@ -18,9 +18,9 @@ from agent.config.task_environment import DEVELOPMENT
 from agent.project.children import interpreter
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import wait_final
-from tests.effort import effort
+from tests.framework.effort import effort
+from tests.framework.waiting import until
 from tests.plugins.real_packages import CACHE
-from tests.waiting import until
 
 VERSIONS: Final = os.environ.get("AIRFLOW_VERSIONS", "").split() or effort(
     short=["2.11.2", "3.3.2"], long=["2.10.5", "2.11.2", "3.2.2", "3.3.2"]

@@ -25,10 +25,10 @@ from tests.e2e.conftest import Start
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject
 from tests.e2e.documents.reader import chapter, commands_of, document
 from tests.e2e.ports import free_ports
+from tests.framework.postgresql import NoDatabase, own_server, without_database
 from tests.leader.mail_server import MailServer
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE
-from tests.postgresql import NoDatabase, own_server, without_database
 
 pytestmark = pytest.mark.timeout(1800)
 DRIVERS: Final = {"2": "psycopg2-binary", "3": "psycopg2-binary\nasyncpg"}

@@ -20,7 +20,7 @@ from tests.e2e.dags.home_project import SECRET_FILES, as_seen, check_shared_home
 from tests.e2e.dags.kept_project import keep_files, seen_by
 from tests.e2e.dags.mounted_project import check_mounted_runs, mount_files
 from tests.executors.pods.rules import RIGHTS
-from tests.kubernetes_cluster import NoCluster, load, own_cluster, without_cluster
+from tests.framework.kubernetes_cluster import NoCluster, load, own_cluster, without_cluster
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.docker, long]
 IMAGE: Final = "prime-test-airflow:1"

@@ -13,7 +13,7 @@ from agent.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject
 from tests.e2e.dags.home_project import SECRET_FILES, check_shared_home, returned, share_home
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.plugins.namespaces import needs_mounts
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.system, needs_mounts]

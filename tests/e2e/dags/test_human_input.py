@@ -11,7 +11,7 @@ import pytest
 from agent.client import path
 from tests.e2e.dags import systems
 from tests.e2e.dags.dag_project import AT, VERSIONS, DagProject, long
-from tests.waiting import until
+from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.system]
 

@@ -14,8 +14,8 @@ from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import Cluster
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject, long
 from tests.e2e.dags.kept_project import keep_files, seen_by
-from tests.effort import effort
-from tests.waiting import until
+from tests.framework.effort import effort
+from tests.framework.waiting import until
 
 pytestmark = pytest.mark.timeout(1800)
 WAYS = "cwd file home "

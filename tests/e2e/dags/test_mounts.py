@@ -11,7 +11,7 @@ from agent.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject, long
 from tests.e2e.dags.mounted_project import HEAD, check_mounted_runs, mount_files
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.plugins.namespaces import needs_mounts
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.system, needs_mounts]

@@ -13,10 +13,10 @@ import pytest
 from agent.client import path
 from tests.e2e.cluster import Cluster
 from tests.e2e.dags.dag_project import OPTIONS, PATIENCE_S, VERSIONS, DagProject
-from tests.effort import effort
-from tests.waiting import until
+from tests.framework.effort import effort
+from tests.framework.waiting import until
 
-pytestmark = [pytest.mark.timeout(1800), pytest.mark.system]
+pytestmark = [pytest.mark.failover, pytest.mark.timeout(1800), pytest.mark.system]
 
 
 @pytest.fixture(scope="module")

@@ -21,8 +21,8 @@ from agent.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject, long
 from tests.e2e.ports import free_ports
-from tests.postgresql import NoDatabase, own_server, without_database
-from tests.s3 import S3, s3
+from tests.framework.postgresql import NoDatabase, own_server, without_database
+from tests.framework.s3 import S3, s3
 
 pytestmark = [pytest.mark.timeout(1800), long]
 PROVIDERS: Final = ("amazon==9.39.0", "http==6.4.1", "postgres==7.1.2")

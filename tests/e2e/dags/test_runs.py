@@ -17,7 +17,7 @@ from agent.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.conftest import Start
 from tests.e2e.dags.dag_project import AT, OPTIONS, PATIENCE_S, VERSIONS, DagProject, long
-from tests.waiting import until
+from tests.framework.waiting import until
 
 pytestmark = pytest.mark.timeout(1800)
 system = pytest.mark.system

@@ -10,9 +10,9 @@ import pytest
 
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.dags.dag_project import OPTIONS, PATIENCE_S, VERSIONS, DagProject
+from tests.framework.waiting import until
 from tests.plugins.real_packages import CACHE
 from tests.releases.installations import Installation, unpack_earlier
-from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.system]
 DAG = """\

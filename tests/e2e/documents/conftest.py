@@ -21,9 +21,9 @@ from tests.e2e.documents.machine import Machine, impossible, without_machines
 from tests.e2e.documents.reader import Shell
 from tests.e2e.documents.warm_commands import warm_commands
 from tests.e2e.ports import free_ports
-from tests.kubernetes_cluster import NoCluster, own_cluster, without_cluster
+from tests.framework.kubernetes_cluster import NoCluster, own_cluster, without_cluster
+from tests.framework.waiting import WAIT_S, until
 from tests.plugins.real_packages import CACHE
-from tests.waiting import WAIT_S, until
 
 ROOT: Final = Path(__file__).parents[3]
 STARTED_S: Final = 300.0  # `prime dev` waits for as long as a busy machine takes

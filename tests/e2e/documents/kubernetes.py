@@ -20,7 +20,7 @@ from packaging.requirements import Requirement
 
 from tests.e2e.documents.machine import HOME, ROOT, Machine
 from tests.e2e.documents.reader import Shell, follow
-from tests.kubernetes_cluster import load
+from tests.framework.kubernetes_cluster import load
 
 _LEFT_OUT: Final = frozenset({"aio", "idlelib", "site-packages", "test"})  # of Python and of packages
 

@@ -18,7 +18,7 @@ from typing import Final, NoReturn
 
 import pytest
 
-from tests.waiting import until
+from tests.framework.waiting import until
 
 ROOT: Final = Path(__file__).parents[3]
 HOME: Final = "/home/admin"

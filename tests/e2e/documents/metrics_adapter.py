@@ -15,8 +15,8 @@ from typing import Any, Final
 
 import yaml
 
-from tests import certificates
 from tests.e2e.prometheus import CONFIGS, Prometheus
+from tests.framework import certificates
 
 GROUP, VERSION = "external.metrics.k8s.io", "v1beta1"
 (RULE,) = yaml.safe_load((CONFIGS / "adapter.yaml").read_text())["rules"]["external"]

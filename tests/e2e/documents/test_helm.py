@@ -30,12 +30,12 @@ from tests.e2e.dags.dag_project import VERSIONS, DagProject
 from tests.e2e.documents.kubernetes import fill_image
 from tests.e2e.documents.reader import Shell, document, follow, section
 from tests.e2e.ports import free_ports
-from tests.kubernetes_cluster import load
-from tests.network_policies import Pod, open_ports
+from tests.framework.kubernetes_cluster import load
+from tests.framework.network_policies import Pod, open_ports
+from tests.framework.s3 import S3
+from tests.framework.waiting import until
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE
-from tests.s3 import S3
-from tests.waiting import until
 
 ROOT = Path(__file__).parents[3]
 PAGE = document("docs/kubernetes.md")

@@ -17,7 +17,7 @@ from tests.e2e.documents.machine import Machine
 from tests.e2e.documents.metrics_adapter import QUERY, metrics_adapter
 from tests.e2e.documents.reader import Shell, document, follow, section
 from tests.e2e.prometheus import programs, prometheus
-from tests.waiting import until
+from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.walk, pytest.mark.timeout(600)]
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.documents.machine import Machine, Start, hosts
 from tests.e2e.documents.reader import Shell, above, chapter, document, follow, section
-from tests.waiting import until
+from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.timeout(1200)]
 

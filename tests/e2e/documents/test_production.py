@@ -15,11 +15,11 @@ import yaml
 
 from agent.service.auth.tokens import new_token
 from agent.util.files import write_whole
-from tests.ci_server import FILES, run_scripts, scripts_of
 from tests.cli.project import PLUGIN
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.documents.reader import Shell, document, follow
+from tests.framework.ci_server import FILES, run_scripts, scripts_of
 from tests.plugins.real_packages import CACHE
 
 pytestmark = [pytest.mark.timeout(300)]

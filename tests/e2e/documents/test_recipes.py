@@ -14,9 +14,9 @@ import urllib3
 from tests.e2e.documents.conftest import Agents
 from tests.e2e.documents.reader import Shell, chapter, document, follow
 from tests.e2e.ports import free_ports
+from tests.framework.postgresql import NoDatabase, own_server, without_database
+from tests.framework.s3 import s3
 from tests.plugins.real_packages import CACHE
-from tests.postgresql import NoDatabase, own_server, without_database
-from tests.s3 import s3
 
 pytestmark = [pytest.mark.timeout(600)]
 

@@ -13,7 +13,7 @@ import pytest
 from tests.e2e.documents import kubernetes
 from tests.e2e.documents.machine import Machine
 from tests.e2e.documents.reader import Shell, document, follow, section
-from tests.waiting import until
+from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.timeout(1200)]
 

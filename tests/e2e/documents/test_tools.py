@@ -10,7 +10,7 @@ import pytest
 
 from tests.e2e.documents.conftest import ROOT
 from tests.e2e.documents.reader import Shell, document, follow
-from tests.effort import effort
+from tests.framework.effort import effort
 
 pytestmark = pytest.mark.timeout(effort(short=300, long=1200))  # the simulations share the processors with other lanes
 BENCHMARKS = "docs/performance.md"

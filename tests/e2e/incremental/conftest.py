@@ -8,8 +8,8 @@ from contextlib import ExitStack
 import pytest
 
 from tests.e2e.incremental.shop import Dbt, serving
+from tests.framework.postgresql import USER, NoDatabase, own_server, without_database
 from tests.plugins.real_packages import dbt_python
-from tests.postgresql import USER, NoDatabase, own_server, without_database
 
 TARGET = {"schema": "shop", "threads": 4}
 

@@ -10,7 +10,7 @@ import pytest
 from tests.api.harness import in_loop_for
 from tests.e2e.incremental import project
 from tests.e2e.incremental.shop import Dbt, Shop, open_shop
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.plugins.attempts import write
 
 pytestmark = [pytest.mark.slow, pytest.mark.system, pytest.mark.timeout(900)]

@@ -11,7 +11,7 @@ import pytest
 from tests.api.harness import in_loop_for
 from tests.cli.terminal import Answer
 from tests.e2e.incremental.shop import Dbt, Shop, open_shop
-from tests.effort import effort
+from tests.framework.effort import effort
 
 pytestmark = [
     pytest.mark.slow,

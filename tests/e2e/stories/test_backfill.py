@@ -9,7 +9,7 @@ from pathlib import Path
 from agent.client import path
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster
-from tests.waiting import until
+from tests.framework.waiting import until
 
 SOURCES = ("ingest.a", "ingest.b", "ingest.c")
 DAY = "{{ .START_DATE }}"

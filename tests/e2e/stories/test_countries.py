@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster
-from tests.times import time_at
-from tests.waiting import until
+from tests.framework.times import time_at
+from tests.framework.waiting import until
 
 EXAMPLE: Final = Path(__file__).parents[3] / "examples" / "countries"
 TICK: Final = "2026-03-02T02:15:00Z"

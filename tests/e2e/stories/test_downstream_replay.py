@@ -12,7 +12,7 @@ from typing import Any
 from agent.client import path
 from tests.e2e.cluster import Cluster
 from tests.e2e.stories.pipeline import Asked, copied, serving
-from tests.waiting import until
+from tests.framework.waiting import until
 
 BELOW = ("order-items", "refunds", "revenue", "forecast", "daily", "digest")  # orders, in two projects
 DAYS = ("2025-12-31", "2026-01-01", "2026-01-02", "2026-01-03")  # whose data the first four ticks of January stand for

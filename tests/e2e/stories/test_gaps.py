@@ -14,7 +14,7 @@ from pathlib import Path
 from agent.client import path
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster
-from tests.waiting import until
+from tests.framework.waiting import until
 
 DAY_S, WEEK_S = 3, 12
 EACH_ROW = 'for row in $(seq $(date -d "$DSTART" +%s) $(($(date -d "$DEND" +%s) - 1)))'

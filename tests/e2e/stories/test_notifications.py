@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from agent.client import path
 from tests.e2e.cluster import Cluster, submit, wait_final
 from tests.e2e.endpoint import Endpoint, taking
-from tests.waiting import until
+from tests.framework.waiting import until
 
 JOB = """version: 2
 name: told

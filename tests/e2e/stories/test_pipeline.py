@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.e2e.cluster import Cluster
 from tests.e2e.stories.pipeline import Asked, copied, serving
-from tests.waiting import until
+from tests.framework.waiting import until
 
 AT = "2026-03-02T02:00:00Z"
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from agent.client import path
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster
-from tests.waiting import until
+from tests.framework.waiting import until
 
 SCRIPT = """
 echo "start $SCHEDULED_AT" >> {root}/evidence

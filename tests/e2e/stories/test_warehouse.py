@@ -9,7 +9,7 @@ from typing import Any
 from tests.cli.examples import INFERRED, MANUAL, WAREHOUSE, WRITTEN
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster
-from tests.times import time_at
+from tests.framework.times import time_at
 
 AT = "2026-03-02T02:00:00Z"
 

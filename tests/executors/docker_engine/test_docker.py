@@ -30,7 +30,6 @@ from executors.docker_engine.docker_parse import REMOVED
 from executors.errors import EngineUnreachable, ExecutorError, ImageError, NoNetwork, RegistryAway, StartRefused
 from executors.log_segments import read, resume_points
 from executors.log_writer import SegmentWriter
-from tests.docker_engine import IMAGE, OwnEngine
 from tests.executors.contract import (
     EVIDENCE,
     FOREVER,
@@ -51,9 +50,10 @@ from tests.executors.contract import (
     until_seen,
 )
 from tests.executors.registry import Registry, serving
-from tests.open_files import open_files, opened_since
+from tests.framework.docker_engine import IMAGE, OwnEngine
+from tests.framework.open_files import open_files, opened_since
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.system, pytest.mark.docker]
 
 
 class DockerUnderTest:

@@ -25,7 +25,10 @@ from executors.process import create
 from tests.executors.contract import MIB, content, in_loop, lines_of, run, shell_starts, until_seen
 from tests.executors.processes import Processes, kill, left_of, record_of, task_of
 from tests.executors.watchdogs import Client, end_of, start_watchdog
-from tests.waiting import async_until
+from tests.framework.waiting import async_until
+
+pytestmark = pytest.mark.system
+
 
 PROGRAM = Path(__file__).with_name("tiny_server.py")
 SAY = "print('warm' if is_server else 'cold')"

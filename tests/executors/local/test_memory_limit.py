@@ -11,7 +11,10 @@ from executors.base import AttemptSpec, Outcome, Resources
 from executors.local.cgroups import PREFIX, CgroupParent
 from tests.executors.contract import MIB, in_loop, run
 from tests.executors.processes import Processes, left_of
-from tests.waiting import async_until
+from tests.framework.waiting import async_until
+
+pytestmark = pytest.mark.system
+
 
 LIMIT = 128 * MIB
 HOLD = "import time; data = b'x' * ({size} << 20); time.sleep(30)"

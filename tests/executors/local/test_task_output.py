@@ -7,9 +7,14 @@ import os
 import signal
 import sys
 
+import pytest
+
 from executors.base import Stream
 from tests.executors.contract import AT_GATE, content, in_loop, lines_of, run, shell_release, until_seen
 from tests.executors.processes import Processes, record_of
+
+pytestmark = pytest.mark.system
+
 
 OUT, ERR = Stream.STDOUT, Stream.STDERR
 

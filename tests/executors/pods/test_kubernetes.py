@@ -53,7 +53,9 @@ from tests.executors.contract import (
 )
 from tests.executors.kubernetes_api import IMAGE, SETTINGS, Cluster, now
 from tests.executors.pods.rules import RIGHTS, restricted, right
-from tests.waiting import async_until
+from tests.framework.waiting import async_until
+
+pytestmark = pytest.mark.system
 
 
 class KubernetesUnderTest:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from agent.jobspec.files import params
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.param_pattern import VALUE_MAX, matches
-from tests.effort import examples
+from tests.framework.effort import examples
 
 JOB = "version: 3\nname: load\nowner: me\ntask: {name: shell}\nparams:\n  x: "
 CHARACTERS = st.sampled_from(["a", "b", ".", r"\.", r"\d", r"\w", r"\s", "[a1]", "[^a]", r"[0-9\]|]"])

@@ -14,7 +14,7 @@ from agent.jobspec.template.executor import DEPTH_MAX
 from agent.jobspec.template.functions import FUNCTIONS
 from agent.jobspec.template.literals import WHITE_SPACE
 from agent.jobspec.template.parser import NESTING_MAX, PARENTHESES_MAX
-from tests.effort import examples
+from tests.framework.effort import examples
 
 CONTEXT = json.loads((Path(__file__).parents[2] / "vectors" / "go_templates.json").read_text())["context"]
 CONTEXT |= {"null": None, "mixed": [1, "a", None, True, 2.5, {"k": 1}]}

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from agent.jobspec.timing.cron import Schedule, parse
-from tests.effort import examples
+from tests.framework.effort import examples
 
 ZONES = ("UTC", "America/New_York", "Asia/Jakarta", "America/Sao_Paulo")
 PARTS = ("0 2 * * *", "30 1 * * MON", "*/30 * * * *", "@every 7h", "0 0 1 * *")

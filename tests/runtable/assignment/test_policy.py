@@ -21,7 +21,7 @@ from agent.runtable.views.explain_replay import explain_replay
 from agent.util.pod_templates import label_of
 from agent.util.user_labels import refusal_label
 from executors import given as given_executor
-from tests.effort import examples
+from tests.framework.effort import examples
 from tests.runtable.builders import HOUR_MS, Driver, hook, mentions, sensor, task
 from tests.runtable.repairing import Repairing, repaired
 from tests.runtable.replaying import Replaying, plan_of, template

@@ -15,7 +15,7 @@ from agent.runtable import commands as c
 from agent.runtable.apply import apply
 from agent.runtable.rows.model import Limits, OnAgentLost, Origin, Reason
 from agent.runtable.table import Table
-from tests.effort import examples
+from tests.framework.effort import examples
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
 
 pytestmark = pytest.mark.no_cover  # measured, it takes three times as long, and each rule has a test of its own

@@ -19,6 +19,8 @@ from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job, Jo
 from agent.runtable.table import Table
 from tests.runtable.builders import START_MS, Driver
 
+pytestmark = pytest.mark.system
+
 
 def job(*written: str, interval: str = "@daily") -> Job:
     named = tuple(Dependency(DependencyKind.JOB, "p", name) for name in written)

@@ -212,6 +212,7 @@ def test_an_endpoint_that_has_taken_one_may_want_no_more_for_a_while(driver: Dri
     assert driver.table.rows.endpoints == {}
 
 
+@pytest.mark.system
 @pytest.mark.no_cover  # measured, it takes three times as long
 def test_an_endpoint_that_is_dead_for_days_costs_little_delays_no_other_and_gets_what_waits_once_it_is_back_p12(
     driver: Driver,

@@ -18,7 +18,7 @@ from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.replay_rows import ReplayPlan, ReplayState, Reprocess
 from agent.runtable.table import Table, pack_run
 from agent.runtable.views.explain_gates import explain_gates
-from tests.effort import examples
+from tests.framework.effort import examples
 from tests.runtable.builders import HOUR_MS, mentions
 from tests.runtable.replaying import Replaying, job_of, template, tick
 

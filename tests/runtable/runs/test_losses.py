@@ -23,7 +23,7 @@ from agent.runtable.rows.model import (
     RunState,
 )
 from agent.runtable.table import Table
-from tests.effort import effort
+from tests.framework.effort import effort
 from tests.runtable.builders import HOUR_MS, NO_RETRY, START_MS, Driver, hook, mentions, task
 
 S = InstanceState

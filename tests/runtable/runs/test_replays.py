@@ -20,7 +20,7 @@ from agent.runtable.runs import replays
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import decide_new_tick
 from agent.runtable.views.explain_replay import explain_replay
-from tests.effort import examples
+from tests.framework.effort import examples
 from tests.runtable.builders import HOUR_MS, START_MS, hook, mentions, task
 from tests.runtable.replaying import Replaying, job_of, plan_of, size_of, template, tick, with_job
 

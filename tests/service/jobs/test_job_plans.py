@@ -12,7 +12,7 @@ from agent.service.auth.caller import Caller
 from agent.service.context import JobFile
 from agent.service.jobs.job_plans import PlannedJobView, PlannedValueView
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.blobs import lose, stored
+from tests.framework.blobs import lose, stored
 
 CALLER = Caller(name="anna")
 DAILY = 'schedule: {start_date: "2024-01-01", interval: "@daily"}\n'

@@ -15,10 +15,10 @@ from tests.api.asking import JOBS
 from tests.api.dbt_jobs import INCREMENTAL, dbt_house
 from tests.api.harness import in_loop
 from tests.api.repairing import job
-from tests.chaos.days.compared import ComparingProject
-from tests.chaos.days.oracle import BUILD, DAY, LATE_SHAPES, LOAD, REPORT, Job
-from tests.chaos.days.project import Project
-from tests.chaos.warehouse.api import Refused
+from tests.days.compared import ComparingProject
+from tests.days.oracle import BUILD, DAY, LATE_SHAPES, LOAD, REPORT, Job
+from tests.days.project import Project
+from tests.days.warehouse.api import Refused
 
 LATE_LOAD = replace(LOAD, lookback=3 * DAY)
 

@@ -1,0 +1,177 @@
+"""The causes in alerts, and the event `problem`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.days.alerts.alert_causes import reach_of_alerts
+from tests.api.dbt_jobs import Dbt
+from tests.api.harness import in_loop
+from tests.api.repairing import Warehouse, dismiss, job, settle, warehouse
+from tests.leader.receivers import Receiver, delivering, receiver, secret, waiting
+
+pytestmark = pytest.mark.system
+
+
+DOWN = "the warehouse is down"
+
+
+@dataclass
+class Alerted:
+    house: Warehouse
+    server: Receiver
+
+    def job(self, name: str, *above: Any, on: str = "problem", retries: int = 0, **keys: Any) -> dict[str, Any]:
+        spec = job(name, *above, **keys)
+        spec["behavior"] |= {
+            "retry": {"count": retries, "delay": "1ms"},
+            "webhook": [{"on": on, "endpoints": [{"url": f"{self.server.url}/hook"}]}],
+            "notify": [{"on": on, "channels": ["slack://#data", "pagerduty://#data"]}],
+        }
+        return spec
+
+    async def news(self, path: str = "/hook") -> list[Any]:
+        """Let the leader look twice, and return what has arrived since the last call."""
+        agent = self.house.agent
+        for _ in range(2):
+            await agent.days.problems.complete(reach=reach_of_alerts("p", "n"))  # a look may use an old survey
+            await agent.service.problem_alerts.look()
+        await agent.until(lambda: not waiting(agent))
+        return [json.loads(body) for _headers, body in self.server.got.pop(path, [])]
+
+
+@asynccontextmanager
+async def alerted(root: Path) -> AsyncIterator[Alerted]:
+    async with (
+        warehouse(root) as house,
+        receiver() as server,
+        delivering(house.agent, pagerduty_url=f"{server.url}/pager"),
+    ):
+        await house.agent.apply()
+        await secret(house.agent, "NOTIFY_SLACK", f"{server.url}/slack")
+        await secret(house.agent, "NOTIFY_PAGERDUTY", "k" * 32)
+        yield Alerted(house, server)
+
+
+def stops(name: str) -> dict[str, str]:
+    return {"job": name, "on_failure": "fail"}
+
+
+@in_loop
+async def test_alerts_have_the_error_line_and_a_blocked_job_names_the_root(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        told.house.down = {"load"}
+        jobs = (
+            told.job("load", on="retry", retries=1),
+            job("join", stops("load")),
+            told.job("report", stops("join"), on="failure"),
+        )
+        await settle(told.house, *jobs, ticks=3)
+        retry, blocked = await told.news()
+        assert (retry["job"], retry["error"], retry["upstream"]) == ("load", DOWN, None)
+        assert (blocked["job"], blocked["error"]) == ("report", DOWN)
+        assert blocked["upstream"].startswith("p/load 2024-01-01:")
+        assert [DOWN in one["text"] for one in await told.news("/slack")] == [True, True]
+        assert [DOWN in one["payload"]["summary"] for one in await told.news("/pager")] == [True, True]
+
+
+@pytest.mark.parametrize("on", ["failure", "problem"])
+@in_loop
+async def test_the_alert_of_a_dbt_job_names_only_the_affected_tables(tmp_path: Path, on: str) -> None:
+    async with alerted(tmp_path) as told:
+        dbt = Dbt(told.house, broken={"costs"})
+        await dbt.apply(behavior=told.job("models", on=on)["behavior"])
+        await dbt.ended(1)
+        (slack,) = await told.news("/slack")
+        assert ("m.costs, m.margin" in slack["text"], "m.orders" in slack["text"]) == (True, False)
+
+
+@in_loop
+async def test_alerts_name_the_job_of_another_namespace_without_its_log(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        told.house.down = {"load"}
+        spec = {"path": "job.yaml", "yaml": json.dumps(job("load"))}
+        await told.house.agent.ok("POST", "/api/v1/projects/p/namespaces/other/jobs", {"specs": [spec]})
+        jobs = told.job("report", stops("load"), on="failure"), told.job("digest", stops("load"))
+        await settle(told.house, *jobs, ticks=3)
+        failure, problem = await told.news()
+        assert ("p/load" in failure["upstream"], problem["problem"]["jobs"]) == (True, ["p/load"])
+        assert DOWN not in json.dumps([failure, problem])
+
+
+@in_loop
+async def test_a_problem_is_sent_once_through_failed_repairs_and_once_when_it_is_gone(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        house = told.house
+        house.down = {"load"}
+        jobs = (told.job("load", days=2), *(told.job(name, stops("load"), days=2) for name in ("aaa", "bbb")))
+        await settle(house, *jobs, ticks=6)
+        (opened,) = await told.news()
+        facts = opened["problem"]
+        assert (opened["event"], opened["state"], opened["error"]) == ("problem", "open", DOWN)
+        assert (facts["jobs"], facts["ticks"], facts["blocked"]) == (["p/load"], 2, ["p/aaa", "p/bbb"])
+        (slack,) = await told.news("/slack")
+        assert all(text in slack["text"] for text in (DOWN, "p/aaa, p/bbb", facts["command"]))
+
+        house.down = {"load 2"}  # the oldest root is repaired
+        await house.repair()
+        assert await told.news() == []
+        await house.apply(told.job("load", days=2, query="broken"))  # the other one gets another cause
+        house.down = set()
+        await house.repair()
+        assert await told.news() == []
+
+        await house.apply(job("load", days=2))
+        await house.repair()
+        (gone,) = await told.news()
+        assert (gone["state"], gone["problem"]["key"]) == ("gone", facts["key"])
+        trigger, resolve = await told.news("/pager")
+        assert (trigger["event_action"], resolve["event_action"]) == ("trigger", "resolve")
+        assert trigger["dedup_key"] == resolve["dedup_key"]
+        assert not house.agent.replica.table.rows.announced
+
+
+@in_loop
+async def test_each_cause_has_its_message_and_other_jobs_have_none(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        house = told.house
+        house.down = {"aaa", "bbb"}
+        cancelled = told.job("ccc")
+        house.slow = {"ccc"}
+        await house.apply(told.job("aaa"), told.job("bbb"), cancelled, job("quiet", query="broken"))
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.finished) == 3 and house.written)
+        await house.act("ccc", "cancel")
+        sent = {one["problem"]["kind"]: one["problem"]["jobs"] for one in await told.news()}
+        assert sent == {"failed": ["p/aaa", "p/bbb"], "cancelled": ["p/ccc"]}
+        await dismiss(house, "aaa", "ccc")
+        assert [(one["state"], one["problem"]["jobs"]) for one in await told.news()] == [("gone", ["p/ccc"])]
+
+
+@in_loop
+async def test_a_list_of_times_is_a_problem_from_60_days_before_its_end(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        agent, now = told.house.agent, datetime.now(UTC)
+
+        async def apply(*days: int, final: bool = False) -> tuple[list[bool], list[tuple[str, str]]]:
+            times = ["2024-01-03", "2024-01-09", *(f"{now + timedelta(days=one):%FT%TZ}" for one in days)]
+            spec = told.job("close", schedule={"start_date": "2024-01-01", "times": times, "final": final})
+            await settle(told.house, spec, ticks=2)
+            ending = (await agent.ok("GET", "/api/v1/problems"))["ending_schedules"]
+            return [one["ended"] for one in ending], sorted(
+                (one["problem"]["kind"], one["state"]) for one in await told.news()
+            )
+
+        assert await apply(61) == ([], [])
+        assert await apply(59) == ([False], [("schedule_ends", "open")])
+        assert await apply(58) == ([False], [])
+        assert await apply() == ([True], [("schedule_ended", "open")])
+        assert await apply(final=True) == ([], [("schedule_ended", "gone"), ("schedule_ends", "gone")])
+        assert len((await agent.ok("GET", "/api/v1/runs?job=close"))["runs"]) == 2

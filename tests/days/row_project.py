@@ -1,0 +1,127 @@
+"""Jobs with any schedules and windows on simulated agents. Their tables have rows, by which the tests judge.
+
+Times are hours since Monday 2 March 2026. The source has a row at half past each hour, from that time on.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+
+from agent.days.gaps.commands import load_command
+from tests.days.project import FIRST_MS, Project, hours, text_of
+from tests.days.warehouse.tasks import Attempt
+from tests.days.warehouse.timetables import HOUR, MINUTE
+
+DAY = 24
+DAILY, WEEKLY, WEEKDAYS = "0 2 * * *", "0 2 * * MON", "0 2 * * MON-FRI"
+
+
+def day(number, hour=0):
+    """Return the time of an hour on a day of March 2026. The jobs are first applied on Monday the 9th at 12:30."""
+    return (number - 2) * DAY + hour
+
+
+def rows_of(start, end):
+    return {hour + 0.5 for hour in range(int(start) - 1, int(end) + 1) if start <= hour + 0.5 < end}
+
+
+class RowProject(Project):
+    """A cluster whose jobs copy the rows of their windows, from the source or from the job above them.
+
+    Attributes:
+        windows: the job, the start and the end of each task so far.
+        broken, slow: the jobs whose tasks fail now, and those whose next task takes 30 hours.
+    """
+
+    def __init__(self):
+        super().__init__(())
+        self.specs, self.above, self.windows = {}, {}, []
+        self.broken, self.slow = set(), set()
+
+    def job(self, name, interval, window, *, reads="", zone="UTC", dates=None, revision=1, **behavior):
+        """Define or change a job. interval: "" = it runs after the job that it reads. window: its size, or its keys."""
+        window = {"size": window, "location": zone} if isinstance(window, str) else window
+        own = {"interval": interval, "location": zone, "start_date": "2026-03-01", **(dates or {})}
+        task = {"name": "container", "executor": "sim", "config": {"IMAGE": "-", "WORK": name}, "window": window}
+        behavior = {"needs_ticks": "all", "wait_for_window": bool(reads), **behavior}
+        self.specs[name] = {
+            "version": 3,
+            "name": name,
+            "owner": "me",
+            "revision": revision,
+            "schedule": own if interval else {"after": reads},
+            "dependencies": [{"job": reads}] if reads else [],
+            "task": {key: value for key, value in task.items() if value},
+            "behavior": {key: value for key, value in behavior.items() if value},
+        }
+        self.above[name] = reads
+        self.tables.setdefault(name, set())
+        return self
+
+    def files(self):
+        return {name: json.dumps(spec) for name, spec in self.specs.items()}
+
+    def begin(self, environment):
+        name, start, end = environment["WORK"], hours(environment["DSTART"]), hours(environment["DEND"])
+        if self.specs[name]["behavior"].get("needs_ticks") == "latest":
+            start, end = -10_000, 10_000
+        source = self.tables[self.above[name]] if self.above[name] else rows_of(start, min(end, self.now))
+        rows = {row for row in source if start <= row < end}
+        self.begun.append((name, hours(environment["SCHEDULED_AT"])))
+        self.windows.append((name, start, end))
+        duration_ms = 30 * HOUR if name in self.slow else MINUTE
+        self.slow.discard(name)
+
+        def ended(exit_code):
+            if exit_code == 0:
+                self.tables[name] = {row for row in self.tables[name] if not start <= row < end} | rows
+
+        return Attempt(duration_ms, int(name in self.broken), {}, ended)
+
+    async def disable(self, name, until):
+        await self.api("disableSchedules", {"jobs": [name], "reason": "maintenance"})
+        await self.until(until)
+        await self.api("enableSchedules", {"jobs": [name]})
+
+    async def load(self, name, first, last=None, **body):
+        """Backfill days of March, and return the windows of the tasks, sorted."""
+        before = len(self.windows)
+        await self.backfill(first - 2, (last or first) - 2, jobs=[name], **body)
+        return sorted(self.windows[before:])
+
+    async def gaps(self):
+        """Return the listed periods, by job and cause."""
+        found = await self.cluster.front.service.gaps.find()
+        return {
+            (path.partition("/")[2], gaps.cause.value): [(_hours(start), _hours(end)) for start, end in gaps.periods]
+            for path, of_job in found.items()
+            for gaps in of_job
+        }
+
+    async def follow_advice(self):
+        """Run the commands of the listed gaps, and repair what turns stale."""
+        service = self.cluster.front.service
+        for path, of_job in sorted((await service.gaps.find()).items()):
+            for gaps in of_job:
+                words = shlex.split(load_command(self.cluster.table, path, gaps))
+                days = [word for word in words if word.startswith("2026-")]
+                if days:
+                    chosen = {"from": days[0], "to": days[-1]}
+                    await self.repair(jobs=[path.partition("/")[2]], backfill=chosen, upstream="--upstream" in words)
+        await self.repair(stale=True)
+
+    def lacking(self, name, start, end):
+        """Return the rows of a period that a table lacks, in order."""
+        return sorted(rows_of(start, end) - self.tables[name])
+
+    async def check_complete(self, start, end, *names):
+        """Check that nothing is listed, and that the tables have all rows of a period."""
+        assert await self.gaps() == {}
+        assert await self.problems() == (0, 0)
+        for name in names or self.specs:
+            assert self.lacking(name, start, end) == [], f"{name} lacks rows before {text_of(end)}"
+
+
+def _hours(at_ms):
+    return (at_ms - FIRST_MS) / HOUR

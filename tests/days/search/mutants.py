@@ -1,0 +1,95 @@
+"""Faults that prime has had in its rules about days. Each takes its mend out, and the search has to find it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from agent.days.repair.reuse import new_input
+from agent.days.repair.selection.gap_ticks import GapTicks
+from agent.days.stale.inherited_marks import InheritedMarks
+from agent.jobspec import reads
+from agent.lineage import builds
+from agent.runtable.rows.model import FinishedRow, Run
+from agent.runtable.rows.tick_rows import TickRecord
+from agent.runtable.table import Table
+from agent.runtable.ticks import followers, former_windows, repeated_ticks, stale_ticks, tick_record, unchanged_runs
+from agent.runtable.ticks.tick_data import Reading
+from tests.chaos.mutants import Patch, patched
+from tests.days.search.seeds import Outcome, outcome_of
+
+_NOTE: Final = repeated_ticks.note
+_OTHER_RUNS: Final = unchanged_runs._other_runs_of_tick
+
+
+@dataclass(frozen=True)
+class Mutant:
+    """A fault. kind: of the stories that can show it."""
+
+    patches: list[Patch]
+    kind: str = "days"
+
+    def shown_by(self, seed: int) -> Outcome | None:
+        """Return the outcome of a seed if it fails with the fault, and only with it."""
+        with patched(self.patches):
+            outcome = outcome_of(seed, self.kind)
+        return outcome if outcome.check and not outcome_of(seed, self.kind).check else None
+
+
+def _returning(value: object) -> Callable[..., object]:
+    return lambda *_arguments, **_words: value
+
+
+def _since_of_the_last_revision(record: TickRecord, index: int) -> str | None:
+    return None if index >= record.revised_index else record.revisions[-1].since
+
+
+def _start_without_kept_work(run: Run) -> int:
+    return min((one.read_ms for one in run.instances if one.read_ms and one.kept is None), default=0)
+
+
+def _end_unless_work_is_kept(run: Run) -> int:
+    kept = [one.read_ms for one in run.instances if one.read_ms and one.kept is not None]
+    return min(kept, default=max(one.since_ms for one in run.instances))
+
+
+def _note_except_rebuilds(table: Table, path: str, tick_ms: int, *, hides_success: bool) -> None:
+    if not table.rows.schedules[path].terms.supersedes:
+        _NOTE(table, path, tick_ms, hides_success=hides_success)
+
+
+def _other_runs_with_a_hash(table: Table, run: Run) -> list[Run | FinishedRow]:
+    return [row for row in _OTHER_RUNS(table, run) if isinstance(row, Run) or row.data_hash]
+
+
+async def _nothing(*_arguments: object) -> list[object]:
+    return []
+
+
+MUTANTS: Final = {
+    "only the last revision of a rebuild counts": Mutant([(builds, "outdated_after", _since_of_the_last_revision)]),
+    "a reload keeps an old fetch": Mutant(
+        [(new_input, "_predates_reload", _returning(value=False)), (stale_ticks, "read_ms", _start_without_kept_work)]
+    ),
+    "a slow reload counts as fresh": Mutant([(stale_ticks, "read_ms", _end_unless_work_is_kept)]),
+    "a repeated success ends a dismissal": Mutant(
+        [
+            (followers, "_is_settled", _returning(value=False)),
+            (tick_record, "_undismissed", lambda _record, span: [span]),
+        ]
+    ),
+    "a rebuild that runs again opens old failures": Mutant([(repeated_ticks, "note", _note_except_rebuilds)]),
+    "a past tick gets the present window": Mutant([(former_windows, "ended", _returning(None))], "gaps"),
+    "a backfill adds no tick for a gap": Mutant([(GapTicks, "change_selection", _nothing)], "gaps"),
+    "first data leaves an earlier reader fresh": Mutant([(reads, "_late_windows", _returning(None))], "gaps"),
+    "a run after a failure can be unchanged": Mutant(
+        [
+            (unchanged_runs, "_other_runs_of_tick", _other_runs_with_a_hash),
+            (unchanged_runs, "_is_first_try", _returning(value=True)),
+        ]
+    ),
+    "an unchanged run is no change for an overlapping one": Mutant(
+        [(InheritedMarks, "overlapping_readers", _nothing), (Reading, "overlaps", _returning(value=False))]
+    ),
+}

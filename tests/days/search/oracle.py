@@ -1,0 +1,127 @@
+"""The sources, the code and the tables of a story, and what a run from scratch would give. It imports nothing of prime.
+
+A row is a text that names all that it was made of, such as `report.0(load.1+2)`. There, revision 1 of the load has
+found two late rows. A table has one row for each day, or one for each item of the day.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from tests.days.search.stories import DAY, FALSE_ALARM, FALSE_GREEN, ITEMS, Broken, Job, date_of
+
+Table = dict[int, dict[str, str]]  # by day and by item, which is "" in a job without items
+
+
+class Code(NamedTuple):
+    """The code of a job.
+
+    Attributes:
+        revisions: how many it has had.
+        edit: "" for the first text, `tidy` for one that gives the same rows, or `other` for one that does not.
+    """
+
+    revisions: int
+    edit: str
+
+
+@dataclass(frozen=True)
+class Arrival:
+    """Late rows of a load's day. is_reported: the user has told prime of them."""
+
+    at: float
+    is_reported: bool = False
+
+
+class Warehouse:
+    """All data.
+
+    Attributes:
+        revisions: for each revision of a job, the day of the first tick whose rows it changes.
+        edits: the present `Code.edit` of each job that was ever edited.
+        written_by: the code that has made each row, by job and day, and then by item.
+        arrivals: by load and day.
+        succeeded: the ticks of each job for which all work has succeeded at some time.
+        excused: the jobs and days that are outside the law, because the user has dismissed them.
+    """
+
+    def __init__(self, jobs: Sequence[Job]) -> None:
+        self.jobs = {job.name: job for job in jobs}
+        self.tables: dict[str, Table] = {name: {} for name in self.jobs}
+        self.revisions: dict[str, list[int]] = {name: [] for name in self.jobs}
+        self.edits: dict[str, str] = {}
+        self.written_by: dict[tuple[str, int], dict[str, Code]] = {}
+        self.arrivals: dict[tuple[str, int], list[Arrival]] = {}
+        self.succeeded: dict[str, set[float]] = {name: set() for name in self.jobs}
+        self.excused: set[tuple[str, int]] = set()
+
+    def code(self, job: Job) -> Code:
+        """Return the present code of a job."""
+        return Code(len(self.revisions[job.name]), self.edits.get(job.name, ""))
+
+    def row(self, job: Job, code: Code, day: int, above: Iterable[Table], late: int | None = None) -> str:
+        """Return what some code of a job makes of a day. late: of a load, the late rows that it finds. Default: all."""
+        tick_day = job.tick_of(day) // DAY
+        changes = sum(since <= tick_day for since in self.revisions[job.name][: code.revisions])
+        maker = f"{job.name}.{changes}{'e' if code.edit == 'other' else ''}"
+        if job.above:
+            inputs = ("|".join(sorted(table.get(day, {}).values())) or "absent" for table in above)
+            return f"{maker}({' '.join(inputs)})"
+        late = len(self.arrivals.get((job.name, day), ())) if late is None else late
+        return f"{maker}+{late}"
+
+    def check(self, now: float) -> None:
+        """Raise Broken unless each table has the rows of a run from scratch. Call it only if prime lists nothing."""
+        scratch: dict[str, Table] = {}
+        excused = set(self.excused)
+        for job in self.jobs.values():
+            scratch[job.name] = {}
+            for day in job.due_days(now):
+                if any((name, day) in excused for name in job.above):
+                    excused.add((job.name, day))
+                found = self.tables[job.name].get(day, {})
+                right = scratch[job.name][day] = self._from_scratch(job, day, scratch, found)
+                is_right = bool(found) if job.kind == "mail" else found == right
+                if not is_right and (job.name, day) not in excused:
+                    rows = f"has {found or 'no rows'} for {date_of(day)}, not {right}"
+                    raise Broken(FALSE_GREEN, f"nothing is listed, but {job.name} {rows}")
+
+    def _from_scratch(self, job: Job, day: int, scratch: Mapping[str, Table], found: dict[str, str]) -> dict[str, str]:
+        """Return the right rows of a day.
+
+        An edit without a revision outdates no row. A load may or may not have the late rows that prime need not fetch.
+        """
+        present = self.code(job)
+        above = [scratch[name] for name in job.above]
+        counts = range(self._late_rows_needed(job, day), len(self.arrivals.get((job.name, day), ())) + 1)
+        right = {}
+        for item in ITEMS if job.shape == "items" else ("",):
+            edit = self.written_by.get((job.name, day), {}).get(item, present).edit
+            allowed = [self.row(job, present._replace(edit=edit), day, above, late) for late in counts]
+            right[item] = found[item] if found.get(item) in allowed else allowed[0]
+        return right
+
+    def check_old_code(self, job: Job, shown: int) -> None:
+        """Raise Broken unless prime shows as many ticks of old code as a job has. Call it only if it lists nothing."""
+        old_days = [
+            day
+            for (name, day), codes in self.written_by.items()
+            if name == job.name and {*codes.values()} != {self.code(job)}
+        ]
+        old = {job.tick_of(day) for day in old_days}
+        dismissed = {job.tick_of(day) for name, day in self.excused if name == job.name}
+        if not len(old - dismissed) <= shown <= len(old):
+            check = FALSE_ALARM if shown > len(old) else FALSE_GREEN
+            raise Broken(check, f"{job.name} has old code on {[*map(date_of, old_days)]}, but prime counts {shown}")
+
+    def _late_rows_needed(self, job: Job, day: int) -> int:
+        """Return how many late rows a day must have: those that were reported, or came before its last reload.
+
+        That is due with the end of the lookback. If the newest ticks were dismissed, the next success makes it up.
+        """
+        newest = max(self.succeeded[job.name], default=0)
+        last_look = min(job.tick_of(day) + job.lookback * DAY, newest)
+        arrivals = enumerate(self.arrivals.get((job.name, day), ()), start=1)
+        return max((count for count, one in arrivals if one.is_reported or one.at < last_look), default=0)

@@ -1,0 +1,69 @@
+"""The result of a story or a seed, and the shrinking of a story that fails."""
+
+from __future__ import annotations
+
+import time
+import traceback
+from dataclasses import dataclass
+from typing import Final
+
+from tests.days.search.draw import story_of
+from tests.days.search.gap_play import GapPlayer
+from tests.days.search.gap_stories import GapStory, gap_story_of
+from tests.days.search.play import Player
+from tests.days.search.stories import FALSE_ALARM, Broken, Story
+
+ERROR: Final = "error"  # the check of an outcome in which prime or the simulation has raised an exception
+DRAWS: Final = {"days": story_of, "gaps": gap_story_of}
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """The result of a story. check: the one that has failed, "" = none."""
+
+    story: Story | GapStory
+    check: str
+    failure: str
+    transcript: list[str]
+    cpu_s: float
+
+    @property
+    def kind(self) -> str:
+        """What must stay while the story is shrunk. False alarms differ by the ends of their messages."""
+        return self.failure[-12:] if self.check == FALSE_ALARM else self.check
+
+    def __str__(self) -> str:
+        return "\n".join((*self.transcript, repr(self.story), self.failure))
+
+
+def played(story: Story | GapStory) -> Outcome:
+    """Play a story. Never raises: whatever goes wrong is the outcome."""
+    began_s = time.process_time()
+    player = Player(story) if isinstance(story, Story) else GapPlayer(story)
+    check = failure = ""
+    try:
+        player.play()
+    except Broken as broken:
+        check, failure = broken.check, str(broken)
+    except Exception as error:
+        check, failure = ERROR, "".join(traceback.format_exception(error, limit=-6))
+    return Outcome(story, check, failure, player.simulation.transcript, time.process_time() - began_s)
+
+
+def outcome_of(seed: int, kind: str | None = None) -> Outcome:
+    """Return the result of a seed's story. kind: a key of DRAWS. By default, each fourth is about gaps."""
+    kind = kind or ("gaps" if seed % 4 == 3 else "days")
+    return played(DRAWS[kind](seed))
+
+
+def shrunk(failed: Outcome) -> Outcome:
+    """Return the outcome of a story that fails the same check, and passes it without any one of its parts."""
+    position = 0  # the parts before it were needed, so the search goes on from here and then starts over
+    tries = 0
+    while tries < len(smaller := list(failed.story.smaller())):
+        outcome = played(smaller[position % len(smaller)])
+        if outcome.kind == failed.kind:
+            failed, tries = outcome, 0
+        else:
+            position, tries = position % len(smaller) + 1, tries + 1
+    return failed

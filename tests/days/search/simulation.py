@@ -1,0 +1,239 @@
+"""A simulated cluster with a terminal, on which a user types real commands. The caller moves the clock."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import shlex
+from collections import Counter
+from collections.abc import Callable, Coroutine, Iterator, Mapping
+from contextlib import contextmanager
+from functools import cache
+from types import SimpleNamespace
+from typing import Any, Final
+from urllib.parse import parse_qsl, unquote, urlsplit
+
+import msgspec
+from click.testing import CliRunner, Result
+from multidict import MultiDict
+
+from agent import client, client_errors
+from agent.api.app import ROUTES
+from agent.api.server import routing
+from agent.cli import common
+from agent.cli.main import cli
+from agent.days.alerts import problem_alerts
+from tests.chaos.mutants import Patch, patched
+from tests.days.project import FIRST_MS, text_of
+from tests.days.search.stories import ADVICE, DAY, MINUTE, Broken
+from tests.days.warehouse.api import Api, Refused
+from tests.days.warehouse.cluster import Cluster
+from tests.days.warehouse.run import simulated
+from tests.days.warehouse.tasks import Attempt
+from tests.days.warehouse.timetables import HOUR
+
+ALERT_LOOK_S: Final = 25.0  # so that two looks see each state that lasts as long as a task
+REST: Final = 2 * MINUTE  # without a change for so long, the cluster starts nothing more by itself
+ROUNDS: Final = 3
+_PRINTED: Final = re.compile(r"^ *(?:first|repair|load|reload) +(prime .*)$", re.MULTILINE)
+_DAYS: Final = re.compile(r"--day \S+|--from \S+ --to \S+")
+_MORE_DAYS: Final = re.compile(r"is not in this backfill; use (--from \S+ --to [\d-]+)")
+_WIDER: Final = re.compile(
+    r"(prime (?:repair --all|problems dismiss \S+ --uncovered|backfill (?!show|list|cancel))[^`\n]*)"
+)  # for what a plan leaves out
+_ASKED: Final = re.compile(r"a part of it has succeeded.* add (--stale)")  # only a plan compares the steps of a job
+
+
+class Simulation:
+    """The cluster, its clock and its user. Times are hours since the first day of data.
+
+    Attributes:
+        transcript: what the user and the tasks have done.
+    """
+
+    def __init__(self, begin: float, start_task: Callable[[Mapping[str, str]], Attempt]) -> None:
+        tasks: Any = SimpleNamespace(begin=start_task)
+        self.cluster = Cluster(round(FIRST_MS + begin * HOUR), 8, 200_000, tasks, 0)
+        self.transcript: list[str] = []
+
+    @contextmanager
+    def running(self, *, alerts: bool = False) -> Iterator[None]:
+        """Start the agents, and end them afterwards. alerts: the leader looks for problems after each change."""
+        patches: list[Patch] = [(common, "make_client", lambda: _Client(self))]
+        if alerts:
+            patches.append((problem_alerts, "asyncio", _AlertPauses(self.cluster)))
+        with simulated(self.cluster, 0), patched(patches):
+            self.cluster.start()
+            self._api = Api(self.cluster.front.service, Counter())
+            yield
+
+    @property
+    def now(self) -> float:
+        """The present time."""
+        return (self.cluster.now() - FIRST_MS) / HOUR
+
+    @property
+    def is_down(self) -> bool:
+        """Whether the cluster has no leader."""
+        return self.cluster.leader is None
+
+    @property
+    def has_runs(self) -> bool:
+        """Whether any run is unfinished."""
+        return bool(self.cluster.table.rows.runs)
+
+    def note(self, text: str) -> None:
+        """Add a line to the transcript."""
+        self.transcript.append(f"{text_of(self.now)[5:19].replace('T', ' ')}  {text}")
+
+    def until(self, at: float) -> None:
+        """Let the time pass. Raises the first error of an agent."""
+        agenda = self.cluster.agenda
+        agenda.run(agenda.now + max(0, round((at - self.now) * HOUR)))
+        if self.cluster.broken is not None:
+            raise self.cluster.broken
+
+    def until_rest(self) -> None:
+        """Wait until no task is at work and the run table has stopped changing."""
+        limit = self.now + 4 * DAY
+        while True:
+            index = self.cluster.table.rows.index
+            self.until(self.now + REST)
+            is_busy = self.is_down or self.cluster.world.running or self.cluster.table.rows.index != index
+            if not is_busy:
+                return
+            if self.now > limit:
+                raise Broken(ADVICE, "the cluster is still at work after four days")
+
+    def call(self, operation: str, sent: object = None, /, **path: str) -> Any:
+        """Return the response of a route of the API. Raises Refused."""
+        return self._result(self._api(operation, sent, **path))
+
+    def _result(self, work: Coroutine[Any, Any, Any]) -> Any:
+        task = self.cluster.front.loop.create_task(work)
+        step_ms = 1
+        while not task.done():
+            self.until(self.now + step_ms / HOUR)
+            step_ms *= 2
+        return task.result()
+
+    def apply(self, files: Mapping[str, list[dict[str, str]]]) -> None:
+        """Apply the files of each namespace."""
+        self.call("putProject", {"namespaces": {namespace: {} for namespace in files}})
+        for namespace, specs in files.items():
+            self.call("applyJobs", {"specs": specs}, namespace=namespace)
+
+    def document(self, command: str) -> Any:
+        """Return what a command line prints with `-o json`."""
+        return json.loads(_result_of(f"{command} -o json").stdout)
+
+    def type(self, command: str) -> tuple[int, str]:
+        """Run a command line that begins with `prime`. Return its exit code and its output."""
+        self.note(f"$ {command}")
+        result = _result_of(command)
+        self.transcript += [f"{'':18}{line}" for line in result.output.splitlines() if line]
+        return result.exit_code, result.output
+
+    def confirm(self, command: str) -> int:
+        """Type a command, and return its exit code. Add what its plan asks for: more days, or a repeated step."""
+        if not command.startswith(("prime repair", "prime backfill")):
+            return self.type(command)[0]
+        code, output = self.type(f"{command} --yes")
+        if not code and (more_days := _MORE_DAYS.search(output)):  # as for a load in another time zone
+            self.until_rest()
+            return self.type(f"{_DAYS.sub(more_days[1], command)} --yes")[0]
+        asked = sorted({*_ASKED.findall(output)} - {*command.split()})
+        if code or not asked:
+            return code
+        self.until_rest()
+        return self.type(f"{command} {' '.join(asked)} --yes")[0]
+
+    def printed_commands(self, options: str = "") -> list[str]:
+        """Return the commands that `prime problems` prints as remedies."""
+        _code, output = self.type(f"prime problems --limit 200 {options}".strip())
+        return list(dict.fromkeys(_PRINTED.findall(output)))
+
+    def problems(self) -> Any:
+        """Return the document of `prime problems`."""
+        return self.call("listProblems", {"consistent": True, "limit": 200})
+
+    def follow_advice(self, *, repairs_all: bool = False) -> list[str]:
+        """Type each printed command, wait for its work, and return the commands. A problem can be gone by then.
+
+        Args:
+            repairs_all: the commands are `prime repair --all`, and those that it prints for what it leaves out.
+        """
+        commands = self._after_repairing_all() if repairs_all else self.printed_commands()
+        for command in commands:
+            code = self.confirm(command)
+            if code and not _is_about_a_gone_problem(self.transcript[-1]):
+                raise Broken(ADVICE, f"the printed command `{command}` exits with {code}")
+            self.until_rest()
+        return commands
+
+    def _after_repairing_all(self) -> list[str]:
+        code, output = self.type("prime repair --all --yes")
+        if code:
+            raise Broken(ADVICE, f"`prime repair --all` exits with {code}")
+        self.until_rest()
+        return list(dict.fromkeys(_WIDER.findall(output)))
+
+
+def _result_of(command: str) -> Result:
+    return CliRunner().invoke(cli, shlex.split(command)[1:], catch_exceptions=False, prog_name="prime")
+
+
+def _is_about_a_gone_problem(error: str) -> bool:
+    return error.endswith("(unknown_problem)")
+
+
+class _Client(client.Client):
+    """The client of the command line, whose requests go to the simulated agent."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self.hosts = ["simulated"]
+        self._simulation = simulation
+
+    def _json(self, method: str, path: Any, body: object = None, *, parameters: Any = None, **_options: Any) -> Any:
+        address = urlsplit(client._with(path, parameters or {}))
+        route, names = _route_of(method, address.path)
+        if method not in routing.WITH_BODY:
+            request: Any = SimpleNamespace(query=MultiDict(parse_qsl(address.query, keep_blank_values=True)))
+            body = msgspec.to_builtins(routing._query(request, route.query))
+        try:
+            return self._simulation.call(route.name, body, **names)
+        except Refused as refusal:
+            raise client_errors.Refused(400, refusal.code, str(refusal)) from refusal
+
+
+@cache
+def _patterns() -> list[tuple[routing.Route, re.Pattern[str]]]:
+    return [(route, re.compile(re.sub(r"\{(\w+)[^}]*\}", r"(?P<\1>[^/]+)", route.path))) for route in ROUTES]
+
+
+def _route_of(method: str, path: str) -> tuple[routing.Route, dict[str, str]]:
+    """Return the route of a request, and the names in its path."""
+    for route, pattern in _patterns():
+        if route.method == method and (match := pattern.fullmatch(path)):
+            return route, {name: unquote(value) for name, value in match.groupdict().items()}
+    raise LookupError(f"no route has {method} {path}")
+
+
+class _AlertPauses:
+    """The pauses of the loop for alerts. It looks three times after each change, so idle hours cost nothing."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._index = 0
+        self._idle_looks = 0
+
+    async def sleep(self, _seconds: float) -> None:
+        """See asyncio."""
+        index = self._cluster.table.rows.index
+        self._idle_looks = self._idle_looks + 1 if index == self._index else 0
+        self._index = index
+        leader = self._cluster.leader
+        if self._idle_looks >= 2 and leader is not None:
+            await asyncio.shield(leader.replica.changed())
+        await asyncio.sleep(ALERT_LOOK_S)

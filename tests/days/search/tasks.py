@@ -1,0 +1,147 @@
+"""What the tasks of a story do. A task reads when it starts, and writes when it ends."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from tests.days.compared import report_of
+from tests.days.project import hours
+from tests.days.search.alarms import Alarms
+from tests.days.search.oracle import Code, Table, Warehouse
+from tests.days.search.simulation import Simulation
+from tests.days.search.stories import DAY, ITEMS, MINUTE, Action, Broken, Job, date_of
+from tests.days.warehouse.tasks import Attempt
+from tests.days.warehouse.timetables import HOUR
+
+LONG = 10  # hours of a task after which the runs that wait for it may give up
+Rows = dict[int, str]  # by day
+
+
+class Tasks:
+    """All work.
+
+    Attributes:
+        failures: the actions that make tasks fail while they last.
+        delays: the actions that each make the next matching task slow.
+    """
+
+    simulation: Simulation
+
+    def __init__(self, warehouse: Warehouse, alarms: Alarms) -> None:
+        self._warehouse = warehouse
+        self._alarms = alarms
+        self.failures: list[Action] = []
+        self.delays: list[Action] = []
+        self._done_items: dict[tuple[str, float], set[str]] = {}
+
+    def begin(self, environment: Mapping[str, str]) -> Attempt:
+        """Start an attempt, which knows only its environment."""
+        name, revisions, edit, role = environment["WORK"].split(",")
+        code = Code(*json.loads(environment["FETCHED_BY"])) if role == "store" else Code(int(revisions), edit)
+        job = self._warehouse.jobs[name]
+        tick = hours(environment["SCHEDULED_AT"])
+        now = self.simulation.now
+        rows = self._read(job, tick, code, environment)
+        fails = any(now < one.at + one.hours and self._matches(one, job, tick, role) for one in self.failures)
+        takes = self._duration(job, tick, role)
+        subject = f"{name} {date_of(int(tick // DAY) - 1)}{'' if role == 'task' else ' ' + role}"
+        self.simulation.note(f"{subject} starts")
+        self._judge(lambda: self._alarms.started(job, tick, self.simulation.now))
+        if takes > MINUTE:  # it can overlap any reload
+            self._alarms.changed |= set(self._warehouse.jobs)
+        elif self._changes_rows(job, _item(role), rows) and role != "fetch":
+            self._alarms.changed.add(name)
+        if job.deletes and role != "fetch":
+            for day in rows:
+                self._warehouse.tables[name].get(day, {}).pop(_item(role), None)
+
+        def ended(exit_code: int | None) -> None:
+            if exit_code != 0:
+                self.simulation.note(f"{subject} {'is lost' if exit_code is None else 'fails'}")
+                self._alarms.trouble(now, self.simulation.now)
+                self._judge(lambda: self._alarms.failed(job, tick, now))
+            elif role != "fetch":
+                self.simulation.note(f"{subject} writes {', '.join(rows.values())}")
+                self._write(job, tick, _item(role), rows, code)
+
+        outputs: dict[str, Any] = {"rows": json.dumps(rows)}
+        if role == "fetch":
+            outputs["code"] = json.dumps(code)
+        if job.kind == "cursor":
+            outputs["_state"] = {"last": max(rows, default=int(environment["LAST"]))}
+        attempt = Attempt(round(takes * HOUR), int(fails), outputs, ended)
+        return replace(attempt, data_report=report_of(f"w.{name}", rows)) if job.compares else attempt
+
+    def _changes_rows(self, job: Job, item: str, rows: Rows) -> bool:
+        """Return whether a task replaces some rows by other ones."""
+        table = self._warehouse.tables[job.name]
+        return any(day in table and table[day].get(item) != row for day, row in rows.items())
+
+    def _judge(self, check: Callable[[], None]) -> None:
+        try:
+            check()
+        except Broken as broken:  # the worker would take it for an error of its own
+            self.simulation.cluster.broke(broken)
+
+    def _matches(self, action: Action, job: Job, tick: float, role: str) -> bool:
+        """Return whether an action is about a task. Its `how` can name a step or item, and `new` or `old` ticks."""
+        age = "old" if self.simulation.now - tick >= DAY - 1 else "new"
+        is_of_day = action.day is None or action.day in job.days_of(tick)
+        return action.job == job.name and is_of_day and set(action.how.split()) <= {age, role}
+
+    def _duration(self, job: Job, tick: float, role: str) -> float:
+        """Return the hours that a task takes. A delay without hours lasts until just after the job's next tick."""
+        now = self.simulation.now
+        delay = next((one for one in self.delays if self._matches(one, job, tick, role)), None)
+        if delay is None:
+            return MINUTE
+        self.delays.remove(delay)
+        takes = delay.hours or (job.at - now) % DAY + MINUTE / 2
+        if takes > LONG:
+            self._alarms.trouble(now, now + takes)
+        return takes
+
+    def _read(self, job: Job, tick: float, code: Code, environment: Mapping[str, str]) -> Rows:
+        """Return the rows that a task is going to write."""
+        if "FETCHED" in environment:
+            return _decoded(environment["FETCHED"])
+        above = [self._warehouse.tables[name] for name in job.above]
+        if job.values:
+            above = [_table_of(json.loads(environment["INPUTS"])[name]) for name in job.above]
+        if job.has_days:
+            days = list(job.days_of(tick))
+        elif job.kind == "cursor":
+            days = list(range(int(environment["LAST"]) + 1, int(self.simulation.now // DAY)))
+        else:
+            days = sorted({day for table in above for day in table})
+        return {day: self._warehouse.row(job, code, day, above) for day in days}
+
+    def _write(self, job: Job, tick: float, item: str, rows: Rows, code: Code) -> None:
+        warehouse = self._warehouse
+        table = warehouse.tables[job.name]
+        if job.kind == "build":
+            table.clear()
+        for day, row in rows.items():
+            table.setdefault(day, {})[item] = row
+            warehouse.written_by.setdefault((job.name, day), {})[item] = code
+        done = self._done_items.setdefault((job.name, tick), set())
+        done.add(item)
+        if not item or done == set(ITEMS):
+            self._alarms.succeeded(job, tick, self.simulation.now)
+            warehouse.succeeded[job.name].add(tick)
+
+
+def _item(role: str) -> str:
+    return role if role in ITEMS else ""
+
+
+def _decoded(text: str) -> Rows:
+    return {int(day): row for day, row in json.loads(text).items()}
+
+
+def _table_of(values: list[dict[str, Any]]) -> Table:
+    """Return the values of some upstream ticks as one table."""
+    return {day: {"": row} for value in values for day, row in _decoded(value["outputs"]["rows"]).items()}

@@ -1,0 +1,201 @@
+"""Some seeds of the search (`make days-search` runs more), the stories that it has found, and its own tools."""
+
+from __future__ import annotations
+
+import ast
+from pathlib import Path
+
+import pytest
+
+from tests.chaos.mutants import patched
+from tests.days import search
+from tests.days.search.gap_stories import Event, GapStory
+from tests.days.search.mutants import MUTANTS
+from tests.days.search.seeds import outcome_of, played, shrunk
+from tests.days.search.stories import ADVICE, FALSE_ALARM, FALSE_GREEN, Action, Job, Story
+from tests.framework.effort import effort
+
+pytestmark = pytest.mark.system
+
+
+LOAD = Job("load", "load", 2)
+BUILD = Job("build", "build", 3, ("load",))
+REPORT = Job("report", "report", 4, ("build",))
+MAIL = Job("mail", "mail", 2, ("load",), after=True)
+
+OF_MUTANTS = {
+    "only the last revision of a rebuild counts": (
+        FALSE_GREEN,
+        Story(
+            (LOAD, BUILD, REPORT),
+            (
+                Action(81, "revise", "build"),
+                Action(82, "revise", "build", day=3),
+                Action(83, "repair_job", "report", how="--stale"),
+            ),
+        ),
+    ),
+    "a reload keeps an old fetch": (
+        FALSE_GREEN,
+        Story(
+            (Job("load", "load", 2, shape="steps", lookback=2),),
+            (Action(72, "fail", "load", hours=8, how="old store"), Action(97.5, "late_rows", "load")),
+            nights=2,
+        ),
+    ),
+    "a slow reload counts as fresh": (
+        FALSE_GREEN,
+        Story(
+            (Job("load", "load", 2, lookback=2),),
+            (Action(72, "slow", "load", day=1, how="old"), Action(97.5, "late_rows", "load")),
+            nights=2,
+        ),
+    ),
+    "a repeated success ends a dismissal": (
+        FALSE_ALARM,
+        Story((LOAD, MAIL), (Action(61, "dismiss", "mail"), Action(89, "revise", "load")), spares_mail=True),
+    ),
+    "a rebuild that runs again opens old failures": (
+        FALSE_ALARM,
+        Story(
+            (LOAD, BUILD),
+            (Action(72, "fail", "build", hours=8), Action(110, "revise", "build")),
+            nights=2,
+            alerts=True,
+        ),
+    ),
+    "a past tick gets the present window": (
+        FALSE_GREEN,
+        GapStory("daily", "daily", (Event(46, "timetable", "incremental"),)),
+    ),
+    "a backfill adds no tick for a gap": (ADVICE, GapStory("daily", "daily", (Event(46, "timetable", "incremental"),))),
+    "first data leaves an earlier reader fresh": (FALSE_GREEN, GapStory("weekly", "daily", ())),
+    "a run after a failure can be unchanged": (
+        FALSE_GREEN,
+        Story(
+            (Job("load", "load", 2, lookback=2, deletes=True, compares=True), BUILD),
+            (Action(72, "fail", "load", hours=8, how="old"),),
+        ),
+    ),
+    "an unchanged run is no change for an overlapping one": (
+        FALSE_GREEN,
+        Story(
+            (Job("load", "load", 2, deletes=True, compares=True), BUILD), (Action(74.992, "reload_equal", "load", 1),)
+        ),
+    ),
+}
+FOUND = {
+    "repair --all names a dismissed day that had waited for its own input": Story(
+        (
+            LOAD,
+            Job("build", "build", 2, ("load",), after=True),
+            REPORT,
+            Job("mail", "mail", 4, ("report",), after=True),
+        ),
+        (Action(96, "fail", "build", hours=32), Action(142, "dismiss", "report")),
+        nights=3,
+        repairs_all=True,
+    ),
+    "a corrected window that moves the first tick leaves a gap before it": GapStory(
+        "a day later", "daily", (Event(22, "timetable", "incremental"),), lookback=True
+    ),
+    "the command for stale days below a rebuild names the dismissed days that keep them stale": Story(
+        (Job("load", "load", 2, shape="items", lookback=1), BUILD, REPORT),
+        (
+            Action(72, "fail", "load", hours=8, how="old fr"),
+            Action(81, "dismiss", "load"),
+            Action(82, "revise", "load"),
+        ),
+    ),
+    "the command for days that a backfill could not start names their dismissed inputs": Story(
+        (LOAD, Job("report", "report", 4, ("load",))),
+        (Action(132, "fail", "load", hours=96, how="old"), Action(177, "dismiss", "load")),
+        begin=5,
+        nights=2,
+    ),
+    "a backfill sends no alert about the ticks that its rebuild will close": Story(
+        (Job("load", "load", 2, shape="items"), Job("build", "build", 2, ("load",), after=True)),
+        (),
+        begin=5,
+        alerts=True,
+    ),
+    "a repair sends no alert about a closed rebuild that a report runs after": Story(
+        (LOAD, BUILD, Job("report", "report", 3, ("build",), after=True)),
+        (Action(96, "fail", "load", hours=20, how="new"),),
+        nights=3,
+        alerts=True,
+    ),
+    "the report after a closed rebuild gets a repair, and no false mark": Story(
+        (LOAD, BUILD, Job("report", "report", 3, ("build",), after=True)),
+        (Action(72, "fail", "build", hours=8),),
+        nights=2,
+    ),
+    "a report that gave up on a closed rebuild gets a repair, and no false mark": Story(
+        (LOAD, BUILD, Job("report", "report", 4, ("build",), values=True)),
+        (Action(72, "slow", "build"), Action(72, "fail", "build", hours=8)),
+        alerts=True,
+    ),
+    "a repair that waits for the rebuild of a slow load sends no alert": Story(
+        (
+            Job("load", "load", 2, shape="steps", lookback=2),
+            Job("build", "build", 2, ("load",), after=True),
+            Job("report", "report", 2, ("build", "load"), after=True, on_stale="run"),
+        ),
+        (Action(72, "slow", "load", hours=26, how="new store"),),
+        alerts=True,
+    ),
+    "one repair runs two failed ticks of a cursor": Story(
+        (Job("load", "cursor", 2),),
+        (Action(72, "fail", "load", hours=32),),
+        nights=2,
+    ),
+    "the command for stale days names the dismissed days that they need": Story(
+        (Job("load", "load", 2, lookback=2), Job("report", "report", 4, ("load",))),
+        (Action(72, "fail", "load", hours=20, how="old"), Action(94, "dismiss", "load")),
+    ),
+}
+
+
+@pytest.mark.parametrize("name", FOUND)
+def test_a_story_that_the_search_has_found_passes(name):
+    outcome = played(FOUND[name])
+    assert not outcome.check, outcome
+
+
+@pytest.mark.parametrize("seed", range(effort(short=16, long=200)))
+def test_prime_is_silent_when_the_data_is_right_and_only_then_p13(seed):
+    outcome = outcome_of(seed)
+    assert not outcome.check, outcome
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_story_fails_without_each_mend_and_passes_with_it(name):
+    check, story = OF_MUTANTS[name]
+    with patched(MUTANTS[name].patches):
+        assert played(story).check == check
+    outcome = played(story)
+    assert not outcome.check, outcome
+
+
+def test_a_story_that_fails_is_shrunk_to_the_actions_that_matter():
+    name = "a repeated success ends a dismissal"
+    _check, smallest = OF_MUTANTS[name]
+    noise = (Action(74, "failover"), Action(75, "slow", "mail", hours=1))
+    with patched(MUTANTS[name].patches):
+        found = shrunk(played(Story(smallest.jobs, (*noise, *smallest.actions), spares_mail=True)))
+    assert found.story == smallest
+
+
+def test_a_seed_gives_the_same_story_and_the_same_runs_each_time():
+    first, second = outcome_of(1), outcome_of(1)
+    assert (first.story, first.transcript) == (second.story, second.transcript)
+
+
+def test_the_stories_and_the_oracles_import_nothing_of_prime():
+    pure = ("stories", "draw", "oracle", "alarms", "gap_stories", "gap_oracle")
+    allowed = {f"{search.__name__}.{name}" for name in pure}
+    for name in pure:
+        tree = ast.parse(Path(search.__file__).with_name(f"{name}.py").read_text())
+        imported = {node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)}
+        imported |= {alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names}
+        assert {one for one in imported if one.startswith(("agent", "prime", "tests"))} <= allowed

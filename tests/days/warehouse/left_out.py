@@ -1,0 +1,74 @@
+"""The job keys and the changing routes that no seed uses, each with the reason."""
+
+from __future__ import annotations
+
+from typing import Final
+
+_NO_EFFECT: Final = "it has no effect"
+_ENGINE: Final = "only an engine reads it, and the engines are simulated"
+_PLUGINS: Final = "all jobs use the built-in plugin `container`, which has one version"
+_ACCESS: Final = "it decides who may send a request, and no request changes"
+_OF_STEPS: Final = "a quarter of the seeds turn the generated task into one of several steps (`specs._as_steps`)"
+_MEMBERS: Final = "the agents share one log here; tests/e2e changes members and leases of real ones"
+
+KEYS: Final = {  # a key that ends with a dot stands for all keys below it
+    "asset": _NO_EFFECT,
+    "notify": _NO_EFFECT,
+    **dict.fromkeys(("window", "window.", "steps.", "behavior.max_active_steps"), _OF_STEPS),
+    "hooks[].type": _NO_EFFECT,
+    "behavior.notify[].channel": _NO_EFFECT,
+    **{
+        f"{owner}.alert.{key}": _NO_EFFECT
+        for owner in ("task", "hooks[]")
+        for key in ("retry", "success", "failure", "disable_anomaly_detection")
+    },
+    "params.NAME.pattern": "it only decides which values a request may send, and with which role",
+    "params.NAME.required": "as params.NAME.pattern",
+    "requires_prime": "it only decides whether an agent accepts the job",
+    "params.NAME.template_default": "only functions have it",
+    "params.NAME.choices": "as params.NAME.pattern",
+    "task.version": _PLUGINS,
+    "hooks[].version": _PLUGINS,
+    "task.allow_failure": "the job itself asks for a success without data, so the model could check nothing",
+    "behavior.wait_for_window": "it only adds ticks to a gate, and the tasks here read no more than Optimus awaits",
+    "behavior.starts_disabled": "it gives a new job the state of `job disable`, which the seeds use",
+    "behavior.check_rows": "a doubt changes no run, and the tasks here report no rows",
+    **dict.fromkeys(("behavior.on_stale", "behavior.lookback"), "tests/days checks automatic repairs"),
+    **dict.fromkeys(("behavior.compare_data", "behavior.expect_gaps"), "tests/days has their stories"),
+    "behavior.webhook[].endpoints[].body": "notifications are not sent here",
+    "behavior.keep_logs": "tasks have no output here",
+    "metadata.pull": _ENGINE,
+    "metadata.resource.": _ENGINE,
+    "files": "it changes only what a task finds in its folder, and the tasks here read none",
+    **dict.fromkeys(("reads", "writes"), "they give the same gates as `dependencies`, which the seeds use"),
+    "state": "no repair repeats such a job; tests/chaos checks that each run moves its state once",
+    **dict.fromkeys(("schedule.times", "schedule.final"), "the reader makes an interval of them, which the seeds use"),
+    **dict.fromkeys(("task.approval.", "steps.NAME.approval."), "no person decides here; tests/chaos has approvals"),
+    "inputs": "as files",
+    "trigger.": "an event's run has no tick, and the rules treat it as a manual run",
+    "api": "the tasks here send no requests, and a run that a task starts is a manual one",
+    "metadata.kubernetes.": _ENGINE,
+}
+ROUTES: Final = {
+    "applyPlugins": _PLUGINS,
+    "putSecret": "secrets change the values of a task, and not whether or when it runs",
+    "putNamespace": "it proposes the command of putProject",
+    "deleteSecret": "as putSecret",
+    "createTest": "a test has a project of its own, without schedules",
+    "deleteTest": "as createTest",
+    "submitEvent": "it proposes the command of submitRun; tests/e2e sends one event while the leader dies",
+    "retryEvent": "notifications are not sent here; tests/chaos checks their delivery",
+    "createToken": _ACCESS,
+    "deleteToken": _ACCESS,
+    **dict.fromkeys(("beginLogin", "loginWithCode", "loginWithJwt", "logout", "deleteSessions"), _ACCESS),
+    **dict.fromkeys(("applyAccessFile", "deleteAccessFile"), "tests/runtable changes policies under random commands"),
+    "declareLost": _MEMBERS,
+    "handOver": _MEMBERS,
+    "removeAgent": _MEMBERS,
+    "transfer": _MEMBERS,
+    "setJobState": "no job has state here",
+    "moveKeep": "no job keeps files here",
+    "setLeases": _MEMBERS,
+    "resumeCluster": "no cluster is restored here",
+    "acceptClock": "the agents here share one clock; tests/chaos makes clocks jump",
+}

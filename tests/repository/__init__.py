@@ -1,0 +1,1 @@
+"""Tests of the repository itself: code conventions, scripts, packaging and deployment files."""
