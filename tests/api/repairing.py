@@ -140,8 +140,8 @@ class Warehouse:
 
     async def wrong(self) -> tuple[int, int]:
         """How many ticks are open, and how many are stale."""
-        await self.agent.days.stale.catch_up()
-        finder = await self.agent.days.problems.finder()
+        await self.agent.service.stale.catch_up()
+        finder = await self.agent.service.problems.finder()
         names = self.agent.replica.table.rows.jobs["p"]
         found = (
             [ticks for name in names for ticks in find(f"p/{name}")] for find in (finder.open_ticks, finder.stale_ticks)

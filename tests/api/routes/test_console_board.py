@@ -73,7 +73,7 @@ async def test_the_overview_names_a_failed_job_whose_run_retention_has_deleted(t
         await apply(agent, "import", MOCK_EXIT_CODE="3")
         await agent.ended((await agent.submit("import"))["id"])
         await agent.replica.history_settled()
-        await agent.days.board.read()
+        await agent.service.board.read()
         assert agent.replica.history.prune(agent.replica.clock_ms() + 1000, keep_ms=0) == 1
         (trouble,) = (await agent.ok("GET", "/api/v1/overview"))["attention"]
         assert (trouble["job"], trouble["run"]) == ("import", None)
@@ -85,7 +85,7 @@ async def test_a_board_that_follows_the_changes_equals_a_new_one(tmp_path: Path)
     async with prime(tmp_path) as agent:
         for name in ("a-job", "b-job", "z-job"):
             await apply(agent, name)
-        followed = agent.days.board
+        followed = agent.service.board
         await followed.read()
         running = await agent.submit("a-job", {"config": {"MOCK_DURATION_MS": "gate"}})
         await asyncio.gather(*(agent.submit(name) for name in ("a-job", "b-job") for _ in range(15)))
@@ -94,7 +94,7 @@ async def test_a_board_that_follows_the_changes_equals_a_new_one(tmp_path: Path)
         for run in (await agent.ok("GET", "/api/v1/runs?limit=100"))["runs"]:
             await agent.ended(run["id"])
         await agent.ok("DELETE", f"{P}/namespaces/m/jobs/z-job")
-        new = job_board.JobBoard(agent.service.context, agent.days.problems)
+        new = job_board.JobBoard(agent.service.context, agent.service.problems)
         assert await followed.read() == await new.read()
         shown = {name: len(row.runs) for (_project, name), row in (await new.read()).items()}
         assert shown == {"a-job": 16, "b-job": 15}

@@ -52,7 +52,7 @@ async def test_backfilled_runs_are_listed_by_their_data_and_old_days_hide_no_lat
     async with warehouse(tmp_path) as house:
         agent = house.agent
         await house.apply(job("load", days=24, behavior=IDLE))
-        await agent.days.board.read()
+        await agent.service.board.read()
         await house.repair(project="p", jobs=["load"], backfill=january(22, 24))
         await house.repair(project="p", jobs=["load"], backfill=january(1, 21))
         shown = await row(agent, "load")
@@ -66,7 +66,7 @@ async def test_backfilled_runs_are_listed_by_their_data_and_old_days_hide_no_lat
         shown = await row(agent, "load")
         assert (shown["state"], shown["runs"][0]["state"], len(shown["runs"])) == ("failed", "failed", 20)
         await agent.replica.history_settled()
-        assert await agent.days.board.read() == await JobBoard(agent.service.context, agent.days.problems).read()
+        assert await agent.service.board.read() == await JobBoard(agent.service.context, agent.service.problems).read()
 
 
 @in_loop

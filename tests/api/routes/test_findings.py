@@ -54,7 +54,7 @@ async def test_a_new_kind_reaches_the_headline_and_both_exit_codes_without_an_ed
         assert (report["counts"], report["findings"]) == (NOTHING, [])
         assert await exit_codes(agent) == (0, 0)
 
-        kinds = agent.days.findings.kinds
+        kinds = agent.service.findings.kinds
         kinds.append(Kind("leaks", find, counted("leak", "leaks"), "Some pipes leak"))
         report = await agent.ok("GET", PROBLEMS)
         assert report["counts"] == NOTHING | {"leaks": 2}

@@ -75,8 +75,8 @@ async def test_waits_and_ended_runs_lead_to_one_root_in_every_view(tmp_path: Pat
         assert sorted(attention["load"]["blocks"]) == ["facts", "last", "report", "strict"]
         assert attention["report"]["output"] == COLUMN
         assert await open_by_metric(agent) == {"failed": 1, "blocked": 2, "upstream_failed": 2}
-        selected = await agent.days.problems.select([problem["id"]])
-        assert selected == await agent.days.problems.select(match="Column")
+        selected = await agent.service.problems.select([problem["id"]])
+        assert selected == await agent.service.problems.select(match="Column")
         assert len(selected) == 5
 
         await apply(agent, "load", MOCK_EXIT_CODE=fails_on(5), MOCK_ERRORS=f"rows\n{COLUMN}\n")
@@ -146,7 +146,7 @@ async def test_older_ticks_of_a_long_range_share_the_cause_of_a_newer_one(
         await settled(agent)
         (problem,) = (await problems(agent))["problems"]
         assert (problem["root_ticks"], problem["since"], problem["why"]) == (4, TICKS[0], "exit code 2")
-        assert agent.days.problems.endings.count == 2
+        assert agent.service.problems.endings.count == 2
         assert problem["roots"][0]["expected_end"] is None  # it has never succeeded
 
 
@@ -264,7 +264,7 @@ async def test_stale_ticks_are_shown_apart_and_dismissed_from_their_root(tmp_pat
         (stale,) = found["stale"]
         assert (found["open_ticks"], found["stale_ticks"], stale["job"]) == (0, 4, "load")
         assert jobs_of(stale["ticks"]) == {"facts": ("stale", 2), "report": ("stale", 2)}
-        assert set(await agent.days.problems.select([stale["id"]])) == {("p", "facts"), ("p", "report")}
+        assert set(await agent.service.problems.select([stale["id"]])) == {("p", "facts"), ("p", "report")}
         assert (await agent.ok("GET", OVERVIEW))["attention_count"] == 0
         one_day = {"project": "p", "jobs": ["load"], "stale": True, "since": TICKS[1], "until": TICKS[1]}
         assert (await agent.ok("POST", DISMISS, {**one_day, "reason": "the same rows"}))["ticks"] == 2
@@ -393,7 +393,7 @@ async def test_a_list_that_cannot_wait_for_all_causes_waits_only_for_a_few(
         start_schedules(agent)
         await agent.until(lambda: len(agent.replica.table.rows.finished) == len(TICKS))
         await agent.replica.history_settled()
-        service = agent.days.problems
+        service = agent.service.problems
 
         async def slow_from_the_third(*_attempt: object) -> str:
             await asyncio.sleep(0 if service.endings.count < 2 else 60 if unread else 0.1)
@@ -428,7 +428,7 @@ async def test_a_consistent_read_gets_no_kept_result_and_waits_for_causes(
         await apply(agent, "load", MOCK_EXIT_CODE=fails_on(3))
         start_schedules(agent)
         await settled(agent)
-        service = agent.days.problems
+        service = agent.service.problems
         with consistent_read(await service.newest_index()):
             survey = await service.survey(patience_s=0)
         assert (len(survey.groups), survey.unread) == (1, 0)

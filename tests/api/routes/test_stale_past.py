@@ -28,7 +28,7 @@ async def sums(house: Warehouse, **more: Any) -> None:
 
 async def roots(house: Warehouse) -> dict[str, int]:
     """The number of stale ticks by their root."""
-    await house.agent.days.problems.complete()
+    await house.agent.service.problems.complete()
     return {group["job"]: group["stale_ticks"] for group in (await house.agent.ok("GET", PROBLEMS))["stale"]}
 
 

@@ -100,7 +100,7 @@ async def test_complete_through_stops_at_a_failed_tick_and_moves_on_after_its_re
         await agent.until(lambda: not agent.replica.table.rows.runs)
         complete = dict.fromkeys(("mart.daily", "raw.orders"), ("complete", day(4)))
         assert await progress(agent) == complete | external
-        await agent.days.problems.census(agent.replica.applied_index)
+        await agent.service.problems.census(agent.replica.applied_index)
         assert round((before - (await ages(agent))["raw.orders"]) / 86400) == 2
 
 

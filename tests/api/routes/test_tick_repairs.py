@@ -211,7 +211,7 @@ async def test_a_success_that_a_repair_outdates_across_a_dismissed_tick_is_in_it
         past = {"catch_up": True, "depends_on_past": True, "retry": {"count": 0}}
         await house.begin(job("load", days=3, behavior=past), ticks=3)
         await house.act("load", "mark", 1, state="failed", reason="bad data")
-        await house.agent.days.stale.catch_up()
+        await house.agent.service.stale.catch_up()
         await house.act("load", "mark", 3, state="success")
         second = {"project": "p", "jobs": ["load"], "since": day(2), "until": day(2), "reason": "no source"}
         await house.agent.ok("POST", "/api/v1/problems/dismiss", second)

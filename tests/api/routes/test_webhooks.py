@@ -127,7 +127,7 @@ async def test_a_report_with_an_older_list_of_events_has_its_index(tmp_path: Pat
         await apply(agent, MOCK_EXIT_CODE="1")
         before = await agent.ok("GET", "/api/v1/problems")
         await failed(agent, b"{}")
-        await agent.days.problems.survey(agent.replica.applied_index)
+        await agent.service.problems.survey(agent.replica.applied_index)
         report = await agent.ok("GET", "/api/v1/problems")
         assert report["failed_events"] == []
         assert report["index"] <= before["meta"]["applied_index"] < report["meta"]["applied_index"]

@@ -95,7 +95,7 @@ async def _lists(agent: Prime, jobs: int, times: int) -> Any:
     """Print the cost of the first list of problems and of later ones, and return the last."""
     print("| request | CPU time | longest stall of the loop | full collections |\n|---|---|---|---|")
     found = await _request(agent, "the first after a start", PROBLEMS)
-    while (await agent.days.problems.survey(patience_s=60, reads=2 * jobs)).unread:
+    while (await agent.service.problems.survey(patience_s=60, reads=2 * jobs)).unread:
         pass
     costs_s = []
     for _ in range(times):
@@ -128,7 +128,7 @@ async def _year_of_weekdays(agent: Prime, jobs: int) -> None:
         assert (await agent.replica.propose(whole_year)).ok
     await agent.until(lambda: len(rows.finished) == finished + jobs)
     await agent.replica.history_settled()
-    await agent.days.stale.catch_up()
+    await agent.service.stale.catch_up()
 
 
 def _weekday_job(number: int, first: datetime, last: datetime) -> str:

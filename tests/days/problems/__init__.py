@@ -1,1 +1,1 @@
-"""Tests of `agent.days.problems`."""
+"""Tests of `agent.service.problems`."""

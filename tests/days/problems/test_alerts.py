@@ -42,7 +42,7 @@ class Alerted:
         """Let the leader look twice, and return what has arrived since the last call."""
         agent = self.house.agent
         for _ in range(2):
-            await agent.days.problems.complete(reach=reach_of_alerts("p", "n"))  # a look may use an old survey
+            await agent.service.problems.complete(reach=reach_of_alerts("p", "n"))  # a look may use an old survey
             await agent.service.problem_alerts.look()
         await agent.until(lambda: not waiting(agent))
         return [json.loads(body) for _headers, body in self.server.got.pop(path, [])]

@@ -203,4 +203,4 @@ async def test_a_doubt_follows_a_rename_and_is_hidden_from_other_teams_p8(tmp_pa
         await agent.ok("POST", "/api/v1/projects/p/jobs/load/rename", {"name": "orders"})
         assert [one["job"] for one in (await shop.problems())["doubtful_ticks"]] == ["orders"]
         other_team = Reach(namespaces=frozenset({("p", "other")}))
-        assert (await agent.days.problems.report(Scope(), reach=other_team)).doubtful_tick_count == 0
+        assert (await agent.service.problems.report(Scope(), reach=other_team)).doubtful_tick_count == 0

@@ -1,1 +1,1 @@
-"""Tests of `agent.days.stale`."""
+"""Tests of `agent.service.stale`."""

@@ -132,5 +132,5 @@ async def test_the_ticks_below_a_renamed_root_include_those_of_its_former_name(t
         await agent.ok("POST", "/api/v1/projects/p/jobs/load/rename", {"name": "ingest"})
         await ran(agent, replay(3, 3, job="ingest"))
         assert (await stale(agent))["p/facts"] == [1, 3]
-        below = await agent.days.stale.below("p/ingest", day(0), day(3))
+        below = await agent.service.stale.below("p/ingest", day(0), day(3))
         assert below["p/facts"] == [(day(0), day(1)), (day(2), day(3))]
