@@ -1,1 +1,1 @@
-"""Tests of `agent.service.problems`."""
+"""Tests of `agent.days.problems`."""

@@ -1,1 +1,1 @@
-"""Tests of `agent.service.stale`."""
+"""Tests of `agent.days.stale`."""
