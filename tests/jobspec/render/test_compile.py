@@ -677,9 +677,15 @@ def test_a_script_that_asks_for_a_secret_and_does_not_hold_it_runs_as_ever() -> 
     assert made.entrypoint == ("/bin/sh", "-c", 'exec /bin/sh -c "$COMMAND"')
 
 
-@pytest.mark.parametrize("value", ["echo .secret.KEY", "echo {{ .DSTART }}", "{{/* .secret.KEY */}} "])
-def test_a_script_without_a_secret_and_an_empty_one_run_as_ever(value: str) -> None:
+@pytest.mark.parametrize("value", ["echo .secret.KEY", "echo {{ .DSTART }}"])
+def test_a_script_without_a_secret_starts_only_one_shell(value: str) -> None:
     of = script("shell", "SCRIPT", value)
+    config = compiled(of, "shell").environment
+    assert launch(of, "shell", config, "process").argv == ("/bin/sh", "-c", config["SCRIPT"])
+
+
+def test_an_empty_script_runs_the_command_of_the_plugin() -> None:
+    of = script("shell", "SCRIPT", "{{/* .secret.KEY */}} ")
     assert launch(of, "shell", compiled(of, "shell").environment, "process").argv == BUILTIN["shell"].command
     of = script("container", "COMMAND", value)
     entrypoint = ("/bin/sh", "-c", 'exec /bin/sh -c "$COMMAND"')
