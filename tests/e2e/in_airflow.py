@@ -119,7 +119,7 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agent]:
 def airflow(agent: Agent, tmp_path_factory: pytest.TempPathFactory) -> Iterator[AirflowHome]:
     """An Airflow with the example and its connection as the page has them. The first agent that it names is away."""
     (nobody,) = free_ports(1)
-    guide = chapter(document("docs/from-airflow.md"), "Run prime beside Airflow")
+    guide = chapter(document("docs/from-airflow.md"), "Run prime alongside Airflow")
     guide = guide.replace("http://agent-1:9100", f"http://127.0.0.1:{nobody}")
     guide = guide.replace("http://agent-2:9100", agent.url)
     home = tmp_path_factory.mktemp("airflow") / "home"

@@ -207,7 +207,7 @@ def _next_commands(output: str) -> list[str]:
 
 def test_an_airflow_moves_by_the_printed_commands(production: Production, start_agent: Start) -> None:
     agent = start_agent("a", "--executors", "process", *OPTIONS)
-    guide = chapter(document("docs/from-airflow.md"), "Move your repository")
+    guide = chapter(document("docs/from-airflow.md"), "Migrate your repository")
     documented = [one.command for one in commands_of(guide)]
     capture, init = documented[:2]
     before = production.files()

@@ -65,7 +65,7 @@ def test_by_pip_as_a_service_whose_tasks_outlive_a_restart(start_machine: Start,
 def test_one_file_is_all_that_a_bare_debian_needs(start_machine: Start, open_terminal: Open) -> None:
     maker = start_machine()
     maker.connect()
-    follow(section(INSTALL, "One file"), open_terminal(maker))
+    follow(section(INSTALL, "Standalone binary"), open_terminal(maker))
     files = ROOT / "build" / "debian"
     subprocess.run([ROOT / "scripts" / "debian", files, "systemd", "dbus", "iproute2"], check=True)
     machine = start_machine(files)
@@ -84,6 +84,6 @@ def test_as_an_image_and_three_agents_of_it(start_machine: Start, open_terminal:
     machine.install()
     machine.run("scripts/base-image")
     shell = open_terminal(machine)
-    for one in ("An image", "Three agents with Compose"):
+    for one in ("Build the image", "Three agents with Compose"):
         follow(section(document("docs/docker.md"), one), shell)
     follow(section(UPGRADING, "With Compose"), shell)

@@ -16,7 +16,7 @@ from tests.framework.waiting import until
 pytestmark = [pytest.mark.timeout(1200)]
 
 TARGETS: Final = "localhost:9090/api/v1/targets"
-BY_HAND: Final = "The agents wait for their cluster"  # of docs/troubleshooting.md
+BY_HAND: Final = "The cluster does not form"  # of docs/troubleshooting.md
 Open = Callable[..., Shell]
 
 
@@ -32,7 +32,7 @@ def test_a_cluster_is_founded_changed_and_looked_after(start_machine: Start, ope
     follow(section(document("docs/install.md"), "Limits"), *three)
     text = document("docs/troubleshooting.md")
     follow(text.replace(section(text, BY_HAND), ""), *three)
-    text = chapter(document("docs/access.md"), "The cluster's key")
+    text = chapter(document("docs/access.md"), "The cluster key")
     step = section(text, "Changing the key")
     follow(text.replace(step, ""), *three)
     for number in (1, 2, 3):

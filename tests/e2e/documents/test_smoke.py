@@ -18,7 +18,7 @@ def test_prime_is_installed_as_a_service_with_tokens_and_tls(
     machine = start_machine()
     machine.install()
     shell = open_terminal(machine)
-    for heading in ("As a service: systemd", "Open it to other hosts"):
+    for heading in ("As a service: systemd", "Allow remote access"):
         follow(section(document("docs/install.md"), heading), shell)
 
 

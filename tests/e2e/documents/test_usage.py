@@ -89,5 +89,5 @@ def test_a_program_starts_a_run(agents: Agents, shell: Shell) -> None:
 
 @pytest.mark.timeout(900)  # the first run installs Airflow
 def test_a_dag_runs_and_is_taken_over_from_airflow(empty: Shell) -> None:
-    guide = above(document("docs/from-airflow.md"), "Run prime beside Airflow")
-    follow(guide.replace(chapter(guide, "Move your repository"), ""), empty)  # `dags/test_capture.py` types that
+    guide = above(document("docs/from-airflow.md"), "Run prime alongside Airflow")
+    follow(guide.replace(chapter(guide, "Migrate your repository"), ""), empty)  # `dags/test_capture.py` types that
