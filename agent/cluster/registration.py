@@ -11,6 +11,7 @@ from agent.cluster.connections import removed
 from agent.errors import AgentStopped, Refusal
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.agent_rows import Agent
 from agent.util.clock import loop_time
@@ -126,6 +127,9 @@ class AgentRegistration:
 
     def _is_current(self, row: Agent) -> bool:
         me = self._describe()
+        stores_memory = self._replica.table.rows.level >= levels.MEMORY  # the rules of earlier releases drop the field
+        if stores_memory and row.memory_bytes != me.memory_bytes:
+            return False
         return all(getattr(row, name) == getattr(me, name) for name in REPORTED)
 
     async def _register(self, clean_of: int | None) -> None:

@@ -23,3 +23,4 @@ COVERED: Final = 22  # tick records have former windows, added ticks and dismiss
 CODES: Final = 22  # tick records say which code wrote each tick
 ORIGINS: Final = 22  # ledgers know old code, and gaps that only `--full-refresh` mends
 COMPARE_DATA: Final = 22  # runs have hashes, and stale ticks can be cleared
+MEMORY: Final = 23  # agents declare their memory, and instances reserve it

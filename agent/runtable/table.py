@@ -20,6 +20,7 @@ from agent.runtable.indexes.deadlines import Deadlines
 from agent.runtable.indexes.gate_index import Awaiting
 from agent.runtable.indexes.job_graph import JobGraph
 from agent.runtable.indexes.listing import Listing
+from agent.runtable.indexes.memory_index import ReservedMemory
 from agent.runtable.indexes.past_index import PastTicks
 from agent.runtable.indexes.pool_index import Taken
 from agent.runtable.indexes.ready_queue import SchedulingKey, Waiting, need_of
@@ -74,6 +75,7 @@ class Table:
         wanting: the attempts that have lent their slots and want them back, in the order of their requests.
         asking: by run and name, the instances that are waiting for approval.
         taken: the pool slots that open attempts take.
+        memory: by agent, the memory that open attempts have reserved.
         unfinished: the number of runs by `project/namespace`.
         claims: which namespace may claim to write which resource.
         orphans: by executor and engine, the instances whose agent is lost and whose work another agent can adopt.
@@ -283,6 +285,8 @@ class Table:
         key = (run.id, instance.plan.name)
         attempt = instance.attempts[-1]
         self.taken.count(self.held(run, instance), sign)
+        if instance.plan.memory_bytes:
+            self.memory.count(attempt, sign * instance.plan.memory_bytes)
         if attempt.slot is not Slot.TAKEN:
             lenders = self.lenders.setdefault(attempt.agent, set())
             (lenders.add if sign > 0 else lenders.discard)(key)
@@ -584,6 +588,7 @@ class Table:
         self.outbox: dict[str, dict[str, None]] = {}
         self.asking: dict[str, dict[str, Instance]] = {}
         self.taken = Taken()
+        self.memory = ReservedMemory()
         self.unfinished = Counter(scope_of(run.project, run.namespace) for run in self.rows.runs.values())
         self.claims = Claims(self.rows.access)
         self.listing = Listing()

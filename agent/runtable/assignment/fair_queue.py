@@ -77,6 +77,11 @@ class FairQueue:
         self._open(need.team)
         return self._heads[need][1]
 
+    def turn(self, need: SchedulingKey) -> int:
+        """Return the turn of a need's next instance. The lowest turn has waited longest."""
+        self._open(need.team)
+        return self._heads[need][0]
+
     def served(self, need: SchedulingKey) -> None:
         """Record that the instance which `next` has returned was assigned."""
         self._last_turn += 1

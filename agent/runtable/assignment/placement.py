@@ -36,7 +36,9 @@ def user_refusal(agent: Agent, need: SchedulingKey) -> str:
 
 
 def fits(agent: Agent, need: SchedulingKey) -> bool:
-    """Return whether the agent has the executors, every label, the user, and the workspace if there is one."""
+    """Return whether the agent has the executors, every label, the user, enough total memory, and any workspace."""
+    if 0 < agent.memory_bytes < need.memory_bytes:
+        return False
     if need.agent not in {"", agent.id} or any(executor not in agent.executors for executor in need.others):
         return False
     has_labels = all(agent.labels.get(label) == value for label, value in need.constraints)

@@ -5,14 +5,14 @@ until the slots or the step are full. Instances that need the same kind of agent
 if none is free. A step looks at every agent and at most every kind of need, but never at every instance, run or job.
 
 Work that another agent can adopt is assigned first, and then attempts get back the slots that they have lent. Free
-slots of a pool are kept for the instance whose turn it is (`reservations.py`).
+pool slots and memory are kept for the instance whose turn it is (`reservations.py`).
 """
 
 from __future__ import annotations
 
 import math
 import zlib
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import chain, islice
 from typing import Final
 
@@ -92,6 +92,7 @@ def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[
     reservations = Reservations(table, silent)
     yield from lent_slots.returns(table, now_ms, free, reservations.capacity)
     queue = reservations.queue
+    memory = reservations.memory
     candidates: dict[SchedulingKey, list[Agent]] = {}
     placed: dict[str, Agent] = {}  # by run, where this step has put its workspace
     while any(free.values()) and (entry := queue.next()) is not None:
@@ -102,17 +103,18 @@ def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[
                 if not candidates[other] or not _has_room(reservations, other):
                     queue.drop(other)
             continue
-        agent = _choose(table, candidates[need], free, key) if _has_room(reservations, need) else None
+        roomy = (agent for agent in candidates[need] if memory.has_room(agent, need))
+        agent = _choose(table, roomy, free, key) if _has_room(reservations, need) else None
         if agent is None:  # the instances behind it need the same
             queue.drop(need)
             continue
         if _places_workspace(table, key):
             agent = placed.setdefault(key[0], agent)
-        if not free[agent.id]:
+        if not free[agent.id] or not memory.has_room(agent, need):
             reservations.skip(need)
             continue
         free[agent.id] -= 1
-        reservations.take(need)
+        reservations.take(need, agent)
         yield _assign(table, now_ms, key, agent)
 
 
@@ -144,7 +146,7 @@ def _free_slots(table: Table, silent: Container[int]) -> dict[str, int]:
     return free
 
 
-def _choose(table: Table, candidates: list[Agent], free: dict[str, int], key: InstanceKey) -> Agent | None:
+def _choose(table: Table, candidates: Iterable[Agent], free: dict[str, int], key: InstanceKey) -> Agent | None:
     """Return the agent for the next attempt of an instance, or None if all are full.
 
     An agent that has not tried it comes first, then the one whose attempt was longest ago: the failure may be due to

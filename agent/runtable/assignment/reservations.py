@@ -1,4 +1,4 @@
-"""The free slots of pools that are kept for the instance whose turn it is (docs/design/reads.md#waiting).
+"""The free pool slots and memory that are kept for the instance whose turn it is (docs/design/reads.md#waiting).
 
 Without this, small instances take each slot as it becomes free, and one that needs several never finds enough.
 
@@ -11,19 +11,24 @@ its workspace is full.
 A replay or a test needs a slot of its share at the same time. It keeps that too, if it also has the turn in the share.
 No reservation holds that instance back, so two instances never wait for each other.
 
+An instance that no pool holds back also keeps memory on one agent (`memory.py`). While that agent drains, the instance
+keeps a slot of its share and of its namespace, because it would lose the memory whenever one of those filled up.
+
 Nothing is stored, and `apply` does not check reservations. The cost grows with the kinds of needs only.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Iterator
 from functools import cached_property
 from typing import NamedTuple
 
 from agent.runtable.assignment.fair_queue import FairQueue
+from agent.runtable.assignment.memory import MemoryCapacity, can_make_room, is_declared
 from agent.runtable.assignment.placement import able
 from agent.runtable.assignment.pools import PoolCapacity, limits_of, share_of, slots_of
 from agent.runtable.indexes.ready_queue import InstanceKey, PoolKey, SchedulingKey
+from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
 
 
@@ -61,8 +66,48 @@ class Reservations:
                 needs.setdefault(key, []).append(need)
         return needs
 
+    @cached_property
+    def memory(self) -> MemoryCapacity:
+        """The agents' free memory, kept for the needs that lack nothing else."""
+        memory = MemoryCapacity(self._table, self.queue)
+        for need in self._memory_keepers:
+            memory.keep(need, self._agents_for(need))
+        return memory
+
+    @cached_property
+    def _memory_keepers(self) -> list[SchedulingKey]:
+        """The needs that keep memory, in turn."""
+        needs = [need for need in self._table.waiting.needs if need.memory_bytes]
+        if not needs or not is_declared(self._table):
+            return []
+        possible = (need for need in needs if self.capacity.full(need) is None and self._is_possible(need))
+        return sorted((need for need in possible if self._kept_for_pool(need) is None), key=self.queue.turn)
+
+    @cached_property
+    def _awaiting_memory(self) -> dict[PoolKey, SchedulingKey]:
+        """For each share and namespace, the first need that waits for an agent to drain."""
+        first: dict[PoolKey, SchedulingKey] = {}
+        for need in filter(self.memory.awaited_agent, self._memory_keepers):
+            for key in limits_of(need).keys() - dict(need.pools).keys():
+                first.setdefault(key, need)
+        return first
+
     def against(self, need: SchedulingKey) -> Reservation | None:
         """Return the reservation that leaves too few slots for the next instance of a need, or None."""
+        return self._kept_for_pool(need) or self._kept_for_memory(need)
+
+    def _kept_for_memory(self, need: SchedulingKey) -> Reservation | None:
+        """Return the slot that an earlier instance keeps while it waits for memory, if this need would take it."""
+        for key, slots in limits_of(need).items():
+            keeper = self._awaiting_memory.get(key)
+            if keeper is None or self.memory.awaited_agent(keeper) is None:
+                continue
+            if self.capacity.free(key) <= slots and self.queue.turn(keeper) < self.queue.turn(need):
+                return Reservation(key, 1, self.queue.head(keeper))
+        return None
+
+    def _kept_for_pool(self, need: SchedulingKey) -> Reservation | None:
+        """Return the slots that an instance keeps because it has the turn in a pool, if this need would take them."""
         share = share_of(need)
         if share is None and not need.pools:
             return None
@@ -80,13 +125,15 @@ class Reservations:
         """Return whether slots of the pool that a need names are kept for its next instance."""
         return any(self._turn_in_pool(key) == need for key, _slots in need.pools)
 
-    def take(self, need: SchedulingKey) -> None:
+    def take(self, need: SchedulingKey, agent: Agent) -> None:
         """Record that the next instance of a need was assigned."""
+        self.memory.take(agent, need)
         self.capacity.take(need)
         self.skip(need)
 
     def skip(self, need: SchedulingKey) -> None:
         """Go on to the instance behind the next one of a need."""
+        self.memory.release(need)
         self.queue.served(need)
         for key in limits_of(need):
             self._turns.pop(key, None)
@@ -116,10 +163,15 @@ class Reservations:
     def _is_possible(self, need: SchedulingKey) -> bool:
         """Return whether a need could start if nothing else ran, or with a workspace if its pools were free."""
         if need not in self._possible:
-            agents = (agent for agent in able(self._table.rows.agents, need) if agent.node not in self._silent)
-            busy = self._table.busy(need.agent)
-            placed = any(agent.slots > busy for agent in agents)
+            placed = any(self._agents_for(need))
             self._possible[need] = placed and all(
                 slots <= (slots_of(self._table, key) or 0) for key, slots in need.pools
             )
         return self._possible[need]
+
+    def _agents_for(self, need: SchedulingKey) -> Iterator[Agent]:
+        """Yield the agents that are worth waiting for. One with the need's workspace must have a free slot."""
+        busy = self._table.busy(need.agent)
+        for agent in able(self._table.rows.agents, need):
+            if agent.node not in self._silent and agent.slots > busy and can_make_room(self._table, agent, need):
+                yield agent

@@ -48,6 +48,7 @@ class SchedulingKey(NamedTuple):
         barred: why the policy lets no agent run it; "" = it does not.
         user: the `run_as` of the policy.
         step, step_max: of a step with `max_active`: a name for it that has no slash, and that number.
+        memory_bytes: the memory that it reserves on its agent.
     """
 
     executor: str
@@ -64,6 +65,7 @@ class SchedulingKey(NamedTuple):
     user: str = ""
     step: str = ""
     step_max: int = 0
+    memory_bytes: int = 0
 
 
 def need_of(run: Run, instance: Instance, access: Access) -> SchedulingKey:
@@ -99,6 +101,8 @@ def _planned_need(run: Run, instance: Instance) -> SchedulingKey:
     workspace = run.workspace
     durable = not plan.rerun or workspace is not None
     need = SchedulingKey(plan.executor, plan.constraints, pools, weight, replay, test, durable=durable)
+    if plan.memory_bytes:
+        need = need._replace(memory_bytes=plan.memory_bytes)
     if most := plan.max_active:  # each test has its own count
         need = need._replace(step=f"{run.id if test else run.project} {run.job} {plan.in_job}", step_max=most)
     if workspace is None or plan.sensor is not None:

@@ -25,6 +25,7 @@ class Agent(Row):
             with the same executor and engine can adopt it.
         ephemeral: it never votes, keeps no data, and is removed when it is lost. Fixed at its first registration.
         election_ms: its election time, if that is raised; 0 = the default.
+        memory_bytes: how much memory its attempts may reserve in total; 0 = no limit.
     """
 
     id: str
@@ -44,6 +45,7 @@ class Agent(Row):
     adoptable: dict[str, str] = {}
     ephemeral: bool = False
     election_ms: Count = 0
+    memory_bytes: Count = 0
 
 
 class Removed(FrozenRow, frozen=True):

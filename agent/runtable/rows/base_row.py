@@ -9,7 +9,8 @@ from typing import Annotated, Final
 
 import msgspec
 
-Count = Annotated[int, msgspec.Meta(ge=0, le=2**53)]
+COUNT_MAX: Final = 2**53
+Count = Annotated[int, msgspec.Meta(ge=0, le=COUNT_MAX)]
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 Level = Annotated[int, msgspec.Meta(ge=1, le=127)]
 Weight = Annotated[int, msgspec.Meta(ge=-(2**31), le=2**31)]

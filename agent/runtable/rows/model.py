@@ -240,6 +240,7 @@ class InstancePlan(FrozenRow, frozen=True):
         decides: False = later steps see its failure, but the run and its hooks do not.
         active_max: of a task or an item: it starts only while fewer of these are unfinished and not pending; 0 = any.
         upstream_failed_exit_code: the exit code that ends the instance as upstream_failed.
+        memory_bytes: the memory that each attempt reserves on its agent.
     """
 
     name: str
@@ -265,6 +266,7 @@ class InstancePlan(FrozenRow, frozen=True):
     decides: bool = True
     active_max: Count = 0
     upstream_failed_exit_code: Count | None = None
+    memory_bytes: Count = 0
 
     @property
     def in_job(self) -> str:

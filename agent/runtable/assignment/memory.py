@@ -1,0 +1,103 @@
+"""Placement by memory: the requests of an agent's open attempts never exceed its `task-memory`.
+
+`apply` enforces that limit. The planner also keeps free memory for large requests, which would otherwise lose it to
+smaller ones bit by bit (docs/design/reads.md#memory).
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable
+
+from agent.runtable.assignment.fair_queue import IN_TURN_EVERY, FairQueue
+from agent.runtable.indexes.ready_queue import SchedulingKey
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.table import Table
+
+
+def is_declared(table: Table) -> bool:
+    """Return whether any agent sets `task-memory`."""
+    return any(agent.memory_bytes for agent in table.rows.agents.values())
+
+
+def free_bytes(table: Table, agent: Agent) -> float:
+    """Return an agent's unreserved memory, which is infinite without `task-memory`."""
+    if not agent.memory_bytes:
+        return math.inf
+    return max(0, agent.memory_bytes - table.memory.total[agent.id])  # the setting may have been lowered
+
+
+def can_make_room(table: Table, agent: Agent, need: SchedulingKey) -> bool:
+    """Return whether a request fits once the agent's working attempts have ended.
+
+    Attempts that only wait are assumed to stay, because they may be waiting for the work that would be held back.
+    """
+    if not (agent.memory_bytes and need.memory_bytes):
+        return True
+    return need.memory_bytes <= agent.memory_bytes - table.memory.waiting[agent.id]
+
+
+class MemoryCapacity:
+    """The free memory of each agent during one planner step, and the needs for which it is kept."""
+
+    def __init__(self, table: Table, queue: FairQueue) -> None:
+        """Start from the current table, which is not changed."""
+        self._table = table
+        self._queue = queue
+        self._assigned_bytes = Counter[str]()
+        self._placements = Counter[str]()
+        self._kept_bytes = Counter[str]()
+        self._keepers: dict[str, list[SchedulingKey]] = {}
+        self._kept_on: dict[SchedulingKey, Agent] = {}
+
+    def free(self, agent: Agent) -> float:
+        """Return an agent's free bytes, kept or not."""
+        return free_bytes(self._table, agent) - self._assigned_bytes[agent.id]
+
+    def keep(self, need: SchedulingKey, agents: Iterable[Agent]) -> None:
+        """Keep memory for a need's next instance on the one agent that is closest to fitting it."""
+        agent = max(agents, key=lambda agent: self.free(agent) - self._kept_bytes[agent.id])
+        self._kept_bytes[agent.id] += need.memory_bytes
+        self._keepers.setdefault(agent.id, []).append(need)
+        self._kept_on[need] = agent
+
+    def awaited_agent(self, need: SchedulingKey) -> Agent | None:
+        """Return the agent that keeps memory for a need and does not have enough yet, or None."""
+        agent = self._kept_on.get(need)
+        return agent if agent is not None and self.free(agent) < need.memory_bytes else None
+
+    def has_room(self, agent: Agent, need: SchedulingKey) -> bool:
+        """Return whether a need's next instance may take its memory on an agent now."""
+        if not need.memory_bytes:
+            return True
+        return need.memory_bytes <= self.free(agent) and self.keeper_against(agent, need) is None
+
+    def keeper_against(self, agent: Agent, need: SchedulingKey) -> SchedulingKey | None:
+        """Return a larger request that is ahead of this one and needs the same memory, or None."""
+        left_bytes = self.free(agent) - need.memory_bytes
+        for keeper in self._keepers.get(agent.id, ()):
+            if keeper.memory_bytes > max(need.memory_bytes, left_bytes) and self._is_ahead(agent, keeper, need):
+                return keeper
+        return None
+
+    def take(self, agent: Agent, need: SchedulingKey) -> None:
+        """Record that a need's next instance was assigned to an agent."""
+        if need.memory_bytes:
+            self._assigned_bytes[agent.id] += need.memory_bytes
+            self._placements[agent.id] += 1
+
+    def release(self, need: SchedulingKey) -> None:
+        """Stop keeping memory for a need until the next step."""
+        if (agent := self._kept_on.pop(need, None)) is not None:
+            self._keepers[agent.id].remove(need)
+
+    def _is_ahead(self, agent: Agent, keeper: SchedulingKey, need: SchedulingKey) -> bool:
+        """Compare two needs by weight and then by turn. Every fourth placement on an agent ignores the weights.
+
+        Unlike the draw in `FairQueue`, this result is not changed by work that starts elsewhere while the agent drains.
+        """
+        number = self._table.memory.placements[agent.id] + self._placements[agent.id] + 1
+        if keeper.weight != need.weight and number % IN_TURN_EVERY:
+            return keeper.weight > need.weight
+        return self._queue.turn(keeper) < self._queue.turn(need)
