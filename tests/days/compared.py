@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from prime._contract import DATA_MAGIC, SKIPPED
 from prime._data_report import ROWS, DataReport
+from tests.days.data import to_output
 from tests.days.late_incidents import next_evening
 from tests.days.project import Project, hours, text_of
 from tests.days.warehouse.specs import PROJECT
@@ -17,7 +18,7 @@ from tests.days.warehouse.specs import PROJECT
 def report_of(table, rows):
     """Return what a task reports after `prime.wrote(table, rows)`."""
     report = DataReport()
-    report.add(rows)
+    report.add(to_output(rows))
     report.add_table(table, ROWS)
     return report.line().removeprefix(DATA_MAGIC)
 
@@ -62,7 +63,7 @@ class ComparingProject(Project):
         job = self.jobs[name]
         above = [self.tables[one] for one in job.above]
         rows = self.world.rows(job, tick, int(environment["WORK"].split()[1]), above, self.now)
-        self.tables[name] = {hour: row for hour, row in self.tables[name].items() if hour not in rows}
+        self.tables[name].delete(rows)
         if self.instead is None:
             attempt = replace(attempt, data_report=report_of(f"w.{name}", rows))
         else:

@@ -1,6 +1,6 @@
 """Projects as plain functions on tables, and their build from scratch. It imports nothing of prime.
 
-Times are hours since the first day of data. A table has a text for each hour, which names all that it was made of.
+Each table (`data.py`) has one row per hour.
 """
 
 from __future__ import annotations
@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field, replace
 
-DAY, WEEK = 24, 168
-ANY_HOUR = "any"  # the only row of a constant list
+from tests.days.data import DAY, WEEK, Table, derived, loaded
+
+ANY_HOUR = float("inf")  # the only row of a constant list
 
 
 @dataclass(frozen=True)
@@ -110,19 +111,23 @@ class World:
     def rows(self, job, tick, version, above, now):
         """Return what one run writes. above: the tables that it reads. now: when it reads the source."""
         if job.kind in ("load", "dag"):
-            return {str(hour): f"{job.name}{version}({hour}+{self.added(job, hour, now)})" for hour in job.window(tick)}
-        every = {hour for table in above for hour in table} if above else {ANY_HOUR}
-        hours = every if job.kind == "build" else map(str, job.window(tick))
-        parts = {hour: [table.get(hour) or table.get(ANY_HOUR, "absent") for table in above] for hour in hours}
-        return {hour: f"{job.name}{version}({' '.join(texts)})" for hour, texts in parts.items()}
+            return {hour: loaded(job.name, version, self.added(job, hour, now)) for hour in job.window(tick)}
+        hours = job.window(tick)
+        if job.kind == "build":
+            hours = {hour for table in above for hour in table.times()} if above else {ANY_HOUR}
+        return {hour: derived(job.name, version, (_read(table, hour) for table in above)) for hour in hours}
 
     def from_scratch(self, now):
         """Return all tables, with the rows that have arrived within the lookback of their load."""
-        tables = {job.name: {} for job in self.jobs}
+        tables = {job.name: Table() for job in self.jobs}
         for job in self.jobs:
             ticks = job.ticks(now)
             above = [tables[name] for name in job.above]
             for tick in ticks[-1 if job.kind == "build" else 0 :]:
                 last_look = min(tick + job.lookback, ticks[-1])
-                tables[job.name] |= self.rows(job, tick, self.versions[job.name], above, last_look)
+                tables[job.name].upsert(self.rows(job, tick, self.versions[job.name], above, last_look))
         return tables
+
+
+def _read(table, hour):
+    return table.version(hour if table.copies(hour) else ANY_HOUR)

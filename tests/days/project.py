@@ -6,7 +6,8 @@ import asyncio
 import json
 from collections import Counter
 
-from tests.days.oracle import DAY, WEEK, World
+from tests.days.data import DAY, WEEK, Period, Table, from_output, to_output
+from tests.days.oracle import World
 from tests.days.warehouse.api import Api
 from tests.days.warehouse.cluster import Cluster
 from tests.days.warehouse.run import simulated
@@ -25,6 +26,10 @@ def text_of(at):
     return f"{moment(round(FIRST_MS + at * HOUR), 'UTC'):%Y-%m-%dT%H:%M:%SZ}"
 
 
+def window_in(environment):
+    return Period(hours(environment["DSTART"]), hours(environment["DEND"]))
+
+
 class Project:
     """The cluster and its tables.
 
@@ -38,7 +43,7 @@ class Project:
 
     def __init__(self, jobs):
         self.world, self.jobs = World(jobs), {job.name: job for job in jobs}
-        self.tables = {name: {} for name in self.jobs}
+        self.tables = {name: Table() for name in self.jobs}
         self.fails, self.minutes, self.begun, self.more = lambda _job, _tick: False, {}, [], {}
         self.namespaces = {}
         self._read_values = {name for job in jobs if job.values for name in job.above}
@@ -71,17 +76,20 @@ class Project:
         above = [self.tables[one] for one in job.above]
         if job.values:
             inputs = json.loads(environment["INPUTS"])
-            above = [inputs[one][0]["outputs"] if len(inputs[one]) == 1 else {} for one in job.above]
+            values = [inputs[one][0]["outputs"] if len(inputs[one]) == 1 else {} for one in job.above]
+            above = [Table(from_output(value.get("table", {}))) for value in values]
         rows = self.world.rows(job, tick, int(version), above, self.now)
         self.begun.append((name, tick))
 
         def ended(exit_code):
-            if exit_code == 0:
-                self.tables[name] = rows if job.kind == "build" else self.tables[name] | rows
+            if exit_code == 0 and job.kind == "build":
+                self.tables[name].overwrite(rows)
+            elif exit_code == 0:
+                self.tables[name].upsert(rows)
 
         is_read = name in self._read_values
         took_ms = round(self.minutes.get(name, 1) * MINUTE)
-        return Attempt(took_ms, int(self.fails(name, tick)), rows if is_read else {}, ended)
+        return Attempt(took_ms, int(self.fails(name, tick)), {"table": to_output(rows)} if is_read else {}, ended)
 
     def _spec(self, job):
         version, first = self.world.versions[job.name], self.jobs[job.above[0]] if job.above else None
@@ -170,10 +178,9 @@ class Project:
             name, until = table["name"].rpartition(".")[2], table["complete_until"]
             if self.jobs[name].on_stale == "ignore":
                 continue
-            wrong = {
-                hour: self.tables[name].get(hour) for hour, _row in right[name].items() - self.tables[name].items()
-            }
+            found = self.tables[name]
+            wrong = {hour: found.version(hour) for hour, _row in right[name].read().items() - found.read().items()}
             assert not (is_well and wrong), f"no problem at {self.now}, but {name} has {min(wrong.items())}"
-            early = [hour for hour in wrong if until and hour.isdigit() and int(hour) < hours(until)]
+            early = [hour for hour in wrong if until and hour < hours(until)]
             assert not early, f"{name} is complete until {until}, but has {wrong[early[0]]} for hour {early[0]}"
         return is_well

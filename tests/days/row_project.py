@@ -1,7 +1,4 @@
-"""Jobs with any schedules and windows on simulated agents. Their tables have rows, by which the tests judge.
-
-Times are hours since Monday 2 March 2026. The source has a row at half past each hour, from that time on.
-"""
+"""Jobs with any schedules and windows on simulated agents. The tests check their tables (`data.py`)."""
 
 from __future__ import annotations
 
@@ -9,21 +6,17 @@ import json
 import shlex
 
 from agent.days.gaps.commands import load_command
-from tests.days.project import FIRST_MS, Project, hours, text_of
+from tests.days.data import ALL_TIME, DAY, Table, copied, source_times
+from tests.days.project import FIRST_MS, Project, hours, text_of, window_in
 from tests.days.warehouse.tasks import Attempt
 from tests.days.warehouse.timetables import HOUR, MINUTE
 
-DAY = 24
 DAILY, WEEKLY, WEEKDAYS = "0 2 * * *", "0 2 * * MON", "0 2 * * MON-FRI"
 
 
 def day(number, hour=0):
     """Return the time of an hour on a day of March 2026. The jobs are first applied on Monday the 9th at 12:30."""
     return (number - 2) * DAY + hour
-
-
-def rows_of(start, end):
-    return {hour + 0.5 for hour in range(int(start) - 1, int(end) + 1) if start <= hour + 0.5 < end}
 
 
 class RowProject(Project):
@@ -43,7 +36,8 @@ class RowProject(Project):
         """Define or change a job. interval: "" = it runs after the job that it reads. window: its size, or its keys."""
         window = {"size": window, "location": zone} if isinstance(window, str) else window
         own = {"interval": interval, "location": zone, "start_date": "2026-03-01", **(dates or {})}
-        task = {"name": "container", "executor": "sim", "config": {"IMAGE": "-", "WORK": name}, "window": window}
+        config = {"IMAGE": "-", "WORK": f"{name} {revision}"}
+        task = {"name": "container", "executor": "sim", "config": config, "window": window}
         behavior = {"needs_ticks": "all", "wait_for_window": bool(reads), **behavior}
         self.specs[name] = {
             "version": 3,
@@ -56,26 +50,25 @@ class RowProject(Project):
             "behavior": {key: value for key, value in behavior.items() if value},
         }
         self.above[name] = reads
-        self.tables.setdefault(name, set())
+        self.tables.setdefault(name, Table())
         return self
 
     def files(self):
         return {name: json.dumps(spec) for name, spec in self.specs.items()}
 
     def begin(self, environment):
-        name, start, end = environment["WORK"], hours(environment["DSTART"]), hours(environment["DEND"])
-        if self.specs[name]["behavior"].get("needs_ticks") == "latest":
-            start, end = -10_000, 10_000
-        source = self.tables[self.above[name]] if self.above[name] else rows_of(start, min(end, self.now))
-        rows = {row for row in source if start <= row < end}
+        name, revision = environment["WORK"].split()
+        is_rebuild = self.specs[name]["behavior"].get("needs_ticks") == "latest"
+        window = ALL_TIME if is_rebuild else window_in(environment)
+        rows = copied(name, int(revision), self.tables.get(self.above[name]), window, self.now)
         self.begun.append((name, hours(environment["SCHEDULED_AT"])))
-        self.windows.append((name, start, end))
+        self.windows.append((name, *window))
         duration_ms = 30 * HOUR if name in self.slow else MINUTE
         self.slow.discard(name)
 
         def ended(exit_code):
             if exit_code == 0:
-                self.tables[name] = {row for row in self.tables[name] if not start <= row < end} | rows
+                self.tables[name].overwrite(rows, window)
 
         return Attempt(duration_ms, int(name in self.broken), {}, ended)
 
@@ -113,7 +106,7 @@ class RowProject(Project):
 
     def lacking(self, name, start, end):
         """Return the rows of a period that a table lacks, in order."""
-        return sorted(rows_of(start, end) - self.tables[name])
+        return sorted(source_times(start, end) - self.tables[name].times())
 
     async def check_complete(self, start, end, *names):
         """Check that nothing is listed, and that the tables have all rows of a period."""

@@ -35,7 +35,7 @@ def test_a_plain_repair_repeats_a_build_for_its_reader_only_if_the_user_has_writ
         await with_a_failed_day(project)
         ran = [names(await project.repair(jobs=["load"])), names(await project.repair(stale=True))]
         assert ran == ([["load", "build", "report"], []] if written else [["load"], ["build", "report"]])
-        assert (await project.problems(), "absent" in project.tables["report"][str(NEW)]) == ((0, 0), False)
+        assert (await project.problems(), "absent" in project.tables["report"].version(NEW)) == ((0, 0), False)
 
     Project(SHAPES["plain"]).play(story)
 
@@ -48,7 +48,7 @@ def test_a_function_that_passes_on_the_value_of_one_day_gives_it_to_no_other_day
         project.more = {name: {"behavior": {}} for name in ("build", *between)}
         await project.apply()
         await project.backfill(5, 6)
-        assert [row for row in project.tables["report"].values() if "absent" in row] == []
+        assert [row for row in project.tables["report"].read().values() if "absent" in row] == []
         assert await project.troubled("report") == {project.tick_of("report", 5 * DAY)}
 
     functions = (Job(name, "build", 3, (above,), values=True) for above, name in pairwise(("load", *between, "build")))
@@ -81,7 +81,7 @@ def test_a_backfill_of_old_days_leaves_no_missing_tick_after_the_build_of_today(
     async def story(project):
         await project.apply()
         assert names(await project.backfill(1, 1, jobs=["load"])) == ["load", "build", "report"]
-        assert (await project.problems(), "absent" in project.tables["report"][str(DAY)]) == ((0, 0), False)
+        assert (await project.problems(), "absent" in project.tables["report"].version(DAY)) == ((0, 0), False)
 
     Project(SHAPES["values"]).play(story)
 

@@ -12,6 +12,7 @@ import pytest
 from agent.project.followers import Followers, WrittenProject
 from agent.project.jobs_files import Defined
 from agent.service.submit.manual_state import ManualState, Saving
+from tests.days.data import loaded
 from tests.days.incidents import fail, mend
 from tests.days.late_incidents import next_evening, next_tick
 from tests.days.oracle import CURSOR_SHAPES, DAY, cursor_rows
@@ -25,15 +26,14 @@ pytestmark = pytest.mark.system
 
 
 class CursorProject(Project):
-    """A project whose tables are sets of ids. A job of the kind `batch` is a function that takes the value above it."""
+    """A project whose row times serve as ids. A job of the kind `batch` takes its upstream job's value."""
 
     def __init__(self, jobs):
         super().__init__(jobs)
-        self.tables = {job.name: set() for job in jobs}
         self.passes_values = jobs[1].kind == "batch"
 
     def begin(self, environment):
-        name, _version = environment["WORK"].split()
+        name, version = environment["WORK"].split()
         job = self.jobs[name]
         tick = hours(environment["SCHEDULED_AT"])
         self.begun.append((name, tick))
@@ -45,11 +45,12 @@ class CursorProject(Project):
             (given,) = json.loads(environment["INPUTS"])[job.above[0]]
             ids = given["outputs"]["ids"]
         else:
-            ids = [one for one in self.tables[job.above[0]] if job.kind == "build" or one in job.window(tick)]
+            upstream = self.tables[job.above[0]].read()
+            ids = [one for one in upstream if job.kind == "build" or one in job.window(tick)]
 
         def ended(exit_code):
             if exit_code == 0:
-                self.tables[name].update(ids)
+                self.tables[name].upsert(dict.fromkeys(ids, loaded(name, version)))
 
         return Attempt(MINUTE, int(self.fails(name, tick)), outputs | {"ids": ids}, ended)
 
@@ -78,7 +79,7 @@ class CursorProject(Project):
     async def check_law(self):
         if await self.problems() != (0, 0):
             return False
-        lost = set(cursor_rows(-1, self.now // DAY * DAY - 1)) - self.tables[self.world.jobs[-1].name]
+        lost = set(cursor_rows(-1, self.now // DAY * DAY - 1)) - self.tables[self.world.jobs[-1].name].times()
         assert not lost, f"no problem at {self.now}, but the row {min(lost)} is lost"
         return True
 

@@ -3,7 +3,8 @@
 import pytest
 
 from agent.days.repair.selection import gap_ticks
-from tests.days.row_project import DAILY, WEEKDAYS, WEEKLY, RowProject, day, rows_of
+from tests.days.data import source_times
+from tests.days.row_project import DAILY, WEEKDAYS, WEEKLY, RowProject, day
 from tests.days.warehouse.api import Refused
 from tests.days.warehouse.specs import PROJECT
 
@@ -151,7 +152,7 @@ async def test_a_disabled_night_is_listed_and_its_backfill_makes_the_weekly_repo
     assert await p.gaps() == {("load", "disabled"): [(day(11), day(12))]}
     await p.repair(stale=True)
     assert await p.problems() == (0, 0)
-    assert p.lacking("weekly", day(9), day(16)) == sorted(rows_of(day(11), day(12)))
+    assert p.lacking("weekly", day(9), day(16)) == sorted(source_times(day(11), day(12)))
     await p.follow_advice()
     await p.check_complete(day(9), day(16))
 

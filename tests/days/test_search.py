@@ -193,7 +193,7 @@ def test_a_seed_gives_the_same_story_and_the_same_runs_each_time():
 
 def test_the_stories_and_the_oracles_import_nothing_of_prime():
     pure = ("stories", "draw", "oracle", "alarms", "gap_stories", "gap_oracle")
-    allowed = {f"{search.__name__}.{name}" for name in pure}
+    allowed = {f"{search.__name__}.{name}" for name in pure} | {"tests.days.data"}
     for name in pure:
         tree = ast.parse(Path(search.__file__).with_name(f"{name}.py").read_text())
         imported = {node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)}

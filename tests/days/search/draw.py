@@ -9,7 +9,10 @@ import random
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from tests.days.search.stories import DAY, ITEMS, MINUTE, Action, Job, Story
+from tests.days.data import (
+    DAY,
+)
+from tests.days.search.stories import ITEMS, MINUTE, Action, Job, Story
 
 
 def story_of(seed: int) -> Story:

@@ -6,11 +6,19 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from tests.days.project import hours
-from tests.days.search.gap_oracle import Period, Rows, source_rows
+from tests.days.data import (
+    DAY,
+    WEEK,
+    Period,
+    copied,
+    from_output,
+    to_output,
+)
+from tests.days.project import hours, window_in
+from tests.days.search.gap_oracle import Tables
 from tests.days.search.gap_stories import BEGIN, TIMETABLES, Event, GapStory
 from tests.days.search.simulation import ROUNDS, Simulation
-from tests.days.search.stories import ADVICE, DAY, MINUTE, WEEK, Broken, date_of
+from tests.days.search.stories import ADVICE, MINUTE, Broken, date_of
 from tests.days.warehouse.tasks import Attempt
 from tests.days.warehouse.timetables import HOUR
 
@@ -21,7 +29,7 @@ class GapPlayer:
     def __init__(self, story: GapStory) -> None:
         self._story = story
         self.simulation = Simulation(BEGIN, self._begin)
-        self._rows = Rows()
+        self._rows = Tables()
         self._timetable = story.timetable
         self._zone = story.zone
         self._dates = {"start_date": date_of(0)}
@@ -83,7 +91,7 @@ class GapPlayer:
         specs = {"load": self._load(), "report": self._report()}
         files = []
         for name, spec in specs.items():
-            config = {"IMAGE": "none", "WORK": name, **spec["task"].get("config", {})}
+            config = {"IMAGE": "none", "WORK": f"{name} {spec.get('revision', 1)}", **spec["task"].get("config", {})}
             spec["task"] |= {"name": "container", "executor": "sim", "config": config}
             spec["behavior"]["overlap"] = "skip"
             text = json.dumps({"version": 3, "name": name, "owner": "me", **spec})
@@ -119,25 +127,26 @@ class GapPlayer:
 
     def _begin(self, environment: Mapping[str, str]) -> Attempt:
         """Start a task, which reads now and writes at its end."""
-        name = environment["WORK"]
+        name, revision = environment["WORK"].split()
         now = self.simulation.now
-        window = Period(hours(environment["DSTART"]), hours(environment["DEND"]))
-        rows = source_rows(now) if name == "load" else self._rows.tables["load"]
+        window = window_in(environment)
         outputs: dict[str, Any] = {}
         if "LAST" in environment:
-            rows = {row for row in rows if int(environment["LAST"]) < row < int(now)}
-            outputs = {"rows": sorted(rows), "_state": {"last": int(now)}}
+            rows = copied(name, int(revision), None, Period(int(environment["LAST"]), int(now)), now)
+            outputs = {"batch": to_output(rows), "_state": {"last": int(now)}}
         elif self._story.reader == "batches":
-            rows = {row for value in json.loads(environment["INPUTS"])["load"] for row in value["outputs"]["rows"]}
+            batches = [from_output(value["outputs"]["batch"]) for value in json.loads(environment["INPUTS"])["load"]]
+            rows = {time: version for batch in batches for time, version in batch.items()}
         else:
-            rows = set(filter(window.has, rows))
+            upstream = None if name == "load" else self._rows.tables["load"]
+            rows = copied(name, int(revision), upstream, window, now)
         tick = environment["SCHEDULED_AT"]
         subject = f"{name} of {tick[5:]} for {environment['DSTART'][5:]} to {environment['DEND'][5:]}"
 
         def ended(exit_code: int | None) -> None:
             self.simulation.note(f"{subject} {f'writes {len(rows)} rows' if exit_code == 0 else 'fails'}")
             if exit_code == 0 and self._story.reader == "batches":
-                self._rows.tables[name] |= rows
+                self._rows.tables[name].upsert(rows)
             elif exit_code == 0:
                 self._rows.replace(name, window, rows, hours(tick))
 

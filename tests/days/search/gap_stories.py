@@ -7,7 +7,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from tests.days.search.stories import DAY, Plain, without
+from tests.days.data import (
+    DAY,
+)
+from tests.days.search.stories import Plain, without
 
 BEGIN: Final = 20 * DAY + 10.2  # a Sunday, one week before Berlin's clocks change
 ZONES: Final = ("UTC", "Europe/Berlin", "America/New_York")

@@ -1,7 +1,6 @@
 """The sources, the code and the tables of a story, and what a run from scratch would give. It imports nothing of prime.
 
-A row is a text that names all that it was made of, such as `report.0(load.1+2)`. There, revision 1 of the load has
-found two late rows. A table has one row for each day, or one for each item of the day.
+Each table (`data.py`) has one row per day, at midnight. A job with items writes one partition per item.
 """
 
 from __future__ import annotations
@@ -10,9 +9,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from tests.days.search.stories import DAY, FALSE_ALARM, FALSE_GREEN, ITEMS, Broken, Job, date_of
-
-Table = dict[int, dict[str, str]]  # by day and by item, which is "" in a job without items
+from tests.days.data import (
+    DAY,
+    Table,
+    derived,
+    loaded,
+)
+from tests.days.search.stories import FALSE_ALARM, FALSE_GREEN, ITEMS, Broken, Job, date_of
 
 
 class Code(NamedTuple):
@@ -49,7 +52,7 @@ class Warehouse:
 
     def __init__(self, jobs: Sequence[Job]) -> None:
         self.jobs = {job.name: job for job in jobs}
-        self.tables: dict[str, Table] = {name: {} for name in self.jobs}
+        self.tables = {name: Table() for name in self.jobs}
         self.revisions: dict[str, list[int]] = {name: [] for name in self.jobs}
         self.edits: dict[str, str] = {}
         self.written_by: dict[tuple[str, int], dict[str, Code]] = {}
@@ -65,24 +68,25 @@ class Warehouse:
         """Return what some code of a job makes of a day. late: of a load, the late rows that it finds. Default: all."""
         tick_day = job.tick_of(day) // DAY
         changes = sum(since <= tick_day for since in self.revisions[job.name][: code.revisions])
-        maker = f"{job.name}.{changes}{'e' if code.edit == 'other' else ''}"
+        maker = f"{changes}{'e' if code.edit == 'other' else ''}"
         if job.above:
-            inputs = ("|".join(sorted(table.get(day, {}).values())) or "absent" for table in above)
-            return f"{maker}({' '.join(inputs)})"
+            return derived(job.name, maker, (table.version(day * DAY) for table in above))
         late = len(self.arrivals.get((job.name, day), ())) if late is None else late
-        return f"{maker}+{late}"
+        return loaded(job.name, maker, late)
 
     def check(self, now: float) -> None:
         """Raise Broken unless each table has the rows of a run from scratch. Call it only if prime lists nothing."""
         scratch: dict[str, Table] = {}
         excused = set(self.excused)
         for job in self.jobs.values():
-            scratch[job.name] = {}
+            scratch[job.name] = Table()
             for day in job.due_days(now):
                 if any((name, day) in excused for name in job.above):
                     excused.add((job.name, day))
-                found = self.tables[job.name].get(day, {})
-                right = scratch[job.name][day] = self._from_scratch(job, day, scratch, found)
+                found = self.tables[job.name].copies(day * DAY)
+                right = self._from_scratch(job, day, scratch, found)
+                for item, version in right.items():
+                    scratch[job.name].upsert({day * DAY: version}, item)
                 is_right = bool(found) if job.kind == "mail" else found == right
                 if not is_right and (job.name, day) not in excused:
                     rows = f"has {found or 'no rows'} for {date_of(day)}, not {right}"

@@ -6,12 +6,15 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from agent.runtable.rows.notification_rows import PROBLEM_OPEN
+from tests.days.data import (
+    DAY,
+)
 from tests.days.project import FIRST_MS, hours, text_of
 from tests.days.search.alarms import Alarms
 from tests.days.search.oracle import Arrival, Warehouse
 from tests.days.search.simulation import ROUNDS, Simulation
 from tests.days.search.specs import files_of
-from tests.days.search.stories import ADVICE, DAY, MINUTE, Action, Broken, Job, Story, date_of
+from tests.days.search.stories import ADVICE, MINUTE, Action, Broken, Job, Story, date_of
 from tests.days.search.tasks import Tasks
 from tests.days.warehouse.timetables import HOUR
 

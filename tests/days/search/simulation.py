@@ -25,8 +25,11 @@ from agent.cli import common
 from agent.cli.main import cli
 from agent.days.alerts import problem_alerts
 from tests.chaos.mutants import Patch, patched
+from tests.days.data import (
+    DAY,
+)
 from tests.days.project import FIRST_MS, text_of
-from tests.days.search.stories import ADVICE, DAY, MINUTE, Broken
+from tests.days.search.stories import ADVICE, MINUTE, Broken
 from tests.days.warehouse.api import Api, Refused
 from tests.days.warehouse.cluster import Cluster
 from tests.days.warehouse.run import simulated

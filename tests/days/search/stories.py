@@ -10,7 +10,9 @@ from dataclasses import MISSING, dataclass, fields, replace
 from datetime import date, timedelta
 from typing import Any, Final, Self
 
-MINUTE, DAY, WEEK = 1 / 60, 24, 168
+from tests.days.data import DAY
+
+MINUTE: Final = 1 / 60
 FALSE_GREEN, FALSE_ALARM, ADVICE = "false green", "false alarm", "useless advice"
 ITEMS: Final = ("de", "fr")
 

@@ -3,21 +3,27 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
 from tests.days.compared import report_of
+from tests.days.data import (
+    DAY,
+    Rows,
+    Table,
+    from_output,
+    to_output,
+)
 from tests.days.project import hours
 from tests.days.search.alarms import Alarms
-from tests.days.search.oracle import Code, Table, Warehouse
+from tests.days.search.oracle import Code, Warehouse
 from tests.days.search.simulation import Simulation
-from tests.days.search.stories import DAY, ITEMS, MINUTE, Action, Broken, Job, date_of
+from tests.days.search.stories import ITEMS, MINUTE, Action, Broken, Job, date_of
 from tests.days.warehouse.tasks import Attempt
 from tests.days.warehouse.timetables import HOUR
 
 LONG = 10  # hours of a task after which the runs that wait for it may give up
-Rows = dict[int, str]  # by day
 
 
 class Tasks:
@@ -55,8 +61,7 @@ class Tasks:
         elif self._changes_rows(job, _item(role), rows) and role != "fetch":
             self._alarms.changed.add(name)
         if job.deletes and role != "fetch":
-            for day in rows:
-                self._warehouse.tables[name].get(day, {}).pop(_item(role), None)
+            self._warehouse.tables[name].delete(rows, _item(role))
 
         def ended(exit_code: int | None) -> None:
             if exit_code != 0:
@@ -67,18 +72,19 @@ class Tasks:
                 self.simulation.note(f"{subject} writes {', '.join(rows.values())}")
                 self._write(job, tick, _item(role), rows, code)
 
-        outputs: dict[str, Any] = {"rows": json.dumps(rows)}
+        outputs: dict[str, Any] = {"rows": json.dumps(to_output(rows))}
         if role == "fetch":
             outputs["code"] = json.dumps(code)
         if job.kind == "cursor":
-            outputs["_state"] = {"last": max(rows, default=int(environment["LAST"]))}
+            outputs["_state"] = {"last": max(_days(rows), default=int(environment["LAST"]))}
         attempt = Attempt(round(takes * HOUR), int(fails), outputs, ended)
         return replace(attempt, data_report=report_of(f"w.{name}", rows)) if job.compares else attempt
 
     def _changes_rows(self, job: Job, item: str, rows: Rows) -> bool:
         """Return whether a task replaces some rows by other ones."""
         table = self._warehouse.tables[job.name]
-        return any(day in table and table[day].get(item) != row for day, row in rows.items())
+        written = (time for time in rows if (job.name, time // DAY) in self._warehouse.written_by)
+        return any(table.copies(time).get(item) != rows[time] for time in written)
 
     def _judge(self, check: Callable[[], None]) -> None:
         try:
@@ -116,16 +122,17 @@ class Tasks:
         elif job.kind == "cursor":
             days = list(range(int(environment["LAST"]) + 1, int(self.simulation.now // DAY)))
         else:
-            days = sorted({day for table in above for day in table})
-        return {day: self._warehouse.row(job, code, day, above) for day in days}
+            days = sorted({day for table in above for day in _days(table.times())})
+        return {day * DAY: self._warehouse.row(job, code, day, above) for day in days}
 
     def _write(self, job: Job, tick: float, item: str, rows: Rows, code: Code) -> None:
         warehouse = self._warehouse
         table = warehouse.tables[job.name]
         if job.kind == "build":
-            table.clear()
-        for day, row in rows.items():
-            table.setdefault(day, {})[item] = row
+            table.overwrite(rows)
+        else:
+            table.upsert(rows, item)
+        for day in _days(rows):
             warehouse.written_by.setdefault((job.name, day), {})[item] = code
         done = self._done_items.setdefault((job.name, tick), set())
         done.add(item)
@@ -138,10 +145,14 @@ def _item(role: str) -> str:
     return role if role in ITEMS else ""
 
 
+def _days(times: Iterable[float]) -> list[int]:
+    return [int(time // DAY) for time in times]
+
+
 def _decoded(text: str) -> Rows:
-    return {int(day): row for day, row in json.loads(text).items()}
+    return from_output(json.loads(text))
 
 
 def _table_of(values: list[dict[str, Any]]) -> Table:
     """Return the values of some upstream ticks as one table."""
-    return {day: {"": row} for value in values for day, row in _decoded(value["outputs"]["rows"]).items()}
+    return Table({time: row for value in values for time, row in _decoded(value["outputs"]["rows"]).items()})
