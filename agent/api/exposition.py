@@ -264,11 +264,14 @@ def _events(replica: Replica) -> Iterator[Measurement]:
 
 
 def _attempts(context: ApiContext, worker: Worker) -> Iterator[Measurement]:
-    own = context.service.context.replica.table.rows.agents.get(context.agent_id)
+    table = context.service.context.replica.table
+    own = table.rows.agents.get(context.agent_id)
     engines = context.engines
     states = Counter({"starting": 0, "running": 0, "stopping": 0, "ended": 0})
     states.update(attempt.state for attempt in worker.attempts.values())
     yield "prime_slots", own.slots if own is not None else 0
+    yield "prime_task_memory_bytes", own.memory_bytes if own is not None else 0
+    yield "prime_task_memory_reserved_bytes", table.memory.total[context.agent_id]
     yield "prime_attempts", _by_label(states)
     yield "prime_attempts_started_total", worker.runner.starts
     yield "prime_attempts_ended_total", worker.ended_counts

@@ -139,7 +139,7 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         Metric(
             "prime_instances_ready",
             "Instances that are ready to start, by what they wait for: a slot on an agent, a slot of a pool, a slot "
-            "for replays, an agent that has their executor and labels, or the policy of their namespace.",
+            "for replays, free memory, an agent that fits them, or the policy of their namespace.",
             ("reason",),
         ),
         Metric("prime_instances_ready_ephemeral", "Ready instances that further ephemeral agents would start now."),
@@ -218,6 +218,8 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
     ),
     "Attempts and executors": (
         Metric("prime_slots", "Attempts that can run at a time on the agent."),
+        Metric("prime_task_memory_bytes", "Memory that tasks may reserve on the agent, 0 without `task-memory`."),
+        Metric("prime_task_memory_reserved_bytes", "Memory that the agent's process and Docker tasks have requested."),
         Metric(
             "prime_attempts",
             "Attempts on the agent: starting, running, stopping; ended, but not in the run table yet.",

@@ -111,6 +111,8 @@ class AgentView(TypedDict, closed=True):
     labels: dict[str, str]
     workspaces: int
     ephemeral: bool
+    memory: int | None
+    memory_reserved: int
 
 class AppliedView(TypedDict, closed=True):
     index: int

@@ -11,7 +11,7 @@ VALUES: Final = frozenset({
     "election-time", "ephemeral", "executors", "history-keep", "history-max", "http", "http-connections", "http-rate",
     "join", "keep-ended", "kubernetes-namespace", "kubernetes-task-address", "lease-ttl", "log-format", "log-keep",
     "log-level", "log-limit", "log-max", "metrics-open", "pull", "python-cache-max", "slots", "snapshot-every",
-    "task-nice", "tests", "values-keep", "values-max", "warm-starts",
+    "task-memory", "task-nice", "tests", "values-keep", "values-max", "warm-starts",
 })  # fmt: skip
 URLS: Final = frozenset({"backup-to", "database", "log-archive", "proxy", "public-url"})
 SET_OR_NOT: Final = frozenset({

@@ -184,6 +184,11 @@ class AgentConfig:
         (), kinds.PAIRS, "Labels of this agent. Jobs can require them.", example="gpu=yes,zone=eu"
     )
     slots: int = _setting(0, kinds.NUMBER, "Maximum number of attempts that run at a time. 0: four per core.")
+    task_memory_bytes: int = _setting(
+        0,
+        kinds.SIZE_OR_ZERO,
+        "Memory that process and Docker tasks may reserve in total, such as 28Gi: docs/cluster.md. 0: no limit.",
+    )
     executors: tuple[str, ...] = _setting(
         ("process", "docker"),
         kinds.LIST,
@@ -390,6 +395,8 @@ class AgentConfig:
             yield Fault(("http_rate",), "expected a number of requests per second, or 0 for no limit")
         if self.slots < 0:
             yield Fault(("slots",), "expected a number of attempts, or 0 for four per core")
+        if self.task_memory_bytes and not 2**20 <= self.task_memory_bytes <= 2**50:
+            yield Fault(("task_memory_bytes",), "expected a size from 1Mi to 1Pi, such as 28Gi, or 0 for no limit")
         if not 0 <= self.task_nice <= 19:
             yield Fault(("task_nice",), "expected a number from 0, the agent's own priority, to 19, the lowest")
         if not all(map(_VARIABLE.fullmatch, self.task_environment)):

@@ -95,11 +95,15 @@ def _number(text: str) -> int:
 def _size(text: str) -> int:
     try:
         found = size_bytes(text)
-    except ValueError:
+    except (ValueError, OverflowError):
         found = None
     if found is None or found <= 0:
         raise ValueError("expected a size, such as 512Mi or 20Gi")
     return found
+
+
+def _size_or_zero(text: str) -> int:
+    return 0 if text == "0" else _size(text)
 
 
 def _size_text(value: int) -> str:
@@ -140,6 +144,7 @@ STORE: Final = Kind("FOLDER|URL")
 YES: Final = Kind("true|false", _yes, text_of, (bool,))  # type: ignore[arg-type]
 NUMBER: Final = Kind("NUMBER", _number, types=(int,))
 SIZE: Final = Kind("SIZE", _size, _size_text, (str, int))
+SIZE_OR_ZERO: Final = Kind("SIZE", _size_or_zero, _size_text, (str, int))
 TIME: Final = Kind("TIME", _time, _time_text)
 LIST: Final = Kind("A,B,...", parts, ",".join, (list, str))
 ADDRESSES: Final = Kind("HOST:PORT,...", parts, ",".join, (list, str))

@@ -69,6 +69,8 @@ def _plan(name: str, kind: InstanceKind, after: tuple[str, ...], fields: dict[st
     pool, slots, weight = fields.pop("pool", ""), fields.pop("pool_slots", 1), fields.pop("weight", 1)
     latest_only, at_once = bool(fields.pop("latest_only", False)), fields.pop("at_once", None)
     assert at_once is None or isinstance(at_once, int)
+    memory_bytes = fields.pop("memory_bytes", 0)
+    assert isinstance(memory_bytes, int)
     assert not fields
     assert isinstance(pool, str)
     assert isinstance(slots, int)
@@ -97,6 +99,7 @@ def _plan(name: str, kind: InstanceKind, after: tuple[str, ...], fields: dict[st
         weight,
         latest_only=latest_only,
         at_once=at_once,
+        memory_bytes=memory_bytes,
     )
 
 
@@ -192,6 +195,7 @@ class Driver:
         of: int = 0,
         unfenceable: tuple[str, ...] = (),
         adoptable: dict[str, str] | None = None,
+        memory_bytes: int = 0,
     ) -> Applied:
         """An agent says that it is there. of: the epoch whose work has ended, if it is clean."""
         row = Agent(
@@ -207,6 +211,7 @@ class Driver:
             unfenceable=unfenceable,
             adoptable=adoptable or {},
             level=self.level,
+            memory_bytes=memory_bytes,
         )
         return self.say(c.AgentUp(self.now_ms, row, clean, of))
 

@@ -268,6 +268,7 @@ def _check_indexes(table: Table, fresh: Table) -> None:
     orphans = [{engine: keys for engine, keys in index.orphans.items() if keys} for index in (table, fresh)]
     assert orphans[0] == orphans[1], "what another agent is to take over"
     assert (table.taken.slots, table.taken.replays) == (fresh.taken.slots, fresh.taken.replays), "pools"
+    assert (table.memory.total, table.memory.waiting) == (fresh.memory.total, fresh.memory.waiting), "memory"
     assert dict(table.unfinished) == dict(fresh.unfinished), "unfinished runs by namespace"
     _check_concurrency(table, fresh)
     assert vars(table.listing) == vars(fresh.listing), "runs by time of creation"

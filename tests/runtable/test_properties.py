@@ -106,6 +106,7 @@ def jobs(draw: st.DrawFn) -> tuple[InstancePlan, ...]:
             labels=labels,
             pool=draw(st.sampled_from(["", "", "x"])),
             pool_slots=draw(st.sampled_from([1, 1, 2, 3])),
+            memory_bytes=draw(st.sampled_from([0, 0, 1, 3])),
             weight=draw(st.sampled_from([1, 1, 5])),
             allow_failure=allow,
             skip_exit_codes=codes,
@@ -652,6 +653,7 @@ class RunTableMachine(RuleBasedStateMachine):
             clean=clean,
             unfenceable=unfenceable,
             adoptable=adoptable,
+            memory_bytes=0 if adoptable else slots + 1,
         )
 
     @rule(pick=PICK, name=AGENTS, epochs=st.sampled_from([(1, 1), (1, 1), (1, 2), (2, 1)]))

@@ -64,6 +64,8 @@ async def _cluster(request: web.Request, _parameters: s.ReadQuery) -> c.ClusterA
                 labels=agent.labels,
                 workspaces=pinned[agent.id],
                 ephemeral=agent.ephemeral,
+                memory=agent.memory_bytes or None,
+                memory_reserved=replica.table.memory.total[agent.id],
             )
         )
     return c.ClusterAnswer(

@@ -25,6 +25,8 @@ class AgentView(View, frozen=True):
     - `clock_ahead`: how many seconds its clock is ahead of the voters' median, null if unknown.
     - `workspaces`: the number of unfinished runs whose workspace it has. It runs their instances also while it drains.
     - `ephemeral`: whether it was started with `--ephemeral`.
+    - `memory`: its `task-memory` setting in bytes, null if it has none.
+    - `memory_reserved`: the bytes that its process and Docker tasks have requested.
     """
 
     id: str
@@ -44,6 +46,8 @@ class AgentView(View, frozen=True):
     labels: dict[str, str]
     workspaces: int
     ephemeral: bool
+    memory: int | None
+    memory_reserved: int
 
 
 class ArchivedView(View, frozen=True):

@@ -26,6 +26,7 @@ from agent.cli.common import (
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import INTERRUPTED
+from agent.util.sizes import memory_text
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -98,6 +99,7 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
             f"PAUSED since its restore at {formatting.cell(cluster_state['paused_since'])}: nothing is started, sent, "
             "mirrored or deleted until `prime cluster resume`"
         )
+    has_memory = any(agent.get("memory") for agent in cluster_state["agents"])  # older agents do not send it
     rows = [
         (
             agent["id"],
@@ -105,6 +107,7 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
             agent["state"] + _clock(agent["clock_ahead"]),
             agent["http"],
             f"{agent['running']}/{agent['slots']}",
+            *([_memory(agent)] if has_memory else []),
             ",".join(agent["executors"]) or None,
             ",".join(f"{name}={value}" for name, value in sorted(agent["labels"].items())) or None,
             agent["lag"],
@@ -114,7 +117,8 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
         )
         for agent in cluster_state["agents"]
     ]
-    formatting.table(["AGENT", "ROLE", "STATE", "HTTP", "SLOTS", "EXECUTORS", "LABELS", "LAG", "VERSION"], rows)
+    capacity = ["SLOTS", "MEMORY"] if has_memory else ["SLOTS"]
+    formatting.table(["AGENT", "ROLE", "STATE", "HTTP", *capacity, "EXECUTORS", "LABELS", "LAG", "VERSION"], rows)
     if "clock" in cluster_state:  # older agents do not report it
         show_troubles(cluster_state["clock"])
     mirror = cluster_state["mirror"]
@@ -122,6 +126,12 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
         click.echo(f"database: {mirror['error'] or _completeness(mirror['behind'])}")
     if backup := cluster_state.get("backup"):  # older agents do not send it
         _show_backup(backup, paused=bool(cluster_state["paused_since"]))
+
+
+def _memory(agent: api.AgentView) -> str:
+    """Return an agent's reserved and declared memory, such as `6Gi/28Gi`."""
+    declared = memory_text(agent["memory"]) if agent["memory"] else "unlimited"
+    return f"{memory_text(agent['memory_reserved'])}/{declared}"
 
 
 def _show_backup(backup: api.BackupView, *, paused: bool) -> None:

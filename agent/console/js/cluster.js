@@ -2,7 +2,7 @@
 import { get, part, post } from "./api.js";
 import { ask, say } from "./dialogs.js";
 import { el, thead } from "./dom.js";
-import { count, rough, now, time } from "./format.js";
+import { bytes, count, rough, now, time } from "./format.js";
 import { guarded, lacks, may } from "./rights.js";
 import { session } from "./session.js";
 import { badge, runPath } from "./states.js";
@@ -19,6 +19,7 @@ const STATES = {
   unknown: ["late", "Unknown"],
 };
 
+const DETAILS = ["Entries behind", "Version", "Executors", "Labels"]; // columns that narrow screens hide
 const FIRST = 15; // changes that are shown at once
 
 /** @returns {import("./session.js").Screen} */
@@ -43,6 +44,7 @@ export default function cluster() {
       const away = data.agents.filter((agent) => agent.state !== "alive" && agent.state !== "draining").length;
       const slots = data.agents.reduce((sum, agent) => sum + agent.slots, 0);
       const taken = data.agents.reduce((sum, agent) => sum + agent.running, 0);
+      const hasMemory = data.agents.some((agent) => agent.memory);
       return el(
         "div",
         { class: "sheet airy" },
@@ -85,11 +87,21 @@ export default function cluster() {
               "table",
               { class: "plain-table" },
               thead(
-                ["State", "Agent", "Role", "Slots", "Entries behind", "Version", "Executors", "Labels", "Actions"].map(
-                  (title, index) => el("th", { scope: "col", class: index > 3 && index < 8 ? "spare" : null }, title),
-                ),
+                [
+                  "State",
+                  "Agent",
+                  "Role",
+                  "Slots",
+                  ...(hasMemory ? ["Reserved memory"] : []),
+                  ...DETAILS,
+                  "Actions",
+                ].map((title) => el("th", { scope: "col", class: DETAILS.includes(title) ? "spare" : null }, title)),
               ),
-              el("tbody", {}, data.agents.map(row)),
+              el(
+                "tbody",
+                {},
+                data.agents.map((agent) => row(agent, hasMemory)),
+              ),
             ),
           ),
         ),
@@ -165,7 +177,13 @@ const changes = (entries) =>
   );
 
 /** @param {Agent} agent */
-function row(agent) {
+function memory(agent) {
+  const reserved = agent.memory_reserved ? bytes(agent.memory_reserved) : "0";
+  return agent.memory ? `${reserved} of ${bytes(agent.memory)}` : `${reserved} (no limit)`;
+}
+
+/** @param {Agent} agent @param {boolean} hasMemory */
+function row(agent, hasMemory) {
   const [look, text] = STATES[agent.state] ?? ["none", agent.state];
   const labels = Object.entries(agent.labels).map(([name, value]) => `${name}=${value}`);
   return el(
@@ -175,6 +193,7 @@ function row(agent) {
     el("td", {}, el("b", { class: "nowrap" }, agent.id), " ", el("span", { class: "quiet spare" }, agent.http)),
     el("td", {}, agent.role),
     el("td", { class: "nowrap" }, `${agent.running} of ${agent.slots}`),
+    hasMemory && el("td", { class: "nowrap" }, memory(agent)),
     el("td", { class: "spare" }, agent.lag ? agent.lag.toLocaleString("en-GB") : "0"),
     el("td", { class: "spare" }, agent.version),
     el("td", { class: "spare" }, agent.executors.join(", ") || "none"),

@@ -30,6 +30,7 @@ from agent.runtable.ticks.claims import will_be_replaced
 from agent.runtable.views.explain_gates import gate_sentence, why_dag_paused
 from agent.runtable.views.explain_kept import why_no_folder
 from agent.runtable.views.explain_limits import why_held, why_no_room
+from agent.runtable.views.explain_memory import why_no_memory, why_too_large
 from agent.runtable.views.explain_past import why_behind
 from agent.runtable.views.tick_names import BY_TIME, TickWords
 from agent.util.pod_templates import named_by
@@ -225,7 +226,7 @@ def _why_pinned(table: Table, need: SchedulingKey, key: InstanceKey, silent: Con
         return f"{there}, which is lost; waits for its return (on_agent_lost: wait)"
     if why := user_refusal(agent, need):
         return f"{there}, which cannot run it as the user {need.user}: {why}; waits until it can"
-    if not fits(agent, need):
+    if not fits(agent, need._replace(memory_bytes=0)):
         return f"{there}, which is no longer an agent {_with(need)}; waits until it is"
     if not agent.slots:
         return f"{there}, which is out of disk space; waits until it has some"
@@ -390,7 +391,7 @@ def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey, silen
     if not suited:
         lacking = _lacking(with_engine, constraints) + _demanded(table, key)
         without = f"no agent with executor {executor!r} has {lacking}; waits until one has"
-        return _without_user(with_engine, need) or no_folder or without
+        return why_too_large(with_engine, need) or _without_user(with_engine, need) or no_folder or without
     able = [agent for agent in suited if may_run(agent, need) and agent.slots]
     away = [agent.id for agent in able if agent.id in silent]
     able = [agent for agent in able if agent.id not in silent]
@@ -405,8 +406,8 @@ def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey, silen
     no_room = why_no_room(table, need, key)
     if no_room is not None:
         return no_room
-    if any(table.busy(agent.id) < agent.slots for agent in able):
-        return "is about to be assigned"
+    if with_slot := [agent for agent in able if table.busy(agent.id) < agent.slots]:
+        return why_no_memory(table, with_slot, need, key) or "is about to be assigned"
     full = f"all {len(able)} agents {_with(need)} are full" if len(able) > 1 else f"agent {able[0].id} is full"
     slots = sum(agent.slots for agent in able)
     return f"waits for a slot: {full} ({slots} slot{'s' if slots != 1 else ''}){'; ' if out else ''}{out}"

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
+from agent.runtable.assignment import memory
 from agent.runtable.assignment.placement import able, fits, lasts_for, takes
 from agent.runtable.assignment.pools import ALL_REPLAYS, PoolCapacity, is_held_by_policy, slots_of
 from agent.runtable.assignment.reservations import Reservations
@@ -85,11 +86,14 @@ def instances_ready(table: Table) -> Mapping[str, int]:
 
     *agent*: an available one with their executor and labels. *pool*: room in a pool. *replays*: the share of all slots
     for replays. *slot*: a free slot of an agent. *policy*, if there is one: its permission, or a namespace's slot.
+    *memory*, if an agent declares it: enough free memory on an agent with a free slot.
     """
     reservations = Reservations(table)
     found = {"slot": 0, "pool": 0, "replays": 0, "agent": 0}
     if table.rows.access.namespaces is not None:
         found["policy"] = 0
+    if memory.is_declared(table):
+        found["memory"] = 0
     for need, queues in table.waiting.needs.items():
         found[_waits_for(table, reservations, need)] += sum(len(queue.keys) for queue in queues.values())
     return found
@@ -98,7 +102,8 @@ def instances_ready(table: Table) -> Mapping[str, int]:
 def ephemeral_demand(table: Table) -> tuple[int, int]:
     """Return how many instances further ephemeral agents would start now, and how many run on those that stay.
 
-    A further agent is assumed to be like one of the present ones. If there is none, it is assumed to have no labels.
+    A further agent is assumed to be like one of the present ones. If there is none, it is assumed to have no labels
+    and no `task-memory`, so that a group can scale up from zero.
     """
     agents = [agent for agent in table.rows.agents.values() if agent.ephemeral]
     capacity = PoolCapacity(table)
@@ -121,7 +126,14 @@ def _waits_for(table: Table, reservations: Reservations, need: SchedulingKey) ->
         return "agent"
     kept = reservations.against(need)
     pool = reservations.capacity.full(need) or (kept.pool if kept is not None else None)
-    return "slot" if pool is None else "replays" if pool == ALL_REPLAYS else "pool"
+    if pool is not None:
+        return "replays" if pool == ALL_REPLAYS else "pool"
+    return "memory" if need.memory_bytes and _lacks_memory(table, reservations, need) else "slot"
+
+
+def _lacks_memory(table: Table, reservations: Reservations, need: SchedulingKey) -> bool:
+    with_slot = [agent for agent in able(table.rows.agents, need) if table.busy(agent.id) < agent.slots]
+    return bool(with_slot) and not any(reservations.memory.has_room(agent, need) for agent in with_slot)
 
 
 def longest_wait_ms(table: Table, now_ms: int) -> int:

@@ -20,6 +20,7 @@ from agent.jobspec.jobspec import (
 )
 from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
 from agent.jobspec.python_calls import has_sources, with_no_retry
+from agent.runtable import levels
 from agent.runtable.rows.model import (
     LIMIT_MARK,
     RESULT_MARK,
@@ -30,6 +31,7 @@ from agent.runtable.rows.model import (
     SensorPlan,
 )
 from agent.service.jobs.job_validation import Scope
+from agent.service.jobs.memory_requests import reserved_bytes
 from agent.service.jobs.pod_templates import EXECUTOR, template_of
 from agent.util.kept_names import KEEP, folder_label, volume_label
 from agent.util.pod_templates import label_of
@@ -40,8 +42,8 @@ def without_sensors(plans: Sequence[InstancePlan]) -> tuple[InstancePlan, ...]:
     return tuple(plan for plan in plans if plan.sensor is None)
 
 
-def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePlan:
-    """Return the row of an instance. scope: decides about executors and pools."""
+def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) -> InstancePlan:
+    """Return the row of an instance. scope: decides about executors and pools. level: the feature level."""
     scheduler = bundle.job.metadata.scheduler
     spec = spec_of(bundle.job, planned.name)
     scheduler = of_step(scheduler, spec) if isinstance(spec, StepSpec) else scheduler
@@ -80,6 +82,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePla
         decides=planned.decides,
         active_max=bundle.job.behavior.max_active_steps or 0,
         upstream_failed_exit_code=spec.upstream_failed_exit_code if isinstance(spec, StepSpec) else None,
+        memory_bytes=reserved_bytes(bundle.job, scope.executor_of(planned)) if level >= levels.MEMORY else 0,
     )
 
 

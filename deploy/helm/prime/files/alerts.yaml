@@ -239,7 +239,7 @@ groups:
         annotations:
           summary: "No agent can run {{ $value }} waiting tasks or hooks"
           description: >-
-            No agent has the executor or the labels that they require. `prime run explain` names these.
+            No agent has the executor, labels or memory that they require. `prime run explain` names these.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeWorkUnknown
         expr: max without (instance, pod) (prime_instances{state="unknown"}) > 0

@@ -1,0 +1,74 @@
+"""Explanations of instances that wait for memory (P11)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from agent.runtable.assignment.memory import can_make_room
+from agent.runtable.assignment.placement import fits
+from agent.runtable.assignment.reservations import Reservations
+from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.table import Table
+from agent.runtable.views.explain_limits import HOLDERS_MAX
+from agent.util.sizes import memory_text
+from agent.util.text import listed
+
+
+def why_too_large(agents: Sequence[Agent], need: SchedulingKey) -> str:
+    """Explain a need that fits none of these agents, if some of them lack only memory; "" = all lack something else."""
+    without_request = need._replace(memory_bytes=0)
+    sizes = [agent.memory_bytes for agent in agents if fits(agent, without_request)]
+    if not sizes:
+        return ""
+    return (
+        f"it requests {memory_text(need.memory_bytes)} of memory, but the largest suitable agent has "
+        f"{memory_text(max(sizes))} (task-memory); waits until one has enough"
+    )
+
+
+def why_no_memory(table: Table, agents: Sequence[Agent], need: SchedulingKey, key: InstanceKey) -> str:
+    """Explain why none of these agents has memory for an instance; "" = one has."""
+    if not need.memory_bytes or not all(agent.memory_bytes for agent in agents):
+        return ""
+    reservations = Reservations(table)
+    memory = reservations.memory
+    if any(memory.has_room(agent, need) for agent in agents):
+        return ""
+    emptiest = max(agents, key=memory.free)
+    awaited = memory.awaited_agent(need) if memory.free(emptiest) < need.memory_bytes else None
+    agent = awaited or emptiest
+    project = table.rows.runs[key[0]].project
+    parts = [f"waits for {memory_text(need.memory_bytes)} of memory: {_usage(table, agent, project)}"]
+    if not can_make_room(table, agent, need):
+        parts.append("tasks keep their memory while they wait, so it cannot start there until one of those ends")
+    elif (keeper := memory.keeper_against(agent, need)) is not None:
+        name = _name(table, reservations.queue.head(keeper), project)
+        parts.append(f"free memory is kept for {name}, which needs {memory_text(keeper.memory_bytes)}")
+    elif awaited is not None and reservations.queue.head(need) == key:
+        parts.append("free memory is kept for it")
+    if len(agents) > 1:
+        parts.append("no other agent has room either")
+    return "; ".join(parts)
+
+
+def _usage(table: Table, agent: Agent, project: str) -> str:
+    """Describe an agent's reserved memory and its holders, the largest first."""
+    sizes = {}
+    for run_id, name in sorted(table.assigned.get(agent.id, ())):
+        instance = table.rows.runs[run_id].instance(name)
+        assert instance is not None
+        if instance.plan.memory_bytes:
+            sizes[run_id, name] = instance.plan.memory_bytes
+    holders = []
+    for key in sorted(sizes, key=lambda key: -sizes[key]):
+        waiting = ", waiting" if key in table.lenders.get(agent.id, ()) else ""
+        holders.append(f"{_name(table, key, project)} ({memory_text(sizes[key])}{waiting})")
+    usage = f"agent {agent.id} has {memory_text(sum(sizes.values()))} of {memory_text(agent.memory_bytes)} reserved"
+    return f"{usage}, by {listed(holders, HOLDERS_MAX)}" if holders else usage
+
+
+def _name(table: Table, key: InstanceKey, project: str) -> str:
+    """Name an instance for a reader of this project, who sees only the run ids of other projects (P8)."""
+    run_id, name = key
+    return f"{run_id}/{name}" if table.rows.runs[run_id].project == project else run_id
