@@ -191,6 +191,7 @@ def jobs_applied(done: Accepted) -> c.JobsAppliedView:
         names=list(done.names),
         jobs=list(done.names),
         unused_state=list(done.unused_state),
+        cross_job_warnings=problems(done.cross_job_warnings),
         warnings=problems(done.warnings),
         notes=list(done.notes),
     )

@@ -870,6 +870,7 @@ class JobsAppliedView(TypedDict, closed=True):
     notes: list[str]
     jobs: list[str]
     unused_state: list[UnusedStateView]
+    cross_job_warnings: list[ProblemView]
 
 class JobsBody(TypedDict):
     specs: Sequence[JobSpecFile]
@@ -1289,6 +1290,7 @@ class PlannedJobView(TypedDict, closed=True):
     keeps_code: bool
     old_models: OldModelsView | None
     warnings: list[str]
+    preview: str
 
 class PlannedModelView(TypedDict, closed=True):
     project: str
@@ -2205,6 +2207,18 @@ class ValueView(TypedDict, closed=True):
     url: str
     gone: str
 
+class WarningPlanBody(TypedDict):
+    previews: NotRequired[Sequence[str]]
+    config: NotRequired[Mapping[str, str] | None]
+    presets: NotRequired[Mapping[str, PresetBody] | None]
+    applied: NotRequired[Sequence[str]]
+    unchanged: NotRequired[Sequence[str]]
+    downstream_of: NotRequired[Sequence[str]]
+
+class WarningPlanView(TypedDict, closed=True):
+    warnings: list[ProblemView]
+    downstreams: dict[str, list[str]]
+
 class WindowBody(TypedDict):
     start: str
     end: str
@@ -2779,6 +2793,8 @@ class Client(client.Client):
     def post(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["unchanged"]], body: UnchangedBody, *, key: str = ..., read_s: float | None = ...) -> UnchangedView: ...
     @overload
     def post(self, path: tuple[Literal["projects"], str, Literal["dependencies"], Literal["plan"]], body: DependencyPlanBody, *, key: str = ..., read_s: float | None = ...) -> DependencyPlanView: ...
+    @overload
+    def post(self, path: tuple[Literal["projects"], str, Literal["warnings"], Literal["plan"]], body: WarningPlanBody, *, key: str = ..., read_s: float | None = ...) -> WarningPlanView: ...
     @overload
     def post(self, path: tuple[Literal["projects"], str, Literal["schedules"], Literal["enable"]], body: EnableBody, *, key: str = ..., read_s: float | None = ...) -> AppliedView: ...
     @overload

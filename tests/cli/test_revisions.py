@@ -147,7 +147,7 @@ def test_a_revision_without_an_effect_gets_a_warning(shop: Shop) -> None:
     shop.load_three_days()
     shop.do("job disable load --external --reason moved")
     shop.write("load", "revision: 2\n")
-    assert (shop.restates(), "warning: load: " in shop.ask("job", "plan").err) == ({}, True)
+    assert (shop.restates(), shop.ask("job", "plan").err.count("warning: revision: ")) == ({}, 1)
     assert "has no effect" in shop.do("job apply")
     assert shop.stale() == {}
 

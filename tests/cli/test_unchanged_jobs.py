@@ -223,7 +223,9 @@ async def test_a_plan_parses_only_what_has_changed_and_equals_a_full_one(
         parsed, parse = list[str](), job_file.parse_job
         monkeypatch.setattr(job_file, "parse_job", lambda *given: (parsed.append(given[1]), parse(*given))[1])
         short = await made.ask("job", "plan", "-o", "json")
-        assert sorted(parsed) == ["m/side/job.yaml", "n/raw/job.yaml"], "`files` has to be read from the spec"
+        assert sorted(parsed) == ["m/script/job.yaml", "m/side/job.yaml", "n/raw/job.yaml"], (
+            "`files` and the warning about a missing input need the spec"
+        )
         assert [one["effect"] for one in short.json()["dependencies"]] == ["removed"]
         parsed.clear()
         assert (await made.ask("job", "validate", "n/raw")).code == 0

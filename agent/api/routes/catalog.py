@@ -25,6 +25,7 @@ from agent.service.context import JobFile
 from agent.service.jobs.dependency_plans import DependencyPlanView
 from agent.service.jobs.environments import environment_of, refuse_first
 from agent.service.jobs.unchanged_jobs import unchanged_jobs
+from agent.service.jobs.warning_plans import WarningPlan
 from agent.service.tests import owns
 from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
@@ -217,6 +218,19 @@ async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -
     return DependencyPlanView(plan.dependencies, warnings, revised.revisions, revised.restates, plan.unused_state)
 
 
+async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.WarningPlanView:
+    service = context_of(request).service
+    project = request.match_info["project"]
+    if sent.applied:  # another agent may have stored them
+        await catch_up(service.context.replica)
+    settings = service.catalog.planned_project(project, config=sent.config, presets=_presets(sent.presets))
+    plan = WarningPlan(service.context, service.catalog, project, caller(request))
+    found = await plan.warnings(
+        sent.previews, settings, applied=sent.applied, unchanged=sent.unchanged, downstream_of=sent.downstream_of
+    )
+    return c.WarningPlanView(warnings=views.problems(found.warnings), downstreams=found.downstreams)
+
+
 async def _delete_job(request: web.Request) -> c.JobsAppliedView:
     info = request.match_info
     applier = context_of(request).service.applier
@@ -395,6 +409,17 @@ ROUTES = (
         scope=Within.IN_PROJECT,
         handler=_plan_dependencies,
         refusals=(422,),
+        body_bytes_max=JOBS_BODY_BYTES_MAX,
+    ),
+    Route(
+        method="POST",
+        path=f"{_P}/warnings/plan",
+        name="planWarnings",
+        summary="The warnings that applying planned jobs would produce; stores nothing",
+        role=Role.VIEWER,
+        scope=Within.IN_PROJECT,
+        handler=_plan_warnings,
+        refusals=(409, 422),
         body_bytes_max=JOBS_BODY_BYTES_MAX,
     ),
     Route(

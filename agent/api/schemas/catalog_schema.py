@@ -8,7 +8,7 @@ from typing import Annotated, Any
 import msgspec
 
 from agent.api.schemas.schedule_schema import PauseView, ScheduleView
-from agent.api.schemas.schema import AppliedView, Config, JobSpecFile, Request, SpecFile, View
+from agent.api.schemas.schema import AppliedView, Config, JobSpecFile, ProblemView, Request, SpecFile, View
 from agent.service.jobs.job_plans import PlannedJobView
 from agent.service.jobs.unchanged_jobs import UnchangedJobView
 from agent.service.unused_state import UnusedStateView
@@ -59,6 +59,24 @@ class DependencyPlanBody(Request, frozen=True):
 
     drafts: list[bytes]
     deleted: list[str] = []
+
+
+class WarningPlanBody(Request, frozen=True):
+    """Jobs to check together, from any number of plan or apply requests.
+
+    - `previews`: the `preview` of each planned job.
+    - `config`, `presets`: the project's planned settings; null keeps the applied ones.
+    - `applied`: the names of jobs that were just applied.
+    - `unchanged`: the names of jobs that `findUnchangedJobs` returned.
+    - `downstream_of`: the names of jobs whose direct dependents to list.
+    """
+
+    previews: list[bytes] = []
+    config: Config | None = None
+    presets: dict[str, PresetBody] | None = None
+    applied: list[str] = []
+    unchanged: list[str] = []
+    downstream_of: list[str] = []
 
 
 class PluginsBody(Request, frozen=True):
@@ -119,10 +137,21 @@ class SecretBody(Request, frozen=True):
 
 
 class JobsAppliedView(AppliedView, frozen=True):
-    """The result of applying or deleting jobs. `jobs` has their names."""
+    """The result of applying or deleting jobs. `jobs` has their names.
+
+    `cross_job_warnings` repeats the `warnings` that depend on other jobs, which a later request may resolve.
+    """
 
     jobs: list[str] = []
     unused_state: list[UnusedStateView] = []
+    cross_job_warnings: list[ProblemView] = []
+
+
+class WarningPlanView(View, frozen=True):
+    """The warnings for a set of jobs. `downstreams` lists the direct dependents of each job in `downstream_of`."""
+
+    warnings: list[ProblemView]
+    downstreams: dict[str, list[str]]
 
 
 class PlanView(View, frozen=True):

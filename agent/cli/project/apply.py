@@ -34,7 +34,8 @@ def apply_jobs(client: api.Client, selection: Selection, *, move: bool = False) 
     move: let them come from other namespaces.
     """
     from agent.cli.project.plugin_files import refuse_unapplied
-    from agent.cli.project.skip_warnings import skip_warnings
+    from agent.cli.project.skip_warnings import applied_downstreams, skip_warnings
+    from agent.cli.project.warnings import missing_input_warnings, recheck_across_requests
 
     folder = selection.folder
     jobs = selection.jobs
@@ -51,10 +52,12 @@ def apply_jobs(client: api.Client, selection: Selection, *, move: bool = False) 
                 raise _with_advice(whole, client, folder, selection.changed) from error
             progress.done += len(batch)
     _drop_settled_tables(client, responses)
-    _add_input_warnings(responses, selection)
+    recheck_across_requests(client, selection, responses)
     if responses:
         last = responses[-1]
-        last["warnings"] += map(problem_view, skip_warnings(client, selection, last["index"]))
+        last["warnings"] += missing_input_warnings(selection)
+        downstreams = applied_downstreams(client, selection, last["index"])
+        last["warnings"] += map(problem_view, skip_warnings(selection, downstreams))
     return responses
 
 
@@ -112,16 +115,6 @@ def _drop_settled_tables(client: api.Client, responses: Sequence[api.JobsApplied
 
     for response in responses[:-1]:
         response["warnings"] = [warning for warning in response["warnings"] if not is_settled(warning["key"])]
-
-
-def _add_input_warnings(responses: Sequence[api.JobsAppliedView], selection: Selection) -> None:
-    """Add the warnings about missing files to the last response. An agent cannot see the folder."""
-    from agent.project.checks.task_inputs import has_loose_checks, input_warnings
-
-    for job in selection.jobs:
-        unchanged = selection.unchanged.get(job.file.path)
-        if unchanged is None or unchanged["lacks_inputs"] or has_loose_checks(selection.folder, job):
-            responses[-1]["warnings"] += map(problem_view, input_warnings(selection.folder, job, job.file.parsed))
 
 
 def drop_settled_warnings(responses: Sequence[api.JobsAppliedView], folder: Folder, jobs: Sequence[FolderJob]) -> None:

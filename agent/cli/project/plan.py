@@ -20,6 +20,7 @@ from agent.cli.common import (
     listed,
     online,
     open_folder,
+    placed,
     plan_format_option,
     problem_view,
     python_option,
@@ -41,6 +42,7 @@ from agent.cli.project.project_settings import (
     own_settings,
     shortened,
 )
+from agent.cli.project.warnings import planned_warnings
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.cli.terminal.streams import plain
@@ -56,6 +58,7 @@ if TYPE_CHECKING:
     from agent.project.folder import Folder
 
 DIFF_LINES: Final = 20  # of each text in the short form
+WARNING_LINES: Final = 50  # in Markdown, which must fit in a pull request comment
 _FILE: Final = "files/"  # begins the change of a file that the key `files` sends
 MARKS: Final = {"new": "+", "changed": "~"}
 
@@ -87,6 +90,10 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     planned = _planned(client, selection)
     missing = _not_in_folder(client, selection, where)
     between = _between_jobs(client, project, planned, missing if prune else {})
+    warnings = placed(planned_warnings(client, selection, planned), folder)
+    further = _not_among(between["warnings"], warnings)
+    formatting.problems(warnings)
+    _warn(further)
     planned = sorted([*planned, *_unchanged(selection)], key=lambda job: job["name"])
     changed = bool(before is None or settings or between["dependencies"] or (prune and missing)) or any(
         job["effect"] != "unchanged" for job in planned
@@ -98,6 +105,9 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     unused = unused_state_in([*planned, between])
     view["unused_state"] = [without(one, "note") for one in unused]
     notes += [f"! {plain(one['note'])}" for one in unused]
+    view["warnings"] = warnings
+    if _is_markdown():  # a pull request shows only stdout
+        notes += _warning_lines(warnings, further)
     view["old_code"] = list(_old_code(project, planned))
     steps = []
     if capture is not None and airflow is not None:
@@ -167,6 +177,7 @@ def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
             "texts": {},
             "next_tick": None,
             "draft": "",
+            "preview": "",
             "schedule": None,
             "renamed_to": None,
             "dependencies": [],
@@ -215,11 +226,37 @@ def _between_jobs(
     gone = [name for names in deleted.values() for name in names]
     url: Final = ("projects", project, "dependencies", "plan")
     response = client.post(url, {"drafts": drafts, "deleted": gone}, read_s=APPLY_S)
-    for text in response["warnings"]:
-        formatting.note(f"warning: {plain(text)}")
     matched = [edge for job in jobs for edge in job.get("dependencies", ())]
     edges = {(edge["job"], edge["on"], edge["effect"]): edge for edge in (*response["dependencies"], *matched)}
     return {**response, "dependencies": list(edges.values()), "revisions": response.get("revisions", [])}
+
+
+def _not_among(texts: Sequence[str], warnings: Sequence[api.ProblemView]) -> list[str]:
+    """Drop the dependency plan's warnings that are also reported with a file and line. Only their prefixes differ."""
+    reasons = {reason for one in warnings for reason in (one["message"], one["message"].partition(": ")[2])}
+    return [text for text in texts if text.split(": ", 1)[-1] not in reasons]
+
+
+def _warn(texts: Iterable[str]) -> None:
+    for text in texts:
+        formatting.note(f"warning: {plain(text)}")
+
+
+def _warning_lines(warnings: Sequence[api.ProblemView], further: Sequence[str]) -> list[str]:
+    """Return the warnings as lines of a plan. A warning that many files share gets one line."""
+    places: dict[str, list[str]] = {}
+    for warning in warnings:
+        key = f"{warning['key']}: " if warning["key"] else ""
+        places.setdefault(key + warning["message"], []).append(f"{warning['file']}:{warning['line']}")
+    texts = [*further, *(f"{listed(files)}: {text}" for text, files in places.items())]
+    lines = [f"! {plain(text)}" for text in texts[:WARNING_LINES]]
+    if len(texts) > WARNING_LINES:
+        lines.append(f"! ... {count(len(texts) - WARNING_LINES, 'more warning')}, see -o json")
+    return lines
+
+
+def _is_markdown() -> bool:
+    return bool(click.get_current_context().meta[formatting.FORM] == "markdown")
 
 
 def _views(selection: Selection, jobs: Sequence[api.PlannedJobView], between: api.DependencyPlanView) -> list[object]:
@@ -227,7 +264,7 @@ def _views(selection: Selection, jobs: Sequence[api.PlannedJobView], between: ap
     namespaces = {selection.name_of(job): job.namespace for job in selection.jobs}
     revisions = {one["job"].partition("/")[2]: without(one, "job") for one in between["revisions"]}
     return [
-        without(job, "draft", "dependencies", "unused_state")
+        without(job, "draft", "preview", "dependencies", "unused_state")
         | {"namespace": namespaces[name], "revision": revisions.get(name)}
         for job in jobs
         for name in [job["name"]]
@@ -236,7 +273,7 @@ def _views(selection: Selection, jobs: Sequence[api.PlannedJobView], between: ap
 
 def _show(folder: Folder, lines: Iterable[str]) -> None:
     """Print the lines of a plan, of which the last is the summary. In Markdown, users' text stays in a code block."""
-    if click.get_current_context().meta[formatting.FORM] != "markdown":
+    if not _is_markdown():
         for line in lines:
             formatting.exact(line)
         return
@@ -430,8 +467,9 @@ def confirm_deletions(client: api.Client, selection: Selection, where: Path, *, 
     if yes or not number:
         return missing
     assert selection.folder.project is not None
-    for one in unused_state_in([_between_jobs(client, selection.folder.project.name, [], missing)]):
-        formatting.note(f"warning: {plain(one['note'])}")
+    between = _between_jobs(client, selection.folder.project.name, [], missing)
+    _warn(between["warnings"])
+    _warn(one["note"] for one in unused_state_in([between]))
     if not click.confirm(f"Apply the folder and delete {count(number, 'job')}?", err=True):
         fail("nothing was applied or deleted", RUN_FAILED)
     return missing

@@ -5,7 +5,7 @@ Up to 0.23.0 such a run was a success, and its readers got `None`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import listed
@@ -18,31 +18,43 @@ if TYPE_CHECKING:
 _RULES_THAT_ACCEPT_A_SKIP: Final = ("none_failed", "all_done", "all_skipped", "always")
 
 
-def skip_warnings(client: api.Client, selection: Selection, index: int) -> Iterator[Problem]:
-    """Yield a warning for each such job that an apply has just stored, if it has readers. index: that of the apply."""
+def skipping_jobs(selection: Selection) -> dict[str, str]:
+    """Return the file of each changed job whose function can skip the run after its steps, by job name."""
     importer = selection.folder.importer
     if importer is None:
-        return
+        return {}
     skipping = {job.path for result in importer.results.values() for job in result.jobs if job.skips_after_steps}
-    for job in selection.changed:
-        if job.file.path not in skipping:
-            continue
-        if readers := _skipped_readers(client, selection, selection.name_of(job), index):
+    return {selection.name_of(job): job.file.path for job in selection.changed if job.file.path in skipping}
+
+
+def applied_downstreams(client: api.Client, selection: Selection, index: int) -> dict[str, list[str]]:
+    """Return the jobs that wait for each of `skipping_jobs` after the apply with this log index."""
+    assert selection.folder.project is not None
+    project = selection.folder.project.name
+    found = {}
+    for name in skipping_jobs(selection):
+        graph = client.get(("projects", project, "graph"), job=name, downstream=True, depth=1, min_index=index)
+        edges = [edge for edge in graph["edges"] if edge["on"] == f"{project}/{name}" and edge["awaited"]]
+        found[name] = [edge["job"].removeprefix(f"{project}/") for edge in edges]
+    return found
+
+
+def skip_warnings(selection: Selection, downstreams: Mapping[str, Sequence[str]]) -> Iterator[Problem]:
+    """Yield a warning for each of `skipping_jobs` whose downstream jobs would be skipped with it."""
+    for name, path in skipping_jobs(selection).items():
+        if readers := _skipped_readers(selection, name, downstreams.get(name, ())):
             message = (
                 f"if its function raises prime.Skip, the whole run is skipped, and so are its readers "
                 f"({listed(readers)}); `return None` lets them run"
             )
-            yield Problem(job.file.path, 1, 1, "", message, Severity.WARNING)
+            yield Problem(path, 1, 1, "", message, Severity.WARNING)
 
 
-def _skipped_readers(client: api.Client, selection: Selection, name: str, index: int) -> list[str]:
-    """Return the applied jobs that wait for a job, without those of this apply that run after a skip too."""
+def _skipped_readers(selection: Selection, name: str, downstreams: Sequence[str]) -> list[str]:
+    """Return a job's downstream jobs, except the selected ones that also run after a skip."""
     assert selection.folder.project is not None
-    project = selection.folder.project.name
-    node = f"{project}/{name}"
-    graph = client.get(("projects", project, "graph"), job=name, downstream=True, depth=1, min_index=index)
-    edges = [edge for edge in graph["edges"] if edge["on"] == node and edge["awaited"]]
-    readers = {edge["job"].removeprefix(f"{project}/") for edge in edges}
+    node = f"{selection.folder.project.name}/{name}"
+    readers = set(downstreams)
     for job in selection.jobs:
         if selection.name_of(job) not in readers or (spec := job.file.parsed.job) is None:
             continue

@@ -3,24 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec.bundle import INCREMENTAL
-from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec, WindowSpec
-from agent.jobspec.render.compile import spec_file
 from agent.jobspec.timing.window import NO_TRUNCATION
 from agent.lineage import job_links
-from agent.lineage.lost_writers import abandoned_tables, dropped_tables
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import (
     Job,
-    JobResources,
     Role,
 )
 from agent.runtable.rows.code_rows import CodeChange
@@ -30,36 +26,27 @@ from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Accepted, Context, JobFile, not_found
 from agent.service.jobs.batch_readers import BatchReaders
-from agent.service.jobs.build_changes import former_build_warnings
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dag_datings import ending_datings
 from agent.service.jobs.dependencies import (
-    broken_circles,
-    dependency_rows,
-    may_be_warned_of,
-    missing_jobs,
     relative_name,
 )
-from agent.service.jobs.dependency_plans import abandoned_warnings
 from agent.service.jobs.file_checks import keep_unchanged
-from agent.service.jobs.followed_jobs import follower_notes, follower_warnings
+from agent.service.jobs.followed_jobs import follower_notes
 from agent.service.jobs.job_checker import CheckedJobs, JobChecker
-from agent.service.jobs.job_commands import JobRows, store_jobs
-from agent.service.jobs.job_validation import placed
-from agent.service.jobs.late_rows import LateRows
+from agent.service.jobs.job_commands import JobRows, job_row, store_jobs
+from agent.service.jobs.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
 from agent.service.jobs.models.changes import ModelChanges
 from agent.service.jobs.name_owners import refuse_foreign_names
-from agent.service.jobs.schedule_notes import NAMED_MAX, revision_warnings, schedule_notes, schedules_before
+from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.unchanged_jobs import kept_warnings
-from agent.service.jobs.value_expiry import expiry_warnings
 from agent.service.jobs.waiting_runs import waiting_notes
 from agent.service.schedules.changes import schedule_changes
 from agent.service.schedules.status import TickFinder
 from agent.service.schedules.terms import terms_of
 from agent.service.schedules.windows import window_terms
 from agent.service.unused_state import UnusedStateView
-from agent.store.errors import BlobError
-from agent.util.pacing import in_slices, paced
+from agent.util.pacing import in_slices
 from agent.util.text import listed
 
 
@@ -111,7 +98,7 @@ class JobApplier:
         await self._catalog.ensure_project(project, caller)
         if not move:
             self._refuse_other_namespace(project, namespace, names)
-        applied = await self._with_files(project, checked.blobs)
+        applied = await self._catalog.blobs_by_name(project, [blob.job.name for blob in checked.blobs if blob.files])
         blobs, file_notes = await keep_unchanged(self._catalog.archives, checked.blobs, applied)
         rows = await self._store_specs(project, namespace, checked._replace(blobs=blobs))
         empty = await self._newly_empty_windows(project, rows.blobs)
@@ -127,12 +114,11 @@ class JobApplier:
         codes, code_notes = await self._changes_of_code(project, rows, Reach.of(caller.rights))
         models = ModelChanges(context, self._catalog, project, Reach.of(caller.rights))
         warnings += await models.before_apply({name: rows.blobs[name] for name in changed})
-        batch_readers = self._batch_readers(project, rows.blobs)
+        batch_readers = BatchReaders(context, project, rows.blobs, partial(self._catalog.applied_spec, project))
         closed = await batch_readers.closed_ticks()
         names += kept
         before = schedules_before(self._table, project, names)
-        stored = self._table.rows.resources.get(project, {})
-        former_resources = {name: stored[name] for name in rows.jobs if name in stored}
+        replaced = Replaced.of(self._table, project, rows.jobs)
         index = context.replica.applied_index
         if files or not kept:
             by = caller.by(context.agent)
@@ -142,10 +128,9 @@ class JobApplier:
             )
         state_notes = await batch_readers.keep_closed(closed, caller.by(context.agent))
         state_notes += tuple(one.note for one in unused)
-        warnings += await self._warnings_between(project, rows, kept, Reach.of(caller.rights))
-        warnings += await self._lost_writers(project, former_resources, rows.blobs, Reach.of(caller.rights))
-        warnings += tuple(former_build_warnings(self._table, project, before, rows.blobs))
-        warnings += revision_warnings(self._table, project, before, rows.blobs)
+        deployment = Deployment(context, self._catalog, project, rows.blobs, replaced, Reach.of(caller.rights))
+        cross_job = await cross_job_warnings(deployment, kept)
+        warnings = tuple(dict.fromkeys((*warnings, *cross_job, *await edit_warnings(deployment))))
         await asyncio.sleep(0)  # each of these steps visits all jobs
         notes = await schedule_notes(self._table, project, before, self._ticks, changes, self._catalog.windows)
         await asyncio.sleep(0)
@@ -154,7 +139,14 @@ class JobApplier:
         notes += await waiting_notes(self._table, project, changed, context.blobs, self._catalog.windows)
         notes += _window_notes(empty)
         notes = (*file_notes, *code_notes, *notes, *state_notes)
-        return Accepted(index, names=tuple(names), warnings=warnings, notes=notes, unused_state=tuple(unused))
+        return Accepted(
+            index,
+            names=tuple(names),
+            warnings=warnings,
+            cross_job_warnings=cross_job,
+            notes=notes,
+            unused_state=tuple(unused),
+        )
 
     async def delete_job(self, project: str, namespace: str, name: str, caller: Caller = ANONYMOUS) -> Accepted:
         """Delete a job. Its runs and their history are kept."""
@@ -164,7 +156,7 @@ class JobApplier:
                 "unknown_job", f"job in namespace {namespace} called", name, self._catalog.jobs(project, namespace)
             )
         by = caller.by(self._context.agent)
-        spec = await self._applied_spec(project, name)
+        spec = await self._catalog.applied_spec(project, name)
         window = None if spec is None else window_terms(spec, self._catalog.project(project).presets)
         now_ms = self._context.now_ms()
         before = job_links.downstreams(self._table, (project, name))
@@ -197,23 +189,12 @@ class JobApplier:
             edits[name] = await code.of_applied(old, old_blob, rows.blobs[name], rows.jobs[name].namespace)
         return {name: edit.change for name, edit in edits.items()}, await code.notes(edits, reach)
 
-    async def _applied_spec(self, project: str, name: str) -> JobSpec | None:
-        """Return the spec of a job. None: it is not applied, or its content is lost until it is applied again."""
-        row = self._catalog.applied(project, name)
-        try:
-            return None if row is None else (await self._catalog.job_blob(row)).job
-        except BlobError:
-            return None
-
-    def _batch_readers(self, project: str, blobs: Mapping[str, JobBlob]) -> BatchReaders:
-        return BatchReaders(self._context, project, blobs, partial(self._applied_spec, project))
-
     async def _unused_state(self, project: str, changed: Sequence[JobSpec]) -> list[UnusedStateView]:
         """Return the stored state that these new versions of jobs drop, or that hides their first values."""
         found = []
         for job in changed:
             has_stored = f"{project}/{job.name}" in self._table.rows.states
-            if has_stored and (old := await self._applied_spec(project, job.name)) is not None:
+            if has_stored and (old := await self._catalog.applied_spec(project, job.name)) is not None:
                 found += unused_state.of_change(self._table, project, old, job)
         return found
 
@@ -227,7 +208,7 @@ class JobApplier:
 
         def rows(digests: Sequence[str], now_ms: int) -> JobRows:
             jobs = {
-                blob.job.name: _row(project, namespace, digest, blob, now_ms, verdict)
+                blob.job.name: job_row(project, namespace, digest, blob, now_ms, verdict)
                 for blob, digest, verdict in zip(blobs, digests, checked.verdicts, strict=True)
             }
             builds = job_links.all_agents_track_builds(self._table)
@@ -236,61 +217,6 @@ class JobApplier:
 
         specs, referenced = await asyncio.to_thread(encode)
         return await asyncio.to_thread(rows, await self._context.store(specs, also=referenced), self._context.now_ms())
-
-    async def _warnings_between(
-        self, project: str, rows: JobRows, kept: Collection[str], reach: Reach
-    ) -> tuple[Problem, ...]:
-        """Return the warnings that depend on other jobs, for stored jobs and for unchanged ones."""
-        await asyncio.sleep(0)  # the command was applied in this turn
-        await paced(self._table.graph_steps())
-        others = may_be_warned_of(self._table, project, kept)
-        below = {key for name in rows.blobs if kept for key in self._table.graph.downstreams((project, name))}
-        others |= {
-            name: row for name in kept if (project, name) in below and (row := self._catalog.applied(project, name))
-        }
-        found = await self._catalog.job_blobs(list(others.values()))
-        blobs = {**rows.blobs, **{name: found[job.spec] for name, job in others.items() if job.spec in found}}
-        table = self._table
-        warnings = missing_jobs(table, project, blobs, reach)
-        warnings += broken_circles(table, project, blobs, reach) if rows.resources or kept else ()
-        if (values := self._context.values) is not None:
-            timing = partial(self._catalog.timing, project)
-            warnings += await expiry_warnings(blobs, timing, values.local.limits.keep_s, self._context.now_ms())
-        warnings += await self._batch_readers(project, blobs).warnings()
-        warnings += await LateRows(
-            self._context, project, blobs, self._catalog.job_blob, self._catalog.windows_of
-        ).warnings(reach)
-        return warnings + follower_warnings(table, project, blobs, self._ticks, reach)
-
-    async def _lost_writers(
-        self, project: str, former: Mapping[str, JobResources], blobs: Mapping[str, JobBlob], reach: Reach
-    ) -> tuple[Problem, ...]:
-        """Return a warning for each table with readers that only the former versions of the stored jobs have written.
-
-        Its key is `writes.TABLE`, by which the command line drops it if a later request brings another writer.
-        """
-        rows = self._table.rows
-        dropped = dropped_tables(former, rows.resources.get(project, {}))
-        if not dropped:
-            return ()
-        resources = {owner: dict(some) for owner, some in rows.resources.items()}  # the table changes meanwhile
-        alone = {name for name, row in rows.projects.items() if row.for_tests}
-        abandoned = await asyncio.to_thread(abandoned_tables, project, dropped, resources, alone)
-        found: list[Problem] = []
-        for one, text in abandoned_warnings(project, abandoned, partial(reach.has_job, self._table)):
-            blob = blobs[one.writer]
-            found += placed([Problem(spec_file(blob.job), 1, 1, f"writes.{one.table}", text, Severity.WARNING)], blob)
-        return tuple(found)
-
-    async def _with_files(self, project: str, blobs: Sequence[JobBlob]) -> dict[str, JobBlob]:
-        """Return the applied versions of those of these jobs that have `files`, by name."""
-        rows = {
-            blob.job.name: row
-            for blob in blobs
-            if blob.files and (row := self._catalog.applied(project, blob.job.name))
-        }
-        found = await self._catalog.job_blobs(list(rows.values())) if rows else {}
-        return {name: found[row.spec] for name, row in rows.items() if row.spec in found}
 
     async def _ending_datings(self, project: str, changed: Mapping[str, JobBlob]) -> dict[str, bytes]:
         """Return the `datings` of the command that stores these jobs."""
@@ -323,21 +249,6 @@ class JobApplier:
                     "project: move it with `job apply --move`, or choose another name",
                     409,
                 )
-
-
-def _row(project: str, namespace: str, digest: str, blob: JobBlob, now_ms: int, verdict: bytes) -> Job:
-    job = blob.job
-    return Job(
-        namespace,
-        digest,
-        job.owner,
-        job.description[:200],
-        job.schedule.text,
-        job.task.name or "steps",
-        now_ms,
-        dependency_rows(project, job),
-        verdict,
-    )
 
 
 def _window_notes(empty: Sequence[str]) -> tuple[str, ...]:

@@ -46,13 +46,14 @@ from agent.service.jobs.job_validation import (
 from agent.service.jobs.late_rows import follower_window_problems
 from agent.service.jobs.unchanged_jobs import surroundings_of, verdict_of
 from agent.service.notification_secrets import SecretCheck, secret_check
+from agent.store.blobs import name_of
 from agent.util.timestamps import moment
 from agent.worker.start.attempt_folder import safe_path
 
 JOBS_AT_A_TIME: Final = 16  # checked in a thread before other requests get their turn
 
 
-class _Checked(NamedTuple):
+class CheckedFile(NamedTuple):
     """A job file after the checks."""
 
     parsed: ParsedJob
@@ -93,11 +94,11 @@ class JobChecker:
         await asyncio.to_thread(check_assets, files)
         listings = await self._catalog.archives.receive(project, files, caller, store=True)
         parse = parser_of(self._catalog.table, project, files, caller)
-        check = self._checker(project, trial_namespace, listings, parse)
+        check = self.file_check(project, trial_namespace, listings, parse)
         surroundings = ""
         if trial_namespace is not None:
             surroundings = surroundings_of(self._context, project, trial_namespace)  # of the same moment
-        checked: list[_Checked] = []
+        checked: list[CheckedFile] = []
         for first in range(0, len(files), JOBS_AT_A_TIME):
             checked += await self._context.renderer.in_thread(
                 project, lambda batch: list(map(check, batch)), files[first : first + JOBS_AT_A_TIME]
@@ -110,7 +111,7 @@ class JobChecker:
             raise invalid(of_followers)
         return accepted._replace(warnings=(*accepted.warnings, *of_followers))
 
-    def _accept(self, files: Sequence[JobFile], checked: Sequence[_Checked], surroundings: str) -> CheckedJobs:
+    def _accept(self, files: Sequence[JobFile], checked: Sequence[CheckedFile], surroundings: str) -> CheckedJobs:
         """Store the assets of checked jobs, or raise Refusal. It blocks. surroundings: "" = they get no verdicts."""
         problems = [problem for result in checked for problem in result.problems]
         problems += _duplicate_names(files, [result.parsed for result in checked])
@@ -127,26 +128,34 @@ class JobChecker:
                 accepted.resources[blob.job.name] = result.resources
         return accepted
 
-    def _checker(
-        self, project: str, trial_namespace: str | None, listings: Mapping[str, Listing], parse: JobParser
-    ) -> Callable[[JobFile], _Checked]:
-        """Return a function that parses and checks a job against the current run table. That function blocks."""
+    def file_check(
+        self,
+        project: str,
+        trial_namespace: str | None,
+        listings: Mapping[str, Listing],
+        parse: JobParser,
+        settings: Project | None = None,
+    ) -> Callable[[JobFile], CheckedFile]:
+        """Return a function that parses and checks a job against the current run table. That function blocks.
+
+        settings: those of a plan, instead of the applied ones.
+        """
         table = self._context.replica.table
-        row = table.rows.projects.get(project, Project())
+        row = settings or table.rows.projects.get(project, Project())
         presets = tuple(row.presets)
         pools = row.slots
         queues = known_queues(table)
         plugins = self._catalog.plugins(project)
         executors = known_executors(table)
-        scope = scope_of(self._context, project, trial_namespace, plugins) if trial_namespace is not None else None
+        scope = scope_of(self._context, project, trial_namespace, plugins, row) if trial_namespace is not None else None
         now = moment(self._context.now_ms())
         check_secret = secret_check(self._context, project, trial_namespace or "")
 
-        def judge(file: JobFile) -> _Checked:
+        def judge(file: JobFile) -> CheckedFile:
             parsed = parse(file)
             resources = JobResources()
             if parsed.draft is None:
-                return _Checked(parsed, list(parsed.problems), resources)
+                return CheckedFile(parsed, list(parsed.problems), resources)
             spec_problems = check_job(
                 parsed.draft,
                 plugins,
@@ -165,7 +174,7 @@ class JobChecker:
                 problems += unrelated(without_reported(trial_problems, spec_problems), parsed.problems)
             problems += encoding_problems(file.assets, file.path)
             problems += sent_files_problems(file, parsed, plugins, listings)
-            return _Checked(parsed, in_text_order(problems, file.path), resources)
+            return CheckedFile(parsed, in_text_order(problems, file.path), resources)
 
         return judge
 
@@ -220,6 +229,17 @@ def _duplicate_names(files: Sequence[JobFile], parsed: Sequence[ParsedJob]) -> I
             yield Problem(*at, "name", message)
         if name:
             first.setdefault(name, file.path)
+
+
+def unstored_blobs(files: Sequence[JobFile], parsed: Sequence[ParsedJob]) -> list[JobBlob]:
+    """Return the jobs as an apply would store them. Raises Refusal("spec_invalid") with the errors of all files."""
+    problems = [problem for job in parsed for problem in job.problems]
+    if has_errors(problems):
+        raise invalid(problems)
+    return [
+        _blob(file, job, {path: name_of(data) for path, data in file.assets.items()})
+        for file, job in zip(files, parsed, strict=True)
+    ]
 
 
 def _blob(file: JobFile, parsed: ParsedJob, assets: dict[str, str]) -> JobBlob:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from enum import StrEnum
@@ -13,7 +13,6 @@ from typing import Any, Final
 import msgspec
 
 from agent.jobspec.data_windows import DataDays, data_of
-from agent.jobspec.errors import has_errors
 from agent.jobspec.files.job_dump import plain_job
 from agent.jobspec.files.project import runs_elsewhere
 from agent.jobspec.instances import tasks_of
@@ -21,7 +20,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.tables import dbt_models
 from agent.leader.schedules.due_ticks import Upcoming
-from agent.runtable.rows.catalog_rows import Job, Namespace, Project, Role
+from agent.runtable.rows.catalog_rows import Job, Namespace, Role
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.schedule_rows import ScheduleTerms
 from agent.runtable.table import Table
@@ -33,7 +32,7 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context, JobFile
 from agent.service.file_changes import Comparison, changed_texts, values_of
 from agent.service.jobs.catalog import Catalog, check_name
-from agent.service.jobs.code.changes import CodeChangeView, variables_in
+from agent.service.jobs.code.changes import CodeChangeView
 from agent.service.jobs.code.comparison import CodeComparison
 from agent.service.jobs.dependency_plans import (
     DependencyPlanView,
@@ -44,19 +43,19 @@ from agent.service.jobs.dependency_plans import (
     terms_in,
 )
 from agent.service.jobs.followed_jobs import all_stranded
-from agent.service.jobs.job_checker import JOBS_AT_A_TIME, check_assets
-from agent.service.jobs.job_parser import JobParser, parser_of
-from agent.service.jobs.job_validation import Scope, invalid, scope_of
+from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, JobChecker, check_assets, unstored_blobs
+from agent.service.jobs.job_parser import parser_of
+from agent.service.jobs.job_validation import Scope, scope_of
 from agent.service.jobs.models.applied import OldModelsView
 from agent.service.jobs.models.changes import ChangedModelView, ModelChanges
 from agent.service.jobs.moved_windows import MovedWindowView, moved_window
 from agent.service.jobs.name_owners import refuse_foreign_names
+from agent.service.jobs.warning_plans import preview_of
 from agent.service.run_diff import NO_TEXT, unified
 from agent.service.schedules.changes import ScheduleChangeView, planned_windows, schedule_changes, ticks_with_data
 from agent.service.schedules.status import TickFinder
 from agent.service.schedules.terms import terms_of
 from agent.service.unused_state import UnusedStateView
-from agent.store.blobs import name_of
 from agent.store.errors import BlobError
 from agent.util.pacing import paced
 from agent.util.timestamps import moment
@@ -112,6 +111,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     - `old_models`: those that then have old code, if this apply changes a macro or a parent of one. Else null.
     - `warnings`: about dbt models that keep old rows without being out of date, in this job or below it.
     - `draft`: for the plan of dependencies. Its content is not specified.
+    - `preview`: opaque input for `planWarnings`.
     - `code`: how its code changes, also through a variable; null if the job is new or keeps its code.
     - `keeps_code`: it is applied, and its code stays the same.
     """
@@ -133,6 +133,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     keeps_code: bool = False
     old_models: OldModelsView | None = None
     warnings: list[str] = []
+    preview: bytes = b""
 
 
 class JobPlans:
@@ -170,28 +171,26 @@ class JobPlans:
         code = self._catalog.code_changes(
             project, await asyncio.to_thread(CodeComparison, self._context, archives, files, received)
         )
-        settings = code.settings_with(config, variables, namespaces)
-        row = self._context.replica.table.rows.projects.get(project, Project())
-        external = runs_elsewhere(settings.config)
-        scope = replace(
-            scope_of(self._context, project, namespace, self._catalog.plugins(project)),
-            variables=variables_in(settings, namespace),
-            presets=dict(row.presets if presets is None else presets),
+        settings = self._catalog.planned_project(
+            project, config=config, presets=presets, variables=variables, namespaces=namespaces
         )
+        external = runs_elsewhere(settings.config)
+        scope = scope_of(self._context, project, namespace, self._catalog.plugins(project), settings)
         now = moment(self._context.now_ms())
         models = ModelChanges(self._context, self._catalog, project, Reach.of(caller.rights))
         plans: list[PlannedJobView] = []
         jobs: list[JobSpec] = []
         parse = parser_of(self._catalog.table, project, files, caller)
+        check = JobChecker(self._context, self._catalog).file_check(project, namespace, received, parse, settings)
         for first in range(0, len(files), JOBS_AT_A_TIME):
             batch = files[first : first + JOBS_AT_A_TIME]
-            blobs = await self._context.renderer.in_thread(project, _read, batch, parse)
+            blobs, previews = await self._context.renderer.in_thread(project, _read, namespace, batch, check)
             jobs += (blob.job for blob in blobs)
             drafts = await self._context.renderer.in_thread(project, _drafts, scope, batch, blobs, now)
             rows = {blob.job.name: self._catalog.applied(project, blob.job.name) for blob in blobs}
             refuse_foreign_names(self._catalog.table, project, rows, caller.rights, Role.VIEWER)
             applied = await self._catalog.job_blobs([job for job in rows.values() if job is not None])
-            for file, blob, draft in zip(batch, blobs, drafts, strict=True):
+            for file, blob, draft, preview in zip(batch, blobs, drafts, previews, strict=True):
                 before = rows[blob.job.name]
                 effect, changes, texts = await self._compare(project, namespace, file, blob, before, applied)
                 old = applied.get(before.spec) if before is not None else None
@@ -201,7 +200,9 @@ class JobPlans:
                     texts |= await self._model_lines(project, comparison, old, blob, files)
                     effect = Effect.CHANGED if changes or edges else effect
                 next_tick = await self._next_tick(project, blob, before, scope.presets, external=external)
-                plan = PlannedJobView(blob.job.name, effect, changes, texts, next_tick, draft, dependencies=edges)
+                plan = PlannedJobView(
+                    blob.job.name, effect, changes, texts, next_tick, draft, dependencies=edges, preview=preview
+                )
                 edit, commands = await code.of_planned(before, old, blob, namespace, settings)
                 if edit.difference is None:
                     plan = msgspec.structs.replace(plan, keeps_code=before is not None)
@@ -385,24 +386,16 @@ async def _changed_files(comparison: Comparison, applied: JobBlob, planned: JobB
     return [PlannedValueView(*value) for value in values_of(changes, FILES_NAMED_MAX)]
 
 
-def _read(files: Sequence[JobFile], parse: JobParser) -> list[JobBlob]:
-    """Return the jobs as an apply would store them. Raises Refusal("spec_invalid") with the errors of all files."""
-    parsed = list(map(parse, files))
-    problems = [problem for job in parsed for problem in job.problems]
-    if has_errors(problems):
-        raise invalid(problems)
-    return [
-        JobBlob(
-            job.job,
-            {path: name_of(data) for path, data in file.assets.items()},
-            executable=tuple(sorted(file.assets.keys() & set(file.executable))),
-            project_retry="behavior.retry" not in job.positions,
-            files=dict(file.files) or msgspec.UNSET,
-            by_pattern=dict(job.by_pattern) or msgspec.UNSET,
-        )
-        for file, job in zip(files, parsed, strict=True)
-        if job.job is not None
-    ]
+def _read(
+    namespace: str, files: Sequence[JobFile], check: Callable[[JobFile], CheckedFile]
+) -> tuple[list[JobBlob], list[bytes]]:
+    """Return the jobs and their previews. Only a file that cannot be parsed raises Refusal("spec_invalid").
+
+    Other errors do not fail a plan, because it may run before the jobs' plugins are applied.
+    """
+    checked = [check(file) for file in files]
+    blobs = unstored_blobs(files, [result.parsed for result in checked])
+    return blobs, [preview_of(namespace, file, result) for file, result in zip(files, checked, strict=True)]
 
 
 def _drafts(scope: Scope, files: Sequence[JobFile], blobs: Sequence[JobBlob], now: datetime) -> list[bytes]:

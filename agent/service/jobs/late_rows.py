@@ -27,13 +27,12 @@ from agent.lineage import job_links
 from agent.lineage.compared_jobs import compares_data
 from agent.lineage.job_keys import job_of
 from agent.lineage.listing import Listing, identity
-from agent.lineage.readers import WindowsOf
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.catalog_rows import Job, Project
+from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.rows.schedule_rows import OnStale, ScheduleTerms
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
-from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import placed
 from agent.store.errors import BlobError
@@ -77,23 +76,13 @@ class LateRows:
 
     Args:
         applied: the jobs of the apply, by name. A warning needs the load or the reader among them.
-        blob_of, windows_of: return the spec and the windows of any applied job.
     """
 
-    def __init__(
-        self,
-        context: Context,
-        project: str,
-        applied: Mapping[str, JobBlob],
-        blob_of: Callable[[Job], Awaitable[JobBlob]],
-        windows_of: WindowsOf,
-    ) -> None:
-        self._context = context
-        self._table = context.replica.table
+    def __init__(self, catalog: Catalog, project: str, applied: Mapping[str, JobBlob]) -> None:
+        self._catalog = catalog
+        self._table = catalog.table
         self._project = project
         self._applied = {(project, name): blob for name, blob in applied.items()}
-        self._blob_of = blob_of
-        self._windows_of = windows_of
 
     async def warnings(self, reach: Reach) -> tuple[Problem, ...]:
         """Return the warnings about the readers that the caller may see."""
@@ -142,7 +131,7 @@ class LateRows:
         row = self._table.rows.jobs.get(project, {}).get(name)
         if row is None or reader == load:
             return []
-        blob = self._applied.get(reader) or await self._blob_of(row)
+        blob = self._applied.get(reader) or await self._catalog.job_blob(row)
         behavior = blob.job.behavior
         cause = f"the lookback of {self._name(load)}"
         texts = []
@@ -183,7 +172,7 @@ class LateRows:
         if digest is None or not job_links.is_written_build(self._table, key):
             return []
         project, _name = key
-        listing = Listing(project, dbt_models.decode(await self._context.load(digest)))
+        listing = Listing(project, dbt_models.decode(await self._catalog.load(digest)))
         flow = listing.flow
         sources: set[str] = set()
         for upstream in job_links.upstreams(self._table, key):
@@ -219,7 +208,7 @@ class LateRows:
             return []
 
         project, name = build
-        blob = self._applied.get(build) or await self._blob_of(self._table.rows.jobs[project][name])
+        blob = self._applied.get(build) or await self._catalog.job_blob(self._table.rows.jobs[project][name])
         if terms.on_stale is OnStale.IGNORE:
             effect = (
                 "its `on_stale: ignore` leaves its readers stale after each change above it; "
@@ -255,10 +244,10 @@ class LateRows:
             has_upstreams = bool(self._table.graph.upstreams(load))  # it is then a rolling sum, and no load
             if has_upstreams or not reach.has_job(self._table, load):
                 continue
-            loaded = await self._windows_of(load)
+            loaded = await self._catalog.windows_of(load)
             if loaded is None or not is_rolling(loaded):
                 continue
-            own = await self._windows_of(reader)
+            own = await self._catalog.windows_of(reader)
             if own is not None and _is_shorter(own, loaded):
                 text = (
                     f"the windows of {self._name(load)} overlap, so it loads late rows for days that "

@@ -98,11 +98,21 @@ def verdict_of(file: JobFile, job: JobSpec, surroundings: str, warnings: Iterabl
 
 def _verdict(job: Job | None, surroundings: str) -> _Verdict | None:
     """Return the result of a job's checks if it holds in these surroundings."""
+    verdict = None if job is None else _stored_verdict(job)
+    return verdict if verdict is not None and verdict.surroundings == surroundings else None
+
+
+def _stored_verdict(job: Job) -> _Verdict | None:
     try:
-        verdict = _verdicts.decode(job.verdict) if job is not None and job.verdict else None
+        return _verdicts.decode(job.verdict) if job.verdict else None
     except msgspec.DecodeError:  # another release has written it
         return None
-    return verdict if verdict is not None and verdict.surroundings == surroundings else None
+
+
+def stored_warnings(jobs: Iterable[Job]) -> list[Problem]:
+    """Return the warnings that these jobs' files got when they were last applied."""
+    verdicts = filter(None, map(_stored_verdict, jobs))
+    return [warning for verdict in verdicts for warning in verdict.warnings]
 
 
 async def unchanged_jobs(

@@ -60,6 +60,7 @@ async def test_a_role_may_do_so_much_and_no_more(tmp_path: Path) -> None:
         reads = {route.name for route in ROUTES if route.method in READS} | {
             "planJobs",
             "planDependencies",
+            "planWarnings",
             "findUnchangedJobs",
             "planRepair",
             "planReplay",

@@ -151,6 +151,7 @@ class Tour:
         self.call("resetPool", pool="warehouse")
         spec = {"path": "extra/job.yaml", "yaml": project.job("extra", executor="mock") + "\nstate: {last: 0}\n"}
         planned = self.call("planJobs", {"specs": [spec]}, namespace="extra")["jobs"]
+        self.call("planWarnings", {"previews": [job["preview"] for job in planned]})
         self.call("planDependencies", {"drafts": [job["draft"] for job in planned], "deleted": [HUB]})
         self.call("findUnchangedJobs", {"digests": [f"{n:064}" for n in range(len(self._jobs))]}, namespace="mart")
         self.call("applyJobs", {"specs": [spec]}, namespace="extra")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from statistics import median
 
 from tests.bench.shop import project
 from tests.bench.shop.bench import Bench, Row, note, ratio
@@ -17,6 +18,7 @@ def measure(bench: Bench) -> Iterator[Row]:
     with Site(bench) as site:
         validate_s, first_s, agent = _from_nothing(site, bench.jobs, stalls_ms)
         one_s = site.cli("job", "validate", JOB)
+        plan_s = _plan_one_edit(site, agent)
         rows = []
         for number, (how, path) in enumerate((("the whole project", ()), ("its path", (JOB,)))):
             with (site.project / JOB / "assets/query.sql").open("a") as query:
@@ -34,9 +36,18 @@ def measure(bench: Bench) -> Iterator[Row]:
         yield Row("first apply; validate", f"{first_s:.1f} s; {validate_s:.1f} s")
         return
     with Site(bench, bench.baseline) as site:
-        old_validate_s, old_first_s, _agent = _from_nothing(site, bench.jobs, [])
+        old_validate_s, old_first_s, agent = _from_nothing(site, bench.jobs, [])
+        old_plan_s = _plan_one_edit(site, agent)
+    yield ratio(f"plan of one edit, against {bench.baseline.name}", plan_s, old_plan_s, "s")
     yield ratio(f"first apply, against {bench.baseline.name}", first_s, old_first_s, "s")
     yield ratio(f"validate, against {bench.baseline.name}", validate_s, old_validate_s, "s")
+
+
+def _plan_one_edit(site: Site, agent: Agent) -> float:
+    """Return the median CPU seconds of planning the whole project after one query was edited."""
+    with (site.project / JOB / "assets/query.sql").open("a") as query:
+        query.write("-- edited\n")
+    return median(_command(site, agent, [], "plan") for _ in range(5))
 
 
 def _from_nothing(site: Site, jobs: int, stalls_ms: list[float]) -> tuple[float, float, Agent]:

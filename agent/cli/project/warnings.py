@@ -1,0 +1,79 @@
+"""The warnings of `job plan` and `job apply` that concern the whole command rather than one of its requests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from agent.cli.common import problem_view
+from agent.cli.project.project_settings import own_settings
+from agent.cli.project.skip_warnings import skip_warnings, skipping_jobs
+from agent.cli.terminal import formatting
+from agent.cli.terminal.streams import plain
+from agent.client_errors import Refused
+from agent.project.requests import APPLY_S
+
+if TYPE_CHECKING:
+    from agent.cli import api
+    from agent.cli.project.job_selection import Selection
+
+
+def planned_warnings(
+    client: api.Client, selection: Selection, planned: Sequence[api.PlannedJobView]
+) -> list[api.ProblemView]:
+    """Return the warnings that applying the planned jobs would print."""
+    warnings = list(missing_input_warnings(selection))
+    if not all("preview" in job for job in planned):
+        formatting.note("note: this agent is older than the CLI, so `job apply` may print more warnings")
+        return warnings
+    settings = own_settings(selection.folder, selection.own)
+    body: api.WarningPlanBody = {
+        "previews": [job["preview"] for job in planned],
+        "config": settings.get("config"),
+        "presets": settings.get("presets"),
+        "downstream_of": list(skipping_jobs(selection)),
+    }
+    response = _request(client, selection, body)
+    if response is None:
+        return warnings
+    skips = skip_warnings(selection, response["downstreams"])
+    return [*response["warnings"], *warnings, *map(problem_view, skips)]
+
+
+def recheck_across_requests(client: api.Client, selection: Selection, responses: Sequence[api.JobsAppliedView]) -> None:
+    """Replace the cross-job warnings of an apply's responses, each of which saw a partly applied project."""
+    if len(responses) < 2 or not all("cross_job_warnings" in response for response in responses):
+        return
+    final = _request(client, selection, {"applied": [selection.name_of(job) for job in selection.changed]})
+    if final is None:
+        return
+    for response in responses:
+        response["warnings"] = _without(response["warnings"], [*response["cross_job_warnings"], *final["warnings"]])
+    responses[-1]["warnings"] += final["warnings"]
+
+
+def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
+    """Yield the warnings about missing files. Only the CLI can find these, because agents cannot see the folder."""
+    from agent.project.checks.task_inputs import has_loose_checks, input_warnings
+
+    for job in selection.jobs:
+        unchanged = selection.unchanged.get(job.file.path)
+        if unchanged is None or unchanged["lacks_inputs"] or has_loose_checks(selection.folder, job):
+            yield from map(problem_view, input_warnings(selection.folder, job, job.file.parsed))
+
+
+def _request(client: api.Client, selection: Selection, body: api.WarningPlanBody) -> api.WarningPlanView | None:
+    """Ask an agent for the warnings. A rejection is printed as a note, because warnings never fail a command."""
+    assert selection.folder.project is not None
+    body["unchanged"] = [job["name"] for job in selection.unchanged.values()]
+    try:
+        return client.post(("projects", selection.folder.project.name, "warnings", "plan"), body, read_s=APPLY_S)
+    except Refused as error:
+        reason = error.problems[0]["message"] if error.problems else error.detail
+        formatting.note(f"note: the warnings may be incomplete, because the final check failed: {plain(reason)}")
+        return None
+
+
+def _without(warnings: Sequence[api.ProblemView], dropped: Sequence[api.ProblemView]) -> list[api.ProblemView]:
+    unwanted = {frozenset(warning.items()) for warning in dropped}
+    return [warning for warning in warnings if frozenset(warning.items()) not in unwanted]

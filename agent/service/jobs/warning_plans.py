@@ -1,0 +1,197 @@
+"""The warnings for a whole `job plan` or `job apply`, however many requests carried its jobs.
+
+Agents keep nothing between requests. Each planned job therefore comes back in a `Preview`, and the last request applies
+all of them to a scratch copy of the run table.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.job_blob import JobBlob
+from agent.runtable import codec
+from agent.runtable.apply import apply
+from agent.runtable.rows.catalog_rows import JobResources, Project, Role
+from agent.runtable.rows.model import TableImage
+from agent.runtable.table import Table
+from agent.service.auth.caller import Caller
+from agent.service.auth.reach import Reach
+from agent.service.context import Context, JobFile
+from agent.service.jobs.catalog import Catalog, check_name
+from agent.service.jobs.dependencies import refuse_circle, relative_name
+from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, unstored_blobs
+from agent.service.jobs.job_commands import JobRows, job_row, put_command
+from agent.service.jobs.job_parser import parser_of
+from agent.service.jobs.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
+from agent.service.jobs.name_owners import refuse_foreign_names
+from agent.service.jobs.unchanged_jobs import stored_warnings
+from agent.service.schedules.terms import terms_of
+from agent.store.blobs import name_of
+from prime._dbt_contract import LISTING
+
+
+class Preview(msgspec.Struct, frozen=True, array_like=True):
+    """A planned job and the results of its own checks. It passes through the client, so its file is parsed again."""
+
+    namespace: str
+    file: JobFile
+    resources: JobResources
+    warnings: list[Problem]
+
+
+_previews: Final = msgspec.msgpack.Decoder(Preview)
+
+
+class PlannedWarnings(NamedTuple):
+    """The warnings, and the jobs directly downstream of each job that the request asked about."""
+
+    warnings: list[Problem]
+    downstreams: dict[str, list[str]]
+
+
+def preview_of(namespace: str, file: JobFile, checked: CheckedFile) -> bytes:
+    """Encode a job's preview. The only asset that the cross-job checks read is the list of dbt models."""
+    assets = {LISTING: file.assets[LISTING]} if LISTING in file.assets else {}
+    spec_only = replace(file, assets=assets, files={}, archives={})
+    warnings = [problem for problem in checked.problems if problem.severity is Severity.WARNING]
+    return msgspec.msgpack.encode(Preview(namespace, spec_only, checked.resources, warnings))
+
+
+class WarningPlan:
+    """One request for warnings. It stores nothing, and skips jobs that the caller may not see."""
+
+    def __init__(self, context: Context, catalog: Catalog, project: str, caller: Caller) -> None:
+        check_name(project)
+        self._context = context
+        self._catalog = catalog
+        self._project = project
+        self._caller = caller
+        self._reach = Reach.of(caller.rights)
+
+    async def warnings(
+        self,
+        previews: Sequence[bytes],
+        settings: Project,
+        *,
+        applied: Collection[str],
+        unchanged: Collection[str],
+        downstream_of: Collection[str],
+    ) -> PlannedWarnings:
+        """Return the warnings that one apply of all these jobs would give. Raises Refusal.
+
+        Args:
+            previews: the jobs that a plan would store.
+            settings: the project's settings after that plan.
+            applied: the jobs that an apply has just stored. They get only the cross-job checks.
+            unchanged: the other jobs of the command.
+            downstream_of: the jobs whose downstream jobs to list.
+        """
+        project = self._project
+        catalog = self._catalog
+        decoded = await asyncio.to_thread(_decode, previews)
+        planned = [preview for preview in decoded if self._reach.has(project, preview.namespace)]
+        parsed = await self._parse([preview.file for preview in planned])
+        blobs = {blob.job.name: blob for blob in parsed}
+        refuse_foreign_names(catalog.table, project, blobs, self._caller.rights, Role.VIEWER)
+        replaced = Replaced.of(catalog.table, project, blobs)
+        if planned:
+            catalog = await self._catalog_after(planned, parsed, settings)
+
+        visible = dict(self._reach.jobs_of(catalog.table, project))
+        kept = {name: visible[name] for name in unchanged if name in visible}
+        blobs |= await catalog.blobs_by_name(project, [name for name in applied if name in visible])
+        deployment = Deployment(self._context, catalog, project, blobs, replaced, self._reach)
+        warnings = [warning for preview in planned for warning in preview.warnings]
+        warnings += await asyncio.to_thread(stored_warnings, kept.values())
+        warnings += await cross_job_warnings(deployment, kept)
+        warnings += await edit_warnings(deployment)
+        downstreams = {
+            name: [relative_name(project, key) for key in catalog.table.graph.downstreams((project, name))]
+            for name in visible.keys() & downstream_of
+        }
+        return PlannedWarnings(list(dict.fromkeys(warnings)), downstreams)
+
+    async def _parse(self, files: Sequence[JobFile]) -> list[JobBlob]:
+        parse = parser_of(self._catalog.table, self._project, files, self._caller)
+
+        def read(batch: Sequence[JobFile]) -> list[JobBlob]:
+            return unstored_blobs(batch, [parse(file) for file in batch])
+
+        blobs: list[JobBlob] = []
+        for first in range(0, len(files), JOBS_AT_A_TIME):
+            blobs += await self._context.renderer.in_thread(self._project, read, files[first : first + JOBS_AT_A_TIME])
+        return blobs
+
+    async def _catalog_after(self, planned: Sequence[Preview], blobs: Sequence[JobBlob], settings: Project) -> Catalog:
+        """Apply the planned jobs to a scratch table, and return a catalog that reads it."""
+        project = self._project
+        now_ms = self._context.now_ms()
+        rows, contents = await asyncio.to_thread(_rows_of, project, planned, blobs, now_ms)
+        refuse_circle(self._catalog.table, project, rows.jobs, rows.blobs)
+        specs = {name: blob.job for name, blob in rows.blobs.items()}
+        windows = await self._catalog.ending_windows(project, specs, settings.presets)
+        command = put_command(now_ms, project, settings, rows)
+        command = msgspec.structs.replace(command, move=True, windows=windows)
+        image = _copy_catalog(self._catalog.table.rows)
+        image.projects[project] = settings
+
+        def rehearse() -> Table:
+            table = Table(image)
+            result = apply(table, image.index + 1, codec.encode(command))
+            if not result.ok:
+                raise Refusal(result.code, f"`job apply` would currently be rejected with {result.code}", 409)
+            _ = table.graph  # derived in this thread
+            return table
+
+        return self._catalog.assuming(await asyncio.to_thread(rehearse), contents)
+
+
+def _decode(previews: Sequence[bytes]) -> list[Preview]:
+    try:
+        return [_previews.decode(preview) for preview in previews]
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise Refusal(
+            "invalid", f"previews: expected the unchanged `preview` of a planned job: {error}", 422
+        ) from error
+
+
+def _rows_of(
+    project: str, planned: Sequence[Preview], blobs: Sequence[JobBlob], now_ms: int
+) -> tuple[JobRows, dict[str, bytes]]:
+    """Return the rows that an apply would store, and the specs and assets that they refer to, by hash."""
+    rows = JobRows({}, {}, {}, {})
+    contents: dict[str, bytes] = {}
+    for preview, blob in zip(planned, blobs, strict=True):
+        name = blob.job.name
+        spec = msgspec.json.encode(blob)
+        contents |= {name_of(data): data for data in (spec, *preview.file.assets.values())}
+        rows.jobs[name] = job_row(project, preview.namespace, name_of(spec), blob, now_ms, b"")
+        rows.resources[name] = preview.resources
+        rows.terms[name] = terms_of(project, blob.job)
+        rows.blobs[name] = blob
+    return rows, contents
+
+
+def _copy_catalog(rows: TableImage) -> TableImage:
+    """Copy the jobs and their schedules, without any runs. The rows themselves are shared with the live table."""
+    return TableImage(
+        index=rows.index,
+        time_ms=rows.time_ms,
+        level=rows.level,
+        limits=rows.limits,
+        access=rows.access,
+        projects=dict(rows.projects),
+        jobs={project: dict(jobs) for project, jobs in rows.jobs.items()},
+        resources={project: dict(resources) for project, resources in rows.resources.items()},
+        schedules=dict(rows.schedules),
+        high_water=dict(rows.high_water),
+        records=dict(rows.records),
+        dags=dict(rows.dags),
+    )
