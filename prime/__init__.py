@@ -136,7 +136,7 @@ if TYPE_CHECKING:
         times: Iterable[str | date] = ...,
         start: str | date = ...,
         timezone: str = ...,
-        window: str = ...,
+        window: str | None = ...,
         after: _Upstream | Sequence[_Upstream] = ...,
         needs: Sequence[_Upstream] | Mapping[str, _Upstream | Sequence[_Upstream]] = ...,
         retries: int = ...,
@@ -154,7 +154,29 @@ if TYPE_CHECKING:
         store: str = ...,
         reads: Sequence[str] = ...,
         writes: Sequence[str] = ...,
-        **keys: Any,
+        timeout: str | timedelta | None = ...,
+        pool: str | None = ...,
+        memory: str | None = ...,
+        assets: Mapping[str, Any] = ...,
+        # The other top-level keys of a job.yaml. `**keys` would hide a misspelt keyword from type checkers.
+        api: Any = ...,
+        behavior: Any = ...,
+        dependencies: Any = ...,
+        description: Any = ...,
+        files: Any = ...,
+        hooks: Any = ...,
+        inputs: Any = ...,
+        labels: Any = ...,
+        metadata: Any = ...,
+        owner: Any = ...,
+        params: Any = ...,
+        requires_prime: Any = ...,
+        revision: Any = ...,
+        revision_since: Any = ...,
+        schedule: Any = ...,
+        task: Any = ...,
+        trigger: Any = ...,
+        version: Any = ...,
     ) -> Callable[[_Function], _Function]: ...
 
 
@@ -188,6 +210,9 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         reads, writes: the names of tables. A job waits for the jobs that write what it reads.
         check_rows: False if a day with far fewer rows than usual is not to be reported as doubtful.
         expect_gaps: True if the schedule is meant to leave time out, such as the weekends of a market.
+        timeout: the time limit for each attempt, such as "30m". A step can set its own.
+        pool: the pool from which each attempt takes a slot. A step can set its own.
+        memory: the memory that each attempt reserves on its agent or requests for its pod, such as "4Gi".
         keys: any top-level key of a job.yaml.
     """
 
@@ -214,7 +239,27 @@ if TYPE_CHECKING:
         args: Mapping[str, Any] = ...,
         approval: Mapping[str, Any] | None = ...,
         after: Sequence[Callable[..., Any]] = ...,
-        **keys: Any,
+        timeout: str | timedelta | None = ...,
+        pool: str | None = ...,
+        # The other keys of a step in a job.yaml.
+        alert: Any = ...,
+        allow_failure: Any = ...,
+        config: Any = ...,
+        decides: Any = ...,
+        executor: Any = ...,
+        latest_only: Any = ...,
+        max_active: Any = ...,
+        pool_slots: Any = ...,
+        priority_weight: Any = ...,
+        queue: Any = ...,
+        reads: Any = ...,
+        retry: Any = ...,
+        skip_exit_code: Any = ...,
+        task: Any = ...,
+        trigger_rule: Any = ...,
+        upstream_failed_exit_code: Any = ...,
+        version: Any = ...,
+        writes: Any = ...,
     ) -> Callable[[_Function], _Function]: ...
 
 

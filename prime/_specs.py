@@ -19,8 +19,9 @@ from prime._dag_contract import TIMES_MAX
 _SCHEDULE: Final = {"cron": "interval", "times": "times", "start": "start_date"}
 _OF_TASK: Final = ("for_each", "approval")
 _OF_BEHAVIOR: Final = ("on_stale", "lookback", "check_rows", "compare_data", "expect_gaps")
+_OF_ATTEMPTS: Final = ("timeout", "pool", "memory")
 _OTHERS: Final = ("after", "needs", "window", "timezone", "args", "assets", "store")
-_SHORT: Final = {*_SCHEDULE, *RETRY, *_OF_TASK, *_OF_BEHAVIOR, *_OTHERS}
+_SHORT: Final = {*_SCHEDULE, *RETRY, *_OF_TASK, *_OF_BEHAVIOR, *_OF_ATTEMPTS, *_OTHERS}
 _KEYS: Final = {
     *("revision", "revision_since", "requires_prime", "state"),
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
@@ -38,7 +39,6 @@ _MOVED: Final = {
     "interval": 'write cron="0 2 * * *"',
     "schedule_interval": 'write cron="0 2 * * *"',
     "config": 'a function gets variables by args={"schema": "{{ .proj.schema }}"}, and config belongs into `task`',
-    "timeout": 'write task={"timeout": "1h"}',
 }
 
 
@@ -53,6 +53,7 @@ def spec_of(job: prime.Job) -> tuple[Spec, Calls | None]:
     calls = Calls(job, upstreams, _job_named) if job.function is not None else None
     own = calls.spec if calls is not None else _without_function(keys)
     spec = merge({"version": 3, "name": job.name}, _timing(keys, has_steps="steps" in own))
+    merge(spec, _attempt_defaults(keys, own))
     merge(spec, own)
     if behavior := _behavior(keys):
         merge(spec, {"behavior": behavior})
@@ -75,6 +76,23 @@ def _behavior(keys: Spec) -> Spec:
     if type(behavior.get("lookback")) in (int, float):
         behavior["lookback"] = f"{behavior['lookback']}s"
     return retry_of(keys) | behavior
+
+
+def _attempt_defaults(keys: Spec, own: Spec) -> Spec:
+    """Return the job.yaml keys for `timeout`, `pool` and `memory`. own: the job's task or steps."""
+    spec: Spec = {}
+    if (timeout := keys.get("timeout")) is not None:
+        if isinstance(steps := own.get("steps"), Mapping):
+            spec["steps"] = {name: {"timeout": timeout} for name in steps}
+        else:
+            spec["task"] = {"timeout": timeout}
+    if (pool := keys.get("pool")) is not None:
+        merge(spec, {"metadata": {"scheduler": {"pool": pool}}})
+    if (memory := keys.get("memory")) is not None:
+        if not isinstance(memory, str):  # 512 would mean bytes
+            raise TypeError(f'memory: expected a string with a unit, such as "512Mi" or "4Gi", got {memory!r}')
+        merge(spec, {"metadata": {"resource": {"request": {"memory": memory}}}})
+    return spec
 
 
 def keyword_warnings(job: prime.Job) -> list[str]:

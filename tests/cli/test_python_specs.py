@@ -70,6 +70,39 @@ def test_a_job_takes_its_missing_window_and_zone_from_any_file(folder: Path) -> 
     )
 
 
+ATTEMPT_KEYWORDS = """
+import prime
+from datetime import timedelta
+
+@prime.job(timeout=timedelta(minutes=1), pool="db", memory="4Gi", metadata={"resource": {"limit": {"memory": "5Gi"}}})
+def single(): ...
+
+@prime.step(timeout="5s", pool="api")
+def fetch(): ...
+
+@prime.job(steps=[fetch], timeout="1m", pool="db")
+def stepped(fetch): ...
+
+prime.spec("script", timeout="1m", steps={"only": {"task": "shell", "config": {"SCRIPT": ":"}}})
+"""
+
+
+def test_timeout_pool_and_memory_apply_to_each_attempt_unless_a_step_sets_its_own(folder: Path) -> None:
+    write(folder, {"jobs/a_jobs.py": ATTEMPT_KEYWORDS})
+    jobs = jobs_of(folder)
+    resource = jobs["single"].metadata.resource
+    assert (jobs["single"].task.timeout_s, resource.request.memory, resource.limit.memory) == (60, "4Gi", "5Gi")
+    assert jobs["single"].metadata.scheduler.pool == jobs["stepped"].metadata.scheduler.pool == "db"
+    assert [(step.timeout_s, step.pool) for step in jobs["stepped"].steps] == [(5, "api"), (60, "")]
+    assert [step.timeout_s for step in jobs["script"].steps] == [60]
+
+
+@pytest.mark.parametrize("keyword", ["memory=512", "memory='4 GB'", "timeout=30"])
+def test_memory_and_timeout_need_valid_units(folder: Path, keyword: str) -> None:
+    write(folder, {"jobs/a_jobs.py": f"import prime\ndef load(): ...\nprime.job(load, {keyword})\n"})
+    assert reported(folder, "errors").keys() == {3}
+
+
 def test_a_daily_job_can_have_a_follower_with_state_but_warns_of_a_function_that_hides_its_day(folder: Path) -> None:
     text = f"import prime\n@prime.job({DAILY}, window='1d')\ndef orders(): ...\n"
     text += "@prime.job(after=orders, window=None)\ndef clean(orders): ...\n"

@@ -121,6 +121,8 @@ _MOVED = {
     "needs_ticks": "behavior.needs_ticks",
     "lookback": "behavior.lookback",
     "on_stale": "behavior.on_stale",
+    "memory": "metadata.resource.request.memory",
+    "pool": "metadata.scheduler.pool",
     "pull": "metadata.pull",
     "resource": "metadata.resource",
     "retry": "behavior.retry",

@@ -1,0 +1,26 @@
+"""A type checker accepts every keyword of the decorators, and catches a misspelt one."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import prime
+from prime._calls import _OF_STEP
+from prime._specs import _KEYS, _SHORT
+
+ROOT = Path(prime.__file__).parent.parent
+
+
+@pytest.mark.system
+def test_mypy_reports_only_the_misspelt_keywords(tmp_path):
+    step_keys = re.findall(r'^"steps\.NAME\.(\w+)"', (ROOT / "agent/schema/job.toml").read_text(), re.MULTILINE)
+    lines = ["import prime, typing", "value: typing.Any", "prime.job(retires=3)", "prime.step(timout='1m')"]
+    lines += [f"prime.job({keyword}=value)" for keyword in _SHORT | _KEYS]
+    lines += [f"prime.step({keyword}=value)" for keyword in {*_OF_STEP, *step_keys}]
+    options = ["--config-file=", "--follow-imports=silent", "--no-site-packages", f"--cache-dir={tmp_path}"]
+    command = [sys.executable, "-m", "mypy", *options, "-c", "\n".join(lines)]
+    checked = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert set(re.findall(r":(\d+): error", checked.stdout)) == {"3", "4"}, checked.stdout + checked.stderr
