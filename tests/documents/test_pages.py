@@ -34,7 +34,7 @@ _METRIC = re.compile(r"\bprime_[a-z_]+[a-z]\b")
 
 def test_every_function_of_templates_is_documented() -> None:
     rows = {row["name"] for row in _ROW.finditer(_FUNCTIONS)}
-    go_line = next(line for line in _FUNCTIONS.splitlines() if line.startswith("Go's: "))
+    go_line = next(line for line in _FUNCTIONS.splitlines() if line.startswith("Go's built-in"))
     assert rows | set(re.findall(r"`(\w+)`", go_line)) == set(FUNCTIONS)
 
 
