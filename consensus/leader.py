@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -33,6 +33,7 @@ def step(raft: Raft, message: Message) -> None:
     match message.type:
         case MessageType.APPEND_RESPONSE:
             progress.recent_active = True
+            progress.unanswered_turns = 0
             if message.reject:
                 _rejected(raft, progress, message)
             else:
@@ -59,25 +60,82 @@ def tick(raft: Raft) -> None:
     if raft.heartbeat_elapsed >= raft.options.heartbeat_ticks:
         raft.heartbeat_elapsed = 0
         broadcast_heartbeat(raft)
+        for node in raft.turns.next_group():
+            _take_turn(raft, node)
         leave_joint(raft)
 
 
 def _quorum_active(raft: Raft) -> bool:
     """Return whether a quorum has responded since the last call (thesis, 6.2)."""
     active = {node: member.recent_active for node, member in raft.progress.items() if not member.is_learner}
-    for node in raft.others:
+    for node in raft.prompt:
         raft.progress[node].recent_active = False
     return raft.config.voters.vote_result(active) is VoteResult.WON
 
 
 def broadcast_heartbeat(raft: Raft) -> None:
-    """Send heartbeats to all members, with the commit index that each may know and the pending read round."""
+    """Send heartbeats to all members that are not delayed."""
+    _send_heartbeats(raft, raft.prompt)
+
+
+def _send_heartbeats(raft: Raft, nodes: Iterable[int]) -> None:
+    """Send heartbeats with the commit index that each member may know and the pending read round."""
     context = raft.reads.round()
-    for node in raft.others:
+    for node in nodes:
         progress = raft.progress[node]
         # At most up to its known match: it may not have stored the entries above (paper, 5.3).
         progress.sent_commit = min(progress.match, raft.log.committed)
         raft.send(MessageType.HEARTBEAT, node, commit=progress.sent_commit, context=context)
+
+
+# -- delayed learners --------------------------------------------------------------------------------------------------
+
+
+def _take_turn(raft: Raft, node: int) -> None:
+    """Serve a delayed learner. Like a voter, it has an election time-out to respond before it counts as inactive."""
+    progress = raft.progress[node]
+    silent_ticks = progress.unanswered_turns * raft.turns.heartbeats * raft.options.heartbeat_ticks
+    if silent_ticks >= raft.options.election_ticks:
+        progress.recent_active = False
+    _serve(raft, node)
+    progress.unanswered_turns += 1
+
+
+def _serve(raft: Raft, node: int) -> None:
+    """Send a delayed learner its entries, or else a heartbeat. A silent one gets both, as appends may be lost."""
+    if not update_learner(raft, node) or raft.progress[node].unanswered_turns:
+        _send_heartbeats(raft, [node])
+
+
+def _serve_all(raft: Raft) -> None:
+    for node in sorted(raft.turns.delayed):
+        _serve(raft, node)
+
+
+def update_learner(raft: Raft, node: int) -> bool:
+    """Send a delayed learner all committed entries. Returns False if nothing was sent."""
+    if node not in raft.turns.delayed:
+        return False
+    raft.progress[node].due_commit = raft.log.committed
+    return _send_due(raft, node)
+
+
+def _send_due(raft: Raft, node: int) -> bool:
+    """Send appends until the learner can commit what is due. If its window fills up, its response resumes this."""
+    progress = raft.progress[node]
+    sent = False
+    while min(progress.sent_commit, progress.next - 1) < progress.due_commit and send_append(raft, node):
+        sent = True
+    return sent
+
+
+def _must_wait_for_snapshot(raft: Raft, node: int) -> bool:
+    """Return whether too many transfers are in progress. The learner's next turn tries again."""
+    pacing = raft.options.pacing
+    if pacing is None or node not in raft.turns.delayed:
+        return False
+    transfers = sum(member.state is ProgressState.SNAPSHOT for member in raft.progress.values())
+    return transfers >= pacing.snapshots_max
 
 
 # -- proposals ---------------------------------------------------------------------------------------------------------
@@ -103,6 +161,7 @@ def propose(raft: Raft, proposals: Sequence[tuple[EntryKind, bytes]]) -> None:
         if kind is not EntryKind.CONF_CHANGE:
             checked.append((kind, data))
         elif _may_change(raft, data):
+            _serve_all(raft)  # a learner that this change removes gets no further turn
             raft.pending_conf_index = index
             checked.append((kind, data))
         else:
@@ -151,9 +210,15 @@ def append(raft: Raft, proposals: Sequence[tuple[EntryKind, bytes]]) -> None:
 # -- replication -------------------------------------------------------------------------------------------------------
 
 
-def broadcast_append(raft: Raft) -> None:
-    """Send all members their next entries and the commit index."""
+def announce(raft: Raft) -> None:
+    """Send the first append of a term to all members, so that delayed learners also know the new leader at once."""
     for node in raft.others:
+        send_append(raft, node)
+
+
+def broadcast_append(raft: Raft) -> None:
+    """Send the next entries and the commit index to all members that are not delayed."""
+    for node in raft.prompt:
         send_append(raft, node)
 
 
@@ -192,6 +257,8 @@ def send_append(raft: Raft, node: int, *, if_empty: bool = True) -> bool:
 def _send_snapshot(raft: Raft, node: int, progress: Progress) -> bool:
     if not progress.recent_active:
         return False  # it may be gone, and a snapshot is too expensive to send in vain
+    if _must_wait_for_snapshot(raft, node):
+        return False
     try:
         snapshot = raft.log.snapshot or raft.options.storage.snapshot()
     except SnapshotTemporarilyUnavailable:
@@ -216,8 +283,9 @@ def adopt_config(raft: Raft) -> None:
     if try_commit(raft):
         broadcast_append(raft)
     else:
-        for node in raft.others:
+        for node in raft.prompt:
             send_append(raft, node, if_empty=False)
+    _serve_all(raft)  # the rotation starts again, and learners must know that they are now delayed
     if raft.transferee not in raft.config.voters:
         raft.transferee = NONE
 
@@ -251,6 +319,9 @@ def _acknowledged(raft: Raft, progress: Progress, message: Message) -> None:
     else:
         progress.inflights.free_up_to(message.index)
 
+    if node in raft.turns.delayed:
+        _send_due(raft, node)
+        return
     if try_commit(raft):
         _release_early_reads(raft)
         broadcast_append(raft)
@@ -266,13 +337,13 @@ def _acknowledged(raft: Raft, progress: Progress, message: Message) -> None:
 
 def _handle_heartbeat_response(raft: Raft, progress: Progress, message: Message) -> None:
     progress.recent_active = True
+    progress.unanswered_turns = 0
     progress.paused = False  # an append or its response may have been lost
     if progress.match < raft.log.last_index or progress.state is ProgressState.PROBE:
         send_append(raft, message.sender)
     if message.context:
         raft.reads.answered(message.sender, message.context)
-        for request, index in raft.reads.confirm(raft.config.voters):
-            _answer_read(raft, request, index)
+        _answer_confirmed_reads(raft)
 
 
 # -- reads -------------------------------------------------------------------------------------------------------------
@@ -287,7 +358,20 @@ def _read(raft: Raft, message: Message) -> None:
     else:
         raft.reads.add(message, raft.log.committed)
         raft.reads.answered(raft.id, raft.reads.round())
+        _begin_read_round(raft)
+
+
+def _begin_read_round(raft: Raft) -> None:
+    if raft.options.pacing is None:
         broadcast_heartbeat(raft)
+    else:
+        _send_heartbeats(raft, (node for node in raft.prompt if node in raft.config.voters))
+        _answer_confirmed_reads(raft)  # the only voter of a joint configuration gets no response
+
+
+def _answer_confirmed_reads(raft: Raft) -> None:
+    for request, index in raft.reads.confirm(raft.config.voters):
+        _answer_read(raft, request, index)
 
 
 def _release_early_reads(raft: Raft) -> None:
@@ -300,6 +384,7 @@ def _answer_read(raft: Raft, request: Message, index: int) -> None:
     if request.sender in (NONE, raft.id):
         raft.read_states.append(ReadState(index, request.context))
     else:
+        update_learner(raft, request.sender)
         raft.send(MessageType.READ_INDEX_RESPONSE, request.sender, index=index, context=request.context)
 
 

@@ -26,6 +26,7 @@ from consensus.progress import Progress
 from consensus.raft import NO_TERM, Pending, Raft
 from consensus.ready import Ready, Role, SoftState
 from consensus.storage import Storage, entry_bytes
+from consensus.turns import Pacing
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +48,7 @@ class Config:
         check_quorum: see thesis 6.2. Of little use without pre_vote.
         forward_proposals: a follower forwards proposals to its leader.
         step_down_on_removal: a removed leader steps down when it applies its removal.
+        pacing: learners take turns and get no read rounds. None = they are served like voters, as in etcd.
     """
 
     id: int
@@ -64,12 +66,15 @@ class Config:
     check_quorum: bool = True
     forward_proposals: bool = True
     step_down_on_removal: bool = True
+    pacing: Pacing | None = None
 
     def __post_init__(self) -> None:
         if self.id <= NONE:
             raise ValueError(f"id must be 1 or more, not {self.id}")
         if not 0 < self.heartbeat_ticks < self.election_ticks:
             raise ValueError(f"heartbeat_ticks must be from 1 to election_ticks - 1, not {self.heartbeat_ticks}")
+        if self.pacing is not None and not self.step_down_on_removal:
+            raise ValueError("pacing needs step_down_on_removal, or a demoted leader would delay itself")
         if self.max_inflight_messages < 1:
             raise ValueError("max_inflight_messages must be 1 or more")
         if 0 < self.max_inflight_bytes < self.max_message_bytes:
@@ -167,6 +172,16 @@ class Node:
         elapsed = raft.heartbeat_elapsed if raft.role is Role.LEADER else raft.election_elapsed
         return raft.options.heartbeat_ticks - elapsed
 
+    @property
+    def delayed_learners(self) -> frozenset[int]:
+        """The learners that the leader serves in turns."""
+        return self.raft.turns.delayed
+
+    def delay_ticks(self, node: int) -> int:
+        """Return how much longer than a voter this member waits between two messages from the leader."""
+        turns = self.raft.turns
+        return (turns.heartbeats - 1) * self.raft.options.heartbeat_ticks if node in turns.delayed else 0
+
     def status(self) -> Status:
         """Return the whole state, for display."""
         raft = self.raft
@@ -242,6 +257,11 @@ class Node:
     def transfer_leadership(self, to: int) -> None:
         """Ask the leader to transfer its leadership to `to`. The transfer ends after one election time-out."""
         self.raft.step(Message(MessageType.TRANSFER_LEADER, sender=to))
+
+    def update_learner(self, node: int) -> None:
+        """Send a delayed learner all committed entries before its turn. Does nothing for other members."""
+        if self.role is Role.LEADER:
+            leader.update_learner(self.raft, node)
 
     def report_unreachable(self, node: int) -> None:
         """Report that a message to the node was not sent."""

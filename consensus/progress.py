@@ -63,6 +63,8 @@ class Progress:
         paused: send nothing until it responds to an append or a heartbeat.
         pending_snapshot: the index of the snapshot being sent.
         sent_commit: the highest commit index sent to it.
+        due_commit: the commit index that a delayed learner gets without waiting for another turn.
+        unanswered_turns: the turns of a delayed learner since its last response.
     """
 
     match: int
@@ -74,6 +76,8 @@ class Progress:
     paused: bool = False
     pending_snapshot: int = 0
     sent_commit: int = 0
+    due_commit: int = 0
+    unanswered_turns: int = 0
 
     def become_probe(self) -> None:
         """Search for the last matching index again; after a snapshot, not before its index."""

@@ -21,6 +21,7 @@ from consensus.progress import Inflights, Progress
 from consensus.quorum import VoteResult
 from consensus.read_index import ReadIndex
 from consensus.ready import ReadState, Role, SoftState
+from consensus.turns import Turns
 
 if TYPE_CHECKING:
     from consensus.node import Config
@@ -75,6 +76,7 @@ class Raft:
         self.snapshot_needed = False
         self.progress: dict[int, Progress] = {}
         self.others: tuple[int, ...] = ()  # every member but this node, ordered by id
+        self.prompt: tuple[int, ...] = ()  # the same without the delayed learners
 
         hard_state, conf_state = config.storage.initial_state()
         self.term = hard_state.term
@@ -248,7 +250,7 @@ class Raft:
             self._ask_for_votes(MessageType.VOTE, transfer=False)
         elif result is VoteResult.WON:
             self.become_leader()
-            leader.broadcast_append(self)
+            leader.announce(self)
 
     def _vote(self, message: Message) -> None:
         """Respond to a vote request (paper, 5.2, 5.4.1). Learners vote too: they may be voters and not know it."""
@@ -348,6 +350,8 @@ class Raft:
         for node in self.progress.keys() - config.members:
             del self.progress[node]
         self.others = tuple(sorted(config.members - {self.id}))
+        self.turns = Turns(config, self.options.pacing)
+        self.prompt = tuple(node for node in self.others if node not in self.turns.delayed)
 
     def _adopt_config(self) -> None:
         if self.role is not Role.LEADER:

@@ -75,6 +75,7 @@ LARGE: Final = web.AppKey("large", Shares)
 LOOKED_UP: Final = frozenset({"unknown_run", "unknown_pipeline"})  # errors that already follow a linearizable read
 SUBMIT: Final = "submit"  # prefix of the names of routes that create runs; a run records its requester itself
 METRICS: Final = "/metrics"
+API_PREFIXES: Final = ("/api/", auth.AIRFLOW)  # excludes health checks, metrics and the files of the web UI
 CLUSTER: Final = "Prime-Cluster"  # header: the id of the cluster
 AGENTS: Final = "Prime-Agents"  # header: HTTP addresses of other agents
 STALE: Final = "Prime-Stale"  # header of a response without contact to a leader: its maximum age in milliseconds
@@ -224,10 +225,12 @@ async def _guard(request: web.Request, handler: problems.Handler) -> web.StreamR
     asked = agent_origins.preflight(request)
     if asked is not None:
         return asked
-    await auth.admit(request)
-    auth.enforce_rate_limit(request)
     context = request.app[CONTEXT]
     replica = context.service.context.replica
+    if problems.route_of(request).startswith(API_PREFIXES):
+        await replica.catch_up_if_delayed()  # before authentication, so that a revoked token is refused (P8)
+    await auth.admit(request)
+    auth.enforce_rate_limit(request)
     if replica.leads or role_of(request) is None:
         return await handler(request)
     # The table of an agent that joins is older than the access file, which may demand a token (P8).

@@ -4,10 +4,10 @@ The rules, in the order in which they are checked:
 
 1. Only one change at a time. While a joint configuration is active, wait.
 2. A member without an agent row was removed, so it leaves. If it leads, it first transfers the lead. If no other voter
-   is reachable, a learner that is ready first gets a vote for that.
+   is reachable, a learner that is ready first gets a vote for that. All removed learners leave in one change.
 3. A leader whose disk is full transfers the lead to a voter with space, because it could accept no request for any
    agent.
-4. An agent that is not a member yet becomes a learner and receives the log.
+4. All agents that are not members yet become learners in one change, and receive the log.
 5. The number of voters is odd: at most five, and three as soon as there are three agents. The order of preference is:
    the leader, reachable voters, learners that are ready, unreachable voters. An unreachable voter keeps its vote until
    another agent can replace it. All of this is one joint change (thesis, 4.3). Two voters keep their votes while a
@@ -111,16 +111,16 @@ def next_step(view: ClusterView) -> ConfChange | Transfer | None:
     if view.joint:
         return None
     removed = (view.voters | view.learners) - view.agents.keys()
-    for node in sorted(removed & view.learners):
-        return _change([Change(ConfChangeKind.REMOVE, node)])
+    if gone := removed & view.learners:
+        return _change(Change(ConfChangeKind.REMOVE, node) for node in sorted(gone))
     if view.leader in removed or view.agents[view.leader].leaving:
         step = _successor(view) or _promote_learner(view)
         if step is not None:
             return step
     elif not view.agents[view.leader].has_room and (transfer := _with_space(view)) is not None:
         return transfer
-    for node in sorted(view.agents.keys() - view.voters - view.learners):
-        return _change([Change(ConfChangeKind.ADD_LEARNER, node)])
+    if new := view.agents.keys() - view.voters - view.learners:
+        return _change(Change(ConfChangeKind.ADD_LEARNER, node) for node in sorted(new))
     target = _target_voters(view)
     if target == view.voters or not _can_agree(view, target):
         return None

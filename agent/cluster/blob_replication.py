@@ -198,9 +198,8 @@ class BlobReplication:
     async def _fetch(self, digest: str) -> None:
         me = self._replica.driver.node
         rows = self._replica.table.rows.agents.values()
-        others = (me.config.members | {row.node for row in rows}) - {me.id}
         lacking = {me.id}
-        for node in sorted(others, key=lambda other: (other != me.leader, other not in me.config.voters, other)):
+        for node in self._sources():
             try:
                 return await self._pull(node, digest)
             except (Refusal, BlobError) as error:
@@ -212,6 +211,22 @@ class BlobReplication:
         if is_majority(me.config, lacking) and all(row.node in lacking or row.lost for row in rows):
             raise BlobLost(f"blob {digest} is on no agent")
         raise BlobMissing(f"blob {digest} is on no reachable agent")
+
+    def _sources(self) -> list[int]:
+        """Return the other agents in the order in which to ask them for a blob.
+
+        The leader is the last of the agents that keep every blob. Ephemeral agents only have those of their own tasks.
+        """
+        me = self._replica.driver.node
+        rows = self._replica.table.rows.agents.values()
+        others = (me.config.members | {row.node for row in rows}) - {me.id}
+        ephemeral = {row.node for row in rows if row.ephemeral}
+
+        def rank(node: int) -> tuple[bool, bool, bool, int]:
+            tie_breaker = hash((me.id, node))  # spreads the agents' requests over the followers
+            return (node in ephemeral, node == me.leader, node not in me.config.voters, tie_breaker)
+
+        return sorted(others, key=rank)
 
     async def _pull(self, node: int, digest: str) -> None:
         """Copy a blob from a node. Raises Refusal, BlobError."""

@@ -48,6 +48,7 @@ class Forwarder:
             applied = await self._replica.propose_locally(request.data)  # never forwarded again
         except AgentStopped as error:  # it may be in the log already and be committed by the next leader
             raise _outcome_unknown(str(error)) from error
+        self._replica.update_learner(sender.node)  # the sender waits until it has applied the entry
         if request_id.current():  # without an id, the request is the other agent's own
             log.info("a write was forwarded here", extra={"node": sender.node, "index": applied.index})
         return Proposed(applied.index, applied.code, applied.run_id)

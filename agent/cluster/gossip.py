@@ -29,6 +29,7 @@ log = logging.getLogger(__name__)
 
 TICK_S: Final = 0.05  # while it leaves
 LEAVE_S: Final = 1.0
+HOLD_S: Final = 0.5  # in a large cluster, from a report to its rumor
 JUST_LEFT_MS: Final = 5_000  # by then the leader has noticed the silence by itself
 PROPOSING_MAX: Final = 256  # rumors that this leader is proposing at once; others arrive again later (P12)
 Report = c.InstanceStarted | c.InstanceEnded
@@ -87,7 +88,21 @@ class GossipService:
     # -- reports of this agent ---------------------------------------------------------------------------------------
 
     def broadcast(self, report: Report) -> None:
-        """Broadcast a report of this agent's worker."""
+        """Broadcast a report of this agent's worker.
+
+        Delayed learners would pass a rumor around until their turn, long after the report was committed. A large
+        cluster therefore gossips only about the reports that the log is slow to accept.
+        """
+        if self._replica.has_delayed_learners:
+            asyncio.get_running_loop().call_later(HOLD_S, self._spread_if_unknown, report)
+        else:
+            self._spread(report)
+
+    def _spread_if_unknown(self, report: Report) -> None:
+        if not self._is_known(report):
+            self._spread(report)
+
+    def _spread(self, report: Report) -> None:
         key = f"{report.run_id}/{report.instance}/{report.number}".encode()
         try:
             if self._gossip.broadcast(Rumor(key, report.epoch, report.seq, codec.encode(report)), _now_ms()):
@@ -171,7 +186,8 @@ class GossipService:
                 rumor.seq,
             ):
                 self._note(rumor.key, report)
-                self._propose_soon(report)
+                if not self._is_known(report):
+                    self._propose_soon(report)
 
     def _note(self, key: bytes, report: Report) -> None:
         if self._is_known(report):

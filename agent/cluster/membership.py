@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Final
@@ -24,6 +25,7 @@ from consensus.node import Status
 log = logging.getLogger(__name__)
 
 LOOK_S: Final = 0.5
+DELAYED_LOOKS: Final = 3  # a delayed learner has kept up if it has the log of so many checks ago
 ASK_S: Final = 2.0
 COMPLETE_S: Final = 3.0  # for the receiver to check whether it lacks something
 COMPLETE_FOR_S: Final = 10.0  # after that the agent is asked again
@@ -124,7 +126,7 @@ class MembershipController:
         self._tracks: dict[int, _Track] = {}
         self._term = 0
         self._announced = (0, frozenset[int]())  # the term and its unreachable members, as the planner knows them
-        self._last_index = 0
+        self._last_indexes = deque([0], maxlen=DELAYED_LOOKS)  # the end of the log at the last checks
         self._lacks = lacks
         self._counted = counted
         self._bound = bound
@@ -269,13 +271,15 @@ class MembershipController:
         if status.term != self._term:
             self._term = status.term
             self._tracks = {}
-        last_index, self._last_index = self._last_index, self._replica.driver.node.last_index
+        delayed = self._replica.driver.node.delayed_learners
         for node, progress in status.progress.items():
             track = self._tracks.setdefault(node, _Track(now_s, now_s))
             if progress.recent_active or node == status.id:
                 track.contact_s = now_s
-            if progress.match < last_index and node != status.id:
+            expected = self._last_indexes[0] if node in delayed else self._last_indexes[-1]
+            if progress.match < expected and node != status.id:
                 track.behind_s = now_s
+        self._last_indexes.append(self._replica.driver.node.last_index)
         for node in self._tracks.keys() - status.progress.keys():
             del self._tracks[node]
 

@@ -19,6 +19,7 @@ from agent.leader.replay_scheduler import run_replays
 from agent.leader.schedules.record_fills import run_record_fills
 from agent.leader.schedules.scheduler import run_schedules
 from agent.leader.schedules.tick_deadlines import run_tick_deadlines
+from agent.leader.worker_updates import run_worker_updates
 from agent.replication.replica import Replica
 from agent.services import Service
 
@@ -53,6 +54,7 @@ def leader_loops(
     return {
         "tick records": partial(run_record_fills, replica, context.load),
         "stale ticks": service.stale.run_forever,
+        "worker updates": partial(run_worker_updates, replica),
         **unless_paused(replica, acting),
     }
 

@@ -293,8 +293,11 @@ class Leases:
 
     # -- the leader's side -------------------------------------------------------------------------------------------
 
-    async def _serve(self, _sender: Sender, request: AskLease) -> Granted:
-        return await self._grant(request)
+    async def _serve(self, sender: Sender, request: AskLease) -> Granted:
+        granted = await self._grant(request)
+        if self._replica.table.assigned.get(request.agent):
+            self._replica.update_learner(sender.node)  # it starts nothing until it has applied the grant's commit index
+        return granted
 
     async def _grant(self, request: AskLease) -> Granted:
         """Return a grant. Raises Refusal if the agent gets no lease."""

@@ -42,12 +42,14 @@ from consensus.errors import ConfigError, LogFull, ProposalDropped, UnknownPeer
 from consensus.messages import NONE, ConfState, Entry, EntryKind, Message, MessageType, Snapshot, SnapshotMeta
 from consensus.node import Config, Node, Status
 from consensus.ready import Ready, Role
+from consensus.turns import Pacing
 
 log = logging.getLogger(__name__)
 
 ELECTION_TICKS: Final = round(election_time.DEFAULT_S / TICK_S)
 HEARTBEAT_TICKS: Final = 2  # with any election time, so that members with different ones can work together
-ALONE_TICKS: Final = 10  # between the turns of an idle leader without other members
+PACING: Final = Pacing()
+ALONE_TICKS: Final = 10  # between the turns of an idle leader without other members, or of an idle delayed learner
 SLICE_S: Final = 0.005  # after this time, applying yields to the event loop
 RECORD_BYTES: Final = 64  # around an entry's data, on disk
 RESERVE_BYTES: Final = 64 * 1024  # log space kept for other entries, such as a new term's first one
@@ -100,6 +102,7 @@ class Driver:
                 heartbeat_ticks=HEARTBEAT_TICKS,
                 applied=self.applied,
                 forward_proposals=False,
+                pacing=PACING,
             )
         )
         self._context = copy_context()  # a turn has no request of its own, though the caller of `wake` may have one
@@ -140,7 +143,7 @@ class Driver:
         self._loaded: tuple[SnapshotMeta, Any] | None = None  # a leader's snapshot that the core has accepted
         self._installing: asyncio.Task[None] | None = None
         self.leader_contact_s: float | None = None  # time of the last message from the current leader
-        self.contacts = Contacts(election_s, lambda: self.node.config.members)
+        self.contacts = Contacts(election_s, lambda: self.node.config.members, self.delay_s)
         self.failure: AgentStopped | None = None
         self._closed = False
 
@@ -177,6 +180,10 @@ class Driver:
     def status(self) -> Status:
         """Return the node's status."""
         return self.node.status()
+
+    def delay_s(self, node: int) -> float:
+        """Return how much longer than a voter this member waits between two messages from the leader."""
+        return self.node.delay_ticks(node) * TICK_S
 
     # -- proposals and reads -----------------------------------------------------------------------------------------
 
@@ -270,6 +277,8 @@ class Driver:
         """Return the number of ticks until the next turn, unless there is input before."""
         if self._ready is not None or self._proposals or self._reads or self.snapshots.busy or self.upkeep.unmarked:
             return 1
+        if self.node.id in self.node.delayed_learners:
+            return ALONE_TICKS  # it never starts an election
         until_heartbeat = self.node.ticks_until_heartbeat
         if self.node.role is not Role.LEADER:
             return max(1, until_heartbeat + 1)  # the heartbeat comes first, or each tick counts towards an election

@@ -175,6 +175,7 @@ class LogMaintenance:
         if head.meta.index <= storage.first_index() - 1:
             return  # a leader's newer one was installed meanwhile
         storage.create_snapshot(head.meta.index, head.meta.conf_state, head.snapshot.data)
+        self.snapshot_needed = False  # requested meanwhile; the core asks again if this one is already too old
         self._durable.trim()
         await self._thread.run(self._durable.compact)
         self.snapshots_made += 1

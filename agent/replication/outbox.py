@@ -29,13 +29,17 @@ class Outbox:
         self._closed = False
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Send or drop each message, in order."""
+        """Send or drop each message, in order.
+
+        Only the last heartbeat to each member is sent, because its read round also confirms the earlier ones.
+        """
+        heartbeats = {message.to: message for message in messages if message.type is MessageType.HEARTBEAT}
         for message in messages:
             if message.type is MessageType.SNAPSHOT:
                 self._snapshots.send(message)
             elif message.type is MessageType.APPEND:
                 self._send_append(message)
-            else:
+            elif message.type is not MessageType.HEARTBEAT or message is heartbeats[message.to]:
                 self._network.send(message)
 
     def _send_append(self, message: Message) -> None:

@@ -16,6 +16,7 @@ from typing import Final, TypeVar
 
 from agent.config import election_time
 from agent.errors import AgentStopped, Refusal
+from agent.replication.catch_up import SharedCatchUp
 from agent.replication.checksums import Digests
 from agent.replication.cluster_clock import TABLE_AHEAD_MS, ClusterClock
 from agent.replication.driver import Driver
@@ -157,6 +158,7 @@ class Replica:
         )
         self.driver.on_role = self._on_role
         self.driver.contacts.on_return = self.notify_changed
+        self._catch_up = SharedCatchUp(self.caught_up)
 
     # -- reading -----------------------------------------------------------------------------------------------------
 
@@ -191,7 +193,8 @@ class Replica:
         leader_contact_s = self.driver.leader_contact_s
         if node.leader in (NONE, node.id):
             return node.leader
-        is_recent = leader_contact_s is not None and loop_time() - leader_contact_s < self.patience_s(SILENT_S)
+        silent_s = self.patience_s(SILENT_S) + self.driver.delay_s(node.id)
+        is_recent = leader_contact_s is not None and loop_time() - leader_contact_s < silent_s
         return node.leader if is_recent else NONE
 
     def patience_s(self, usual_s: float) -> float:
@@ -290,15 +293,39 @@ class Replica:
             if future is not None and not future.done():
                 future.set_result(None)
 
-    async def wait_applied(self, index: int, timeout_s: float) -> bool:
-        """Wait until the table has the entry at `index`. Returns False if that takes longer than timeout_s seconds."""
+    async def wait_applied(self, index: int, timeout_s: float, *, on_its_way: bool = False) -> bool:
+        """Wait until the table has the entry at `index`. Returns False if that takes longer than timeout_s seconds.
+
+        A delayed learner requests the entry, unless `on_its_way` says that the leader has already sent it.
+        """
         try:
             async with asyncio.timeout(timeout_s):
+                if self.applied_index < index and not on_its_way:
+                    await self.catch_up_if_delayed()
                 while self.applied_index < index:
                     await asyncio.shield(self.changed())
         except TimeoutError:
             return False
         return True
+
+    # -- delayed learners --------------------------------------------------------------------------------------------
+
+    @property
+    def has_delayed_learners(self) -> bool:
+        """Whether the cluster is so large that its learners receive the log in turns."""
+        return bool(self.driver.node.delayed_learners)
+
+    def update_learner(self, node: int) -> None:
+        """As the leader, send a delayed learner all committed entries now, because it has to act on one of them."""
+        if node in self.driver.node.delayed_learners:
+            self.driver.node.update_learner(node)
+            self.driver.wake()
+
+    async def catch_up_if_delayed(self) -> None:
+        """As a delayed learner, fetch what the leader has held back (P6). Gives up after one election timeout."""
+        node = self.driver.node
+        if node.id in node.delayed_learners and self.leader != NONE:
+            await self._catch_up.wait(self.election_s)
 
     # -- writing -----------------------------------------------------------------------------------------------------
 
@@ -416,7 +443,7 @@ class Replica:
             applied = await self.propose_locally(data)
         else:
             applied = await self.forward(leader, data)
-            await self.wait_applied(applied.index, APPLY_S)
+            await self.wait_applied(applied.index, APPLY_S, on_its_way=True)
         return applied
 
     def leader_changed(self) -> asyncio.Future[None]:

@@ -20,7 +20,7 @@ from tests.simulator.plan import Fault
 TAIL: Final = 60  # of a failing run's last events
 
 
-def report(outcomes: Iterator[Outcome], length_s: float) -> int:
+def report(outcomes: Iterator[Outcome], options: str) -> int:
     """Print each failure as it comes, and at the end what was met how often. Returns the number of failures."""
     begin_s = time.monotonic()
     counts: Counter[str] = Counter()
@@ -32,7 +32,7 @@ def report(outcomes: Iterator[Outcome], length_s: float) -> int:
         counts.update({str(name): count for name, count in outcome.counts.items()})
         if outcome.failure is not None:
             failures += 1
-            _tell(outcome, length_s)
+            _tell(outcome, options)
     took_s = time.monotonic() - begin_s
     print(f"seeds {min(seeds)} to {max(seeds)}: {len(seeds)} runs, {failures} failures, commit {commit()}")
     print(f"{simulated_s / 3600:.1f} simulated hours in {took_s:.0f} s, {simulated_s / took_s:.0f} times real time")
@@ -52,10 +52,10 @@ def _groups(counts: Counter[str]) -> list[tuple[str, list[str]]]:
     ]
 
 
-def _tell(outcome: Outcome, length_s: float) -> None:
+def _tell(outcome: Outcome, options: str) -> None:
     print("\n".join((outcome.trace or [])[-TAIL:]))
     print(f"seed {outcome.chaos.seed} at commit {commit()} fails: {outcome.failure}")
-    print(f"  replay: python -m tests.chaos --replay {outcome.chaos.seed} --length {length_s:g}", flush=True)
+    print(f"  replay: python -m tests.chaos --replay {outcome.chaos.seed} {options}", flush=True)
 
 
 def _show(chaos: Chaos) -> int:
@@ -74,6 +74,7 @@ def main() -> int:
     parser.add_argument("--jobs", type=int, default=2)
     parser.add_argument("--first-seed", type=int, default=0)
     parser.add_argument("--length", type=float, default=600.0, help="simulated seconds of faults in a run")
+    parser.add_argument("--fleet", action="store_true", help="delayed learners and bulk joins in every run")
     parser.add_argument("--replay", type=int, metavar="SEED", help="everything that happens in one run")
     parser.add_argument("--bug", choices=list(ALL), help="find a bug that is there on purpose: 0 = it is found")
     asked = parser.parse_args()
@@ -83,10 +84,11 @@ def main() -> int:
         print(found or "nothing fails")
         return int(found is None)
     if asked.replay is not None:
-        return _show(make(asked.replay, asked.length))
+        return _show(make(asked.replay, asked.length, fleet=asked.fleet))
     seeds = itertools.count(asked.first_seed)
-    outcomes = many(partial(outcome_of, length_s=asked.length), seeds, asked.budget, asked.jobs)
-    return int(report(outcomes, asked.length) > 0)
+    outcomes = many(partial(outcome_of, length_s=asked.length, fleet=asked.fleet), seeds, asked.budget, asked.jobs)
+    options = f"--length {asked.length:g}" + (" --fleet" if asked.fleet else "")
+    return int(report(outcomes, options) > 0)
 
 
 if __name__ == "__main__":

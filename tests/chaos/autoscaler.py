@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from tests.chaos.cluster import ChaosCluster, Host
 
 AGENTS_MAX: Final = 4
+BULK_MAX: Final = 7  # agents after a bulk join
 AGAIN_MS: Final = 1000
 
 
@@ -37,6 +38,20 @@ class Autoscaler:
         if has_room:
             self._start(None)
         return has_room
+
+    def grow_to(self, size: int = BULK_MAX) -> bool:
+        """Start all missing agents at once."""
+        missing = size - len(self._agents())
+        for _ in range(missing):
+            self._start(None)
+        return missing > 0
+
+    def terminate_half(self, rng: random.Random) -> bool:
+        """Send SIGTERM to half of the agents at once."""
+        agents = [host.agent for host in self._agents() if host.agent is not None and not host.paused]
+        for agent in rng.sample(agents, len(agents) // 2):
+            agent.terminate()
+        return len(agents) > 1
 
     def terminate(self, rng: random.Random) -> bool:
         """Send SIGTERM to an agent, perhaps for the second time."""
@@ -109,5 +124,7 @@ class Autoscaler:
             instance = table.rows.runs[command.run_id].instance(command.instance)
             assert instance is not None
             self._cluster.counts["attempts of ephemeral agents"] += agent.ephemeral
+            if (leader := self._cluster.leader()) is not None:
+                self._cluster.counts["attempts of delayed learners"] += agent.node in leader.raft.turns.delayed
             if agent.ephemeral and not instance.plan.rerun:
                 raise Violation(f"only work that can move (P3): {agent.id} gets {command.run_id}/{command.instance}")

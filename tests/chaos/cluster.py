@@ -22,7 +22,7 @@ from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.rows.model import Run, TableImage
 from agent.runtable.table import Table
 from consensus.configuration import decode
-from consensus.messages import ConfState, EntryKind, HardState, Snapshot, SnapshotMeta
+from consensus.messages import ConfState, EntryKind, HardState, Message, Snapshot, SnapshotMeta
 from consensus.node import Config
 from consensus.ready import ReadState
 from consensus.storage import MemoryStorage
@@ -186,7 +186,7 @@ class Host(Process):
 
     def config(self) -> Config:
         """See Member; as `agent.replication.driver` has it."""
-        return replace(super().config(), forward_proposals=False)
+        return replace(super().config(), forward_proposals=False, pacing=self.cluster.chaos.pacing)
 
     def start(self) -> None:
         """See Member."""
@@ -224,6 +224,12 @@ class Host(Process):
         """The simulated driver of this process."""
         assert self.agent is not None
         return self.agent.replica.driver
+
+    def step(self, message: Message) -> None:
+        """See Member."""
+        super().step(message)
+        if message.sender == self.raft.leader:
+            self.driver.leader_contact_s = self.boottime_s()
 
     def tick(self) -> None:
         """See Member."""

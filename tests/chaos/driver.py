@@ -11,10 +11,12 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, cast
 
 from agent.errors import Refusal
+from agent.replication.catch_up import SharedCatchUp
 from agent.replication.cluster_clock import ClusterClock
 from agent.replication.history_writer import HistoryWriter
 from agent.replication.pending import Proposals, Reads, fail
 from agent.replication.replica import Replica
+from agent.replication.tick_clock import TICK_S
 from agent.util.notify import Notify
 from consensus.configuration import ConfChange
 from consensus.errors import ProposalDropped
@@ -36,6 +38,7 @@ class SimulatedDriver:
         self._floors: dict[bytes, int] = {}  # of each round of reads: what somebody had been told when it began
         self._scheduled = False
         self.failure = None
+        self.leader_contact_s: float | None = None
         self.contacts = SimpleNamespace(quiet=frozenset)  # silent agents get work too, so that more goes wrong
         self.applied_term = host.disk.storage.snapshot().meta.term if host.disk.snapshot_index else 0
 
@@ -71,6 +74,10 @@ class SimulatedDriver:
     def status(self) -> Status:
         """See Driver."""
         return self.node.status()
+
+    def delay_s(self, node: int) -> float:
+        """See Driver."""
+        return self.node.delay_ticks(node) * TICK_S
 
     def change_members(self, change: ConfChange) -> None:
         """See Driver."""
@@ -163,6 +170,7 @@ class SimulatedReplica(Replica):
         self.digests: Any = SimpleNamespace(kept={})  # the checks compare the tables
         self._waiting_for_clock = 0
         self.forward = None
+        self._catch_up = SharedCatchUp(self.caught_up)
         self._changed = Notify()
         self._leader_changed = Notify()
         self.history_writer = HistoryWriter(cast("Any", self.history), 0, lambda: None)

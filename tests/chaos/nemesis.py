@@ -45,6 +45,8 @@ class ChaosNemesis(Nemesis):
             Trouble.SCALE_OUT: cluster.autoscaler.add,
             Trouble.SCALE_IN: cluster.autoscaler.terminate,
             Trouble.HOST_DELETED: cluster.autoscaler.kill,
+            Trouble.BULK_JOIN: self._bulk_join,
+            Trouble.BULK_DEPARTURE: self._bulk_departure,
         }
         for strike in cluster.chaos.strikes:
             cluster.agenda.at(strike.at, self._trouble, strike)
@@ -64,6 +66,21 @@ class ChaosNemesis(Nemesis):
 
     def _host(self, rng: random.Random) -> Host | None:
         return cast("Host | None", self._victim(rng))
+
+    def _bulk_join(self, rng: random.Random) -> bool:
+        self._perhaps_elect_soon(rng)
+        return self._chaos.autoscaler.grow_to()
+
+    def _bulk_departure(self, rng: random.Random) -> bool:
+        self._perhaps_elect_soon(rng)
+        return self._chaos.autoscaler.terminate_half(rng)
+
+    def _perhaps_elect_soon(self, rng: random.Random) -> None:
+        """Half of the time, crash the leader around the moment at which it changes the members."""
+        at, leader = self._chaos.agenda.now + rng.randrange(800), self._chaos.leader()
+        if leader is not None and at < self._chaos.plan.length and rng.random() < 0.5:
+            self._chaos.agenda.at(at, self._chaos.crash, leader, rng.randrange(200, 3000))
+            self._chaos.counts["bulk changes during an election"] += 1
 
     def _long_pause(self, rng: random.Random) -> bool:
         host = self._host(rng)

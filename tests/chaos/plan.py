@@ -7,7 +7,9 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final
 
+from agent.replication.driver import PACING
 from agent.runtable.rows.agent_rows import LeaseTerms
+from consensus.turns import Pacing
 from tests.simulator.plan import SCHEDULED, Event, Fault, Limits, Plan
 
 ELECTION_TICKS: Final = 6  # as `agent.replication.driver` has it
@@ -41,6 +43,8 @@ class Trouble(StrEnum):
     SCALE_OUT = "scale_out"  # an ephemeral agent starts
     SCALE_IN = "scale_in"  # one gets SIGTERM
     HOST_DELETED = "host_deleted"  # one ends with its host
+    BULK_JOIN = "bulk_join"  # several start at once, often during an election
+    BULK_DEPARTURE = "bulk_departure"  # several get SIGTERM at once, likewise
 
 
 RATES: Final = {  # in an hour, at most
@@ -58,6 +62,7 @@ RATES: Final = {  # in an hour, at most
 }
 CLOCK_RATES: Final = {Trouble.CLOCK_JUMP: 300.0, Trouble.WRONG_TIME: 60.0}
 SCALING_RATES: Final = {Trouble.SCALE_OUT: 1200.0, Trouble.SCALE_IN: 700.0, Trouble.HOST_DELETED: 150.0}
+BULK_RATES: Final = {Trouble.BULK_JOIN: 500.0, Trouble.BULK_DEPARTURE: 300.0}
 TENSE: Final = (Trouble.LONG_CUT, Trouble.LONG_CUT, Trouble.LONG_PAUSE, Trouble.SHORT_DEATH)
 LED_ANEW: Final = (Trouble.LEADER_CUT, Trouble.SHORT_DEATH, Trouble.LONG_DEATH, Trouble.LATE_WORDS)
 CORE_RATES: Final = dict.fromkeys(SCHEDULED, 40.0)
@@ -125,19 +130,38 @@ class Chaos:
     clocks: bool = False
     scaling: bool = False
     state: bool = False
+    pacing: Pacing = PACING
 
     def random(self, name: str) -> random.Random:
         """A source of its own for each purpose."""
         return random.Random(f"chaos/{self.seed}/{name}")
 
 
-def make(seed: int, length_s: float = 600.0) -> Chaos:
-    """The plan of a seed. In a quarter of them clocks jump too, a fifth has long leases, and another quarter scales."""
+def make(seed: int, length_s: float = 600.0, *, fleet: bool = False) -> Chaos:
+    """The plan of a seed. In a quarter of them clocks jump too, a fifth has long leases, and another quarter scales.
+
+    Half of those that scale have delayed learners. With `fleet`, every seed has them.
+    """
     plan = _steady(seed, length_s)
     plan = replace(plan, state=plan.schedules)  # both need the newest release
     if seed % 5 == 4:
         plan = replace(plan, terms=LONG_TERMS, strikes=plan.strikes[::LONG_SHARE])
-    return with_jumps(plan) if seed % 4 == 3 else with_scaling(plan) if seed % 4 == 2 else plan
+    if seed % 4 == 3:
+        plan = with_jumps(plan)
+    if fleet or seed % 8 == 2:
+        return with_delayed_learners(plan)
+    return with_scaling(plan) if seed % 4 == 2 else plan
+
+
+def with_delayed_learners(plan: Chaos) -> Chaos:
+    """A plan with so many ephemeral agents that they take turns. They join and leave in bulk."""
+    plan = with_scaling(plan)
+    rng, length = plan.random("delayed learners"), plan.core.length
+    steps = [Strike(1000, Trouble.BULK_JOIN, rng.getrandbits(32))]
+    for trouble, rate in BULK_RATES.items():
+        steps += [Strike(at, trouble, rng.getrandbits(32)) for at in _times(rng, rate, length)]
+    pacing = rng.choice([Pacing(per_heartbeat=1, snapshots_max=1), Pacing(per_heartbeat=2, snapshots_max=2), PACING])
+    return replace(plan, pacing=pacing, strikes=tuple(sorted((*plan.strikes, *steps), key=lambda one: one.at)))
 
 
 def with_scaling(plan: Chaos) -> Chaos:

@@ -112,10 +112,11 @@ def run(chaos: Chaos, *, traced: bool = False) -> Outcome:
     return Outcome(chaos, failure, cluster.agenda.now / 1000, counts, trace)
 
 
-def outcome_of(seed: int, length_s: float) -> Outcome:
+def outcome_of(seed: int, length_s: float, *, fleet: bool = False) -> Outcome:
     """The run of one seed; where it fails, the same again with its trace."""
-    outcome = run(make(seed, length_s))
-    return outcome if outcome.failure is None else run(make(seed, length_s), traced=True)
+    plan = make(seed, length_s, fleet=fleet)
+    outcome = run(plan)
+    return outcome if outcome.failure is None else run(plan, traced=True)
 
 
 def _where(error: BaseException) -> str:

@@ -16,7 +16,17 @@ from dataclasses import replace
 import pytest
 
 from tests.chaos.mutants import ALL
-from tests.chaos.plan import LONG_TERMS, Chaos, Strike, Trouble, led_anew, make, tense, with_scaling
+from tests.chaos.plan import (
+    LONG_TERMS,
+    Chaos,
+    Strike,
+    Trouble,
+    led_anew,
+    make,
+    tense,
+    with_delayed_learners,
+    with_scaling,
+)
 from tests.chaos.run import run
 from tests.framework.effort import effort
 
@@ -149,6 +159,16 @@ def test_ephemeral_agents_come_leave_and_join_anew_without_a_second_attempt_at_a
     assert outcome.failure is None
     met = ("AgentRemoved ok", "agents that joined anew", "attempts of ephemeral agents")
     assert all(outcome.counts[name] for name in met), outcome.counts
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("seed", effort(short=[1], long=[1, 2, 3]))
+def test_delayed_learners_join_and_leave_in_bulk_without_overlapping_attempts_p3_p7(seed: int) -> None:
+    plan = with_delayed_learners(replace(tense(seed, 20.0), strikes=(), crowd=False))
+    strikes = (Strike(12_000, Trouble.BULK_DEPARTURE, seed), Strike(12_200, Trouble.LEADER_CUT, seed))
+    outcome = run(replace(plan, strikes=(*plan.strikes, *strikes)))
+    assert outcome.failure is None
+    assert outcome.counts["attempts of delayed learners"], outcome.counts
 
 
 def test_with_long_leases_an_assumed_stop_moves_work_and_its_agent_may_return_p3() -> None:

@@ -40,7 +40,8 @@ def test_no_seed_breaks_a_promise(first: int) -> None:
 
 @pytest.mark.parametrize("why", ONCE_FAILED)
 def test_what_failed_once_does_not_fail_again(why: str) -> None:
-    assert [outcome_of(seed).failure for seed in ONCE_FAILED[why]] == [None] * len(ONCE_FAILED[why])
+    plans = [make(seed, without=frozenset({Fault.DELAYED_LEARNERS})) for seed in ONCE_FAILED[why]]  # as they failed
+    assert [run(plan).failure for plan in plans] == [None] * len(ONCE_FAILED[why])
 
 
 def test_a_seed_is_the_same_run_each_time() -> None:

@@ -8,7 +8,6 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import replace
 
 from tests.simulator.plan import Fault, make
 from tests.simulator.run import Outcome, run
@@ -19,8 +18,7 @@ CHUNK = 25  # seeds that a process takes at a time
 
 def outcome_of(seed: int, more: frozenset[Fault] = frozenset(), *, traced: bool = False) -> Outcome:
     """The run of one seed. more: faults on top of its own."""
-    plan = make(seed)
-    return run(replace(plan, faults=plan.faults | more), traced=traced)
+    return run(make(seed, more), traced=traced)
 
 
 def many(seeds: range, jobs: int, more: frozenset[Fault] = frozenset()) -> Iterator[Outcome]:

@@ -9,6 +9,7 @@ from typing import Final
 
 from consensus.messages import ConfState, HardState, Message, Snapshot, SnapshotMeta
 from consensus.storage import MemoryStorage
+from consensus.turns import Pacing
 from tests.consensus import describe
 from tests.simulator import steady_state
 from tests.simulator.agenda import Agenda
@@ -64,9 +65,10 @@ class Cluster:
 
     def _found(self) -> None:
         voters = tuple(range(1, self.plan.nodes + 1))
-        self.observer.joined.update(voters)
-        meta = SnapshotMeta(FOUNDING.index, FOUNDING.term, ConfState(voters))
-        for node in voters:
+        learners = tuple(len(voters) + number for number in (1, 2, 3)) if self.options.pacing else ()
+        self.observer.joined.update(voters + learners)
+        meta = SnapshotMeta(FOUNDING.index, FOUNDING.term, ConfState(voters, learners))
+        for node in voters + learners:
             storage = MemoryStorage(Snapshot(meta, b"1"), HardState(FOUNDING.term, 0, FOUNDING.index))
             self.start(self._add(node, storage))
 
@@ -306,6 +308,7 @@ class Cluster:
 def _options(plan: Plan) -> Options:
     rng = plan.random("options")
     every, keep = rng.choice([2, 5, 15]), rng.choice([0, 1, 6])
+    pacing = Pacing(rng.choice([1, 1, 2]), rng.choice([2, 4, 10]), rng.choice([1, 2]))
     return Options(
         election_ticks=plan.election_ticks,
         heartbeat_ticks=plan.heartbeat_ticks,
@@ -316,6 +319,7 @@ def _options(plan: Plan) -> Options:
         forget_commit=Fault.LOST_COMMIT in plan.faults,
         snapshot_every=every if Fault.COMPACTION in plan.faults else 0,
         snapshot_keep=keep,
+        pacing=pacing if Fault.DELAYED_LEARNERS in plan.faults else None,
     )
 
 

@@ -16,6 +16,7 @@ from consensus.errors import ProposalDropped, UnknownPeer
 from consensus.messages import ConfState, Entry, EntryKind, Message
 from consensus.node import Config, Node
 from consensus.ready import ReadState, Ready
+from consensus.turns import Pacing
 from tests.simulator.disk import Disk
 from tests.simulator.invariants import Observer
 from tests.simulator.machine import NUMBER_BYTES, Command, Image, Machine
@@ -40,6 +41,7 @@ class Options:
     lazy_commit: bool = False
     snapshot_every: int = 0
     snapshot_keep: int = 0
+    pacing: Pacing | None = None
 
 
 class World(Protocol):
@@ -117,6 +119,7 @@ class Member:
             max_committed_bytes=limits.committed_bytes,
             pre_vote=options.pre_vote,
             check_quorum=options.check_quorum,
+            pacing=options.pacing,
         )
 
     def crash(self, *, torn: bool) -> str:

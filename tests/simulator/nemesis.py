@@ -35,6 +35,7 @@ class Nemesis:
             Fault.JOINT: operators.change_several,
             Fault.TRANSFERS: self._transfer,
             Fault.CAMPAIGNS: self._campaign,
+            Fault.DELAYED_LEARNERS: self._change_learners,
         }
         for event in cluster.plan.events:
             cluster.agenda.at(event.at, self._strike, event)
@@ -54,6 +55,14 @@ class Nemesis:
             return leader
         running = self._cluster.running()
         return rng.choice(running) if running else None
+
+    def _change_learners(self, rng: random.Random) -> bool:
+        """Add or remove learners in bulk. Half of the time, an election interrupts the change."""
+        if rng.random() < 0.5:
+            at = self._cluster.agenda.now + rng.randrange(TICK // 3)
+            if at < self._cluster.plan.length:
+                self._cluster.agenda.at(at, rng.choice([self._isolate_leader, self._transfer]), rng)
+        return self._operators.change_learners(rng)
 
     # -- the network -------------------------------------------------------------------------------------------------
 

@@ -16,6 +16,7 @@ from tests.simulator.plan import Fault
 from tests.simulator.steady_state import settled
 
 MEMBERS_MAX: Final = 7
+LEARNERS_MAX: Final = 7  # of bulk joins
 TRIES: Final = 6
 
 
@@ -39,6 +40,19 @@ class Operators:
     def change_several(self, rng: random.Random) -> bool:
         """Several at once, through a joint configuration; or that is left."""
         return self._change(rng, rng.randrange(1, 4))
+
+    def change_learners(self, rng: random.Random) -> bool:
+        """Add or remove several learners in one change, as the autopilot does."""
+        self.retire()
+        leader = self._cluster.leader()
+        if leader is None or leader.node is None or leader.paused or leader.node.config.joint:
+            return False
+        learners, count = sorted(leader.node.config.learners), rng.randrange(2, 5)
+        if len(learners) + count <= LEARNERS_MAX:
+            changes = [Change(ConfChangeKind.ADD_LEARNER, self._cluster.spawn().id) for _ in range(count)]
+        else:
+            changes = [Change(ConfChangeKind.REMOVE, node) for node in rng.sample(learners, count)]
+        return self._propose(leader, ConfChange(tuple(changes)))
 
     def _change(self, rng: random.Random, count: int) -> bool:
         self.retire()
@@ -119,7 +133,8 @@ class Operators:
             after = apply_change(before, change)
         except ConfigError:
             return not self._careful
-        return len(after.members) <= MEMBERS_MAX + 1 and self._alive(after.voters.incoming)
+        limit = MEMBERS_MAX + 1 + (LEARNERS_MAX if self._cluster.options.pacing else 0)
+        return len(after.members) <= limit and self._alive(after.voters.incoming)
 
     def _alive(self, voters: frozenset[int]) -> bool:
         """Whether a majority has not lost its disk."""

@@ -52,6 +52,7 @@ class Fault(StrEnum):
     SMALL_LIMITS = "small_limits"
     NO_PRE_VOTE = "no_pre_vote"
     NO_CHECK_QUORUM = "no_check_quorum"
+    DELAYED_LEARNERS = "delayed_learners"  # they take turns, and join and leave in bulk, also during elections
     LOST_COMMIT = "lost_commit"  # not a fault that may happen: a driver that keeps no commit index with its entries
 
 
@@ -80,6 +81,7 @@ SCHEDULED: Final = {
     Fault.JOINT: 8.0,
     Fault.TRANSFERS: 8.0,
     Fault.CAMPAIGNS: 8.0,
+    Fault.DELAYED_LEARNERS: 12.0,
 }
 
 
@@ -143,13 +145,14 @@ class Plan:
 Edit = Callable[[Plan], Plan]
 
 
-def make(seed: int) -> Plan:
-    """The plan of a seed."""
+def make(seed: int, more: frozenset[Fault] = frozenset(), without: frozenset[Fault] = frozenset()) -> Plan:
+    """The plan of a seed. more, without: faults to add to its own, and to leave out."""
     rng = random.Random(f"{seed}/plan")
     share = rng.choice([0.0, 0.15, 0.3, 0.5, 0.7])
     sources = {fault: random.Random(f"{seed}/{fault}") for fault in Fault}
     drawn = {fault: source.random() for fault, source in sources.items()}
     faults = frozenset(one for one in Fault if share and one not in ON_REQUEST and drawn[one] < RARE.get(one, share))
+    faults = (faults | more) - without
     election_ticks = rng.choice([4, 6, 8, 10])
     length = TICK * election_ticks * rng.choice([6, 10, 16, 24])
     events = [event for fault in Fault for event in _events(fault, sources[fault], length) if fault in faults]

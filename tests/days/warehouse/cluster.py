@@ -59,6 +59,7 @@ class SharedReplica(Replica):
     def __init__(self, host: Host) -> None:
         self._host, self._cluster = host, host.cluster
         self.driver: Any = SimpleNamespace(submit=self._submit, node=SimpleNamespace(id=host.node, leader=NONE))
+        self.driver.node.delayed_learners = frozenset()
         self.driver.contacts = SimpleNamespace(quiet=frozenset)
         self.history, self.clock_ms, self.clock = self._cluster.history, host.wall_ms, ClusterClock(host.wall_ms)
         self.history_writer = HistoryWriter(self.history, 0, lambda: None)
