@@ -258,26 +258,50 @@ def plan(bundle: Bundle) -> tuple[Planned, ...]:
     return (*sensors, *before, *teardown)
 
 
-def before(planned: Iterable[Planned], name: str) -> frozenset[str]:
-    """Return the instances that are decided before the instance with this name.
+class Precedence:
+    """Which instances of a plan are decided before which others.
 
     A fail hook runs as soon as one of the instances before it has failed. The others may not have ended then.
+    Sets of instances are bit masks, because a chain of 1,000 steps has half a million such pairs.
+
+    Attributes:
+        names: the names of all instances and their approvals.
     """
-    instances = {instance.name: instance for instance in planned}
-    setups = [instance.name for instance in instances.values() if instance.place is Place.SETUP]
-    others = (Place.SENSOR, Place.FAIL, Place.TEARDOWN)
-    core = [instance.name for instance in instances.values() if instance.place not in others]
-    place = instances[name].place
-    if place is Place.SENSOR:
-        return frozenset()
-    found: set[str] = set()
-    pending = [*instances[name].after, *(core if place is Place.FAIL else () if place is Place.SETUP else setups)]
-    while pending:
-        current = pending.pop()
-        if current not in found:
-            found.add(current)
-            pending += instances[current].after
-    return names_of([instances[each] for each in (*found, name)]) - {name}
+
+    def __init__(self, planned: Collection[Planned]) -> None:
+        self.names = names_of(planned)
+        self._bits = {name: 1 << position for position, name in enumerate(self.names)}
+        self._places = {instance.name: instance.place for instance in planned}
+        others = (Place.SENSOR, Place.FAIL, Place.TEARDOWN)
+        self._core = self._mask([instance for instance in planned if instance.place not in others])
+        self._setups = self._mask([instance for instance in planned if instance.place is Place.SETUP])
+        self._with_ancestors: dict[str, int] = {}
+        for instance in planned:
+            mask = self._mask([instance])
+            for parent in instance.after:
+                mask |= self._with_ancestors.get(parent, 0)  # the job's checks report an unknown name
+            self._with_ancestors[instance.name] = mask
+
+    def _mask(self, instances: Collection[Planned]) -> int:
+        return sum(self._bits[name] for name in names_of(instances))
+
+    def is_before(self, earlier: str, name: str) -> bool:
+        """Return whether `earlier` names an instance or approval that is decided before the instance `name`."""
+        mask = self._with_ancestors[name]
+        if self._places[name] is Place.FAIL:
+            mask |= self._core
+        elif self._places[name] not in (Place.SENSOR, Place.SETUP):
+            mask |= self._setups
+        return earlier != name and bool(mask & self._bits.get(earlier, 0))
+
+    def before(self, name: str) -> frozenset[str]:
+        """Return the instances and approvals that are decided before an instance."""
+        return frozenset(earlier for earlier in self.names if self.is_before(earlier, name))
+
+
+def before(planned: Collection[Planned], name: str) -> frozenset[str]:
+    """Return the instances that are decided before the instance with this name. See `Precedence`."""
+    return Precedence(planned).before(name)
 
 
 def approvals_of(planned: Iterable[Planned]) -> list[str]:

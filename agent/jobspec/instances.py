@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from functools import lru_cache
 
 from agent.jobspec.given import item_number
 from agent.jobspec.jobspec import HookSpec, JobSpec, StepSpec, TaskSpec
@@ -14,10 +15,28 @@ def tasks_of(job: JobSpec) -> dict[str, TaskSpec]:
     return {step.instance: step for step in job.steps} if job.steps else {job.task.name: job.task}
 
 
+class _SameJob:
+    """A cache key that compares jobs by identity. Hashing their steps would cost more than the cache saves."""
+
+    def __init__(self, job: JobSpec) -> None:
+        self.job = job
+
+    def __hash__(self) -> int:
+        return id(self.job)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _SameJob) and other.job is self.job
+
+
+@lru_cache(maxsize=8)  # checking a job looks up each of its steps several times
+def _steps_by_name(key: _SameJob) -> Mapping[str, TaskSpec]:
+    return tasks_of(key.job)
+
+
 def task_called(job: JobSpec, name: str) -> TaskSpec | None:
     """Return the task or the step whose instance has this name, or None."""
     if job.steps:
-        return next((step for step in job.steps if step.instance == name), None)
+        return _steps_by_name(_SameJob(job)).get(name)
     return job.task if name == job.task.name else None
 
 

@@ -7,10 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from functools import cached_property
+from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.errors import Code
 from agent.jobspec.yaml_document import nearest
+
+if TYPE_CHECKING:
+    from agent.jobspec.bundle import Precedence
 
 MASK: Final = "***"
 
@@ -121,8 +125,8 @@ class Tasks(Mapping[str, object]):
 
     def __init__(
         self,
-        before: Callable[[], frozenset[str]],
-        every: Callable[[], frozenset[str]],
+        name: str,
+        precedence: Callable[[], Precedence],
         outputs: Mapping[str, TaskOutputs] | None,
         for_each: Callable[[str], bool] = lambda _name: False,
     ) -> None:
@@ -131,18 +135,27 @@ class Tasks(Mapping[str, object]):
         Without a run every output exists, and its value is the text of the action that reads it.
 
         Args:
-            before, every: return the names of the instances before this one, and of all.
+            name: the instance that is rendered.
+            precedence: returns the order of the run's instances. It is called only if a template reads `.tasks`.
             outputs: None = there is no run yet.
             for_each: returns whether a task has an instance for each value of a list.
         """
         self._for_each = for_each
-        self._before = before
-        self._every = every
+        self._name = name
+        self._get_precedence = precedence
         self._outputs = outputs
         self.reads = TemplateAccessLog()
 
+    @cached_property
+    def _precedence(self) -> Precedence:
+        return self._get_precedence()
+
+    @cached_property
+    def _before(self) -> list[str]:
+        return sorted(self._precedence.before(self._name))
+
     def __getitem__(self, name: str) -> object:
-        if name not in self._before():
+        if not self._precedence.is_before(name, self._name):
             raise KeyError(name)
         if self._outputs is None:
             guessed = _Placeholders(f"{name}.outputs", self._guess)
@@ -153,16 +166,16 @@ class Tasks(Mapping[str, object]):
         return {"outputs": values, "left": left, **({} if found.results is None else {"results": found.results})}
 
     def __contains__(self, name: object) -> bool:
-        if name in self._before():
+        if isinstance(name, str) and self._precedence.is_before(name, self._name):
             return True
         self.reads.instance = str(name)
         return False
 
     def __iter__(self) -> Iterator[str]:
-        return iter(sorted(self._before()))
+        return iter(self._before)
 
     def __len__(self) -> int:
-        return len(self._before())
+        return len(self._before)
 
     def _guess(self) -> None:
         self.reads.guessed = True
@@ -177,7 +190,7 @@ class Tasks(Mapping[str, object]):
         that of the next step, `outputs`.
         """
         name = self.reads.instance
-        if name is None or key not in (name, "outputs", "left") or name not in self._every():
+        if name is None or key not in (name, "outputs", "left") or name not in self._precedence.names:
             return None
         return f"{name}, whose outputs it reads, does not come before it; before it: {', '.join(self) or 'none'}"
 
@@ -191,7 +204,7 @@ class Tasks(Mapping[str, object]):
         name = self.reads.instance
         if name is not None and key in (name, "outputs", "left"):
             late = self.later_instance_reason(key)
-            return f"; {late}" if late else f"; the run has no instance {name!r}{nearest(name, self._every())}"
+            return f"; {late}" if late else f"; the run has no instance {name!r}{nearest(name, self._precedence.names)}"
         if self.reads.output is None or self.reads.output[1] != key or self._outputs is None:
             return ""
         task = self.reads.output[0]

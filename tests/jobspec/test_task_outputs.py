@@ -8,6 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from agent.jobspec.bundle import Bundle, Precedence, plan
+from agent.jobspec.files.plugin import BUILTIN
+from agent.jobspec.jobspec import JobSpec, StepSpec, TaskSpec
 from agent.jobspec.task_outputs import (
     OutputsRefused,
     containing_secret,
@@ -121,9 +124,16 @@ def test_any_bytes_are_taken_or_refused(data: bytes) -> None:
 # -- .tasks ------------------------------------------------------------------------------------------------------------
 
 
+def _chain() -> Precedence:
+    after = {"extract": (), "transform": ("extract",), "load": ("transform",)}
+    steps = tuple(StepSpec(name="shell", instance=name, after=parents) for name, parents in after.items())
+    job = JobSpec(version=3, name="etl", owner="data", task=TaskSpec(name=""), steps=steps)
+    return Precedence(plan(Bundle(job=job, project="p", namespace="n", plugins=dict(BUILTIN))))
+
+
 def tasks(outputs: dict[str, TaskOutputs] | None) -> Tasks:
     """As `transform` finds it, after `extract` and before `load`."""
-    return Tasks(lambda: frozenset({"extract"}), lambda: frozenset({"extract", "transform", "load"}), outputs)
+    return Tasks("transform", _chain, outputs)
 
 
 VALUES = {"rows": 3, "big": 1e6, "f": 0.1, "list": [1, 2.5, "x", None], "m": {"b": 1, "a": True}}
@@ -182,7 +192,7 @@ def test_an_instance_that_comes_later_and_one_that_is_none_are_told_apart() -> N
     found = tasks(None)
     assert why("{{ .tasks.lod.outputs.x }}", found).startswith("; the run has no instance 'lod'; did you mean 'load'?")
     assert found.later_instance_reason("lod") is None
-    first = Tasks(frozenset, lambda: frozenset({"extract"}), None)
+    first = Tasks("extract", _chain, None)
     assert why("{{ .tasks.extract.outputs.x }}", first).endswith("before it: none")
     with pytest.raises(KeyError):
         first["extract"]

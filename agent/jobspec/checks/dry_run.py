@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Final
 
 from agent.jobspec import bundle as bundles
-from agent.jobspec.bundle import Bundle, Place, Planned, spec_of
+from agent.jobspec.bundle import Bundle, Place, Planned, Precedence, spec_of
 from agent.jobspec.checks.event_warnings import event_warnings
 from agent.jobspec.checks.sql_warnings import sql_warnings
 from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
@@ -81,13 +81,16 @@ def try_bundle(
     left_out: list[dict[str, Problem]] = []
     tasks: list[Compiled] = []
     budget = Budget(STEPS_MAX)
-    siblings = Siblings(planned=planned)
+    precedence = Precedence(planned)
+    siblings = Siblings(precedence=precedence)
     known_items = 0
     for instance in planned:
         items = None
         try:
             if has_items(bundle.job, instance.name):
-                items = items_of(bundle, instance.name, scheduled_at=at, started_at=at, budget=budget)
+                items = items_of(
+                    bundle, instance.name, scheduled_at=at, started_at=at, budget=budget, precedence=precedence
+                )
                 known_items += len(items or ())
         except SpecError as error:
             problems += error.problems
@@ -112,7 +115,9 @@ def try_bundle(
             if instance.place is Place.TASK:
                 tasks.append(made.compiled)
             if instance.needs_approval:
-                question_text(bundle, instance.name, scheduled_at=at, started_at=at, budget=budget)
+                question_text(
+                    bundle, instance.name, scheduled_at=at, started_at=at, budget=budget, precedence=precedence
+                )
             if executor is not None and not (made.problems or made.param_problems or made.output_problems):
                 launch(
                     bundle, instance.name, {**made.compiled.environment, **made.compiled.secrets}, executor(instance)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import datetime
 
-from agent.jobspec.bundle import Bundle
+from agent.jobspec.bundle import Bundle, Precedence
 from agent.jobspec.errors import Code, Problem, SpecError
-from agent.jobspec.instances import task_path, tasks_of
+from agent.jobspec.instances import task_called, task_path
 from agent.jobspec.render.compile import spec_file
 from agent.jobspec.render.open_context import open_context, reads_open_params
 from agent.jobspec.template import Budget, TemplateError, render
@@ -25,12 +25,14 @@ def question_text(
     started_at: datetime,
     outputs: Mapping[str, TaskOutputs] | None = None,
     budget: Budget | None = None,
+    precedence: Precedence | None = None,
 ) -> str:
-    """Return the question before a step, with `***` for each secret. The arguments are those of `compile_instance`.
+    """Return the question before a step, with `***` for each secret. The arguments are those of `open_context`.
 
     Without a run, a text that needs one may stay unrendered. Raises SpecError.
     """
-    task = tasks_of(bundle.job)[name]
+    task = task_called(bundle.job, name)
+    assert task is not None
     assert task.approval
     text = task.approval.text
     key = f"{task_path(task)}.approval.text"
@@ -38,7 +40,7 @@ def question_text(
     def refused(message: str, code: Code = Code.OTHER) -> SpecError:
         return SpecError([Problem(spec_file(bundle.job), 1, 1, key, message, code=code)])
 
-    context, tasks = open_context(bundle, name, scheduled_at, started_at, outputs)
+    context, tasks = open_context(bundle, name, scheduled_at, started_at, outputs, precedence)
     try:
         text = printable(render(text, {**context, "secret": Masked()}, name=key, budget=budget))
     except TemplateError as error:

@@ -10,14 +10,14 @@ import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
-from functools import cached_property, partial
+from functools import partial
 from itertools import islice
 from typing import Final
 
 import msgspec
 
 from agent.jobspec import state
-from agent.jobspec.bundle import Bundle, Planned, SensorSpec, before, names_of, plan, spec_of
+from agent.jobspec.bundle import Bundle, Precedence, SensorSpec, plan, spec_of
 from agent.jobspec.errors import Code, PluginError, Problem, SecretsNeeded, Severity, SpecError
 from agent.jobspec.files.params import Value
 from agent.jobspec.instances import has_items, plugin_key, task_called, task_path
@@ -176,6 +176,38 @@ class _Common:
     files_steps: int
 
 
+class _Sources:
+    """The assets of a job and the default assets of a plugin, decoded and sorted by what rendering does with them.
+
+    Attributes:
+        defaults: the assets that come from the plugin.
+        problems: the limits that the assets exceed.
+        verbatim: binary files, and templates that no asset includes.
+        texts: all other assets.
+        partials: the texts that any asset can include.
+        literal: the content of the texts that need no rendering.
+    """
+
+    def __init__(self, assets: Mapping[str, bytes], of_plugin: Mapping[str, str]) -> None:
+        self.defaults = {path: text.encode() for path, text in of_plugin.items() if path not in assets}
+        merged = {**self.defaults, **assets}
+        self.problems = list(asset_problems(merged))
+        self.verbatim: dict[str, bytes] = {}
+        texts: dict[str, str] = {}
+        for path, data in merged.items():
+            try:
+                texts[path] = data.decode()
+            except UnicodeDecodeError:
+                self.verbatim[path] = data
+        for path in sorted(not_included(texts)):
+            self.verbatim[path] = texts.pop(path).encode()
+        self.texts = {path: as_tasks_read(text, path) for path, text in texts.items()}
+        self.partials = {path: text for path, text in self.texts.items() if path.endswith(UNRENDERED) or "{{" in text}
+        self.literal = {
+            path: text.encode() for path, text in self.texts.items() if path.endswith(UNRENDERED) or "{{" not in text
+        }
+
+
 @dataclass(slots=True)
 class Siblings:
     """The instances of one dry run. If the task's config and the assets are the same for all, one renders them.
@@ -183,14 +215,20 @@ class Siblings:
     Only that one has their warnings. The others pay the same steps, so the limit does not depend on this.
 
     Attributes:
+        sources: the decoded assets, by the plugin whose default assets they include.
         partials: of a job with steps, the parsed assets, by the texts that a plugin adds to them.
         assets: of such a job, the rendered assets that are the same for all steps, by path and text. They cost once.
+        values: the same for config values, by key and text, each with the steps that it costs.
+        system: the system variables, before a plugin adds its destination.
     """
 
     common: _Common | None = None
-    planned: tuple[Planned, ...] = ()
+    precedence: Precedence | None = None
+    sources: dict[str, _Sources] = field(default_factory=dict)
     partials: dict[tuple[str, ...], dict[str, Template]] = field(default_factory=dict)
     assets: dict[tuple[str, str], str] = field(default_factory=dict)
+    values: dict[tuple[str, str], tuple[str, int]] = field(default_factory=dict)
+    system: dict[str, str] = field(default_factory=dict)
 
 
 def render_instance(
@@ -248,32 +286,21 @@ def _config_path(path: str, name: str) -> str:
 
 
 class _Order:
-    """The place of an instance in its run. Few templates need it, so it is found at the first use."""
+    """The order of a run's instances. Few templates need it, so the job is planned at the first use."""
 
-    def __init__(self, bundle: Bundle, name: str, siblings: Siblings) -> None:
+    def __init__(self, bundle: Bundle, siblings: Siblings) -> None:
         self._bundle = bundle
-        self._name = name
         self._siblings = siblings
         self.is_used = False
 
-    @cached_property
-    def _planned(self) -> tuple[Planned, ...]:
+    def precedence(self) -> Precedence:
+        """Return the order. Raises SpecError."""
         self.is_used = True
         try:
-            self._siblings.planned = self._siblings.planned or plan(self._bundle)
+            self._siblings.precedence = self._siblings.precedence or Precedence(plan(self._bundle))
         except PluginError as error:
             raise SpecError([Problem(spec_file(self._bundle.job), *_START, "hooks", str(error))]) from error
-        return self._siblings.planned
-
-    @cached_property
-    def before(self) -> frozenset[str]:
-        """The names of the instances before this one. Raises SpecError."""
-        return before(self._planned, self._name)
-
-    @cached_property
-    def names(self) -> frozenset[str]:
-        """The names of all instances of the run. Raises SpecError."""
-        return names_of(self._planned)
+        return self._siblings.precedence
 
 
 class _Compiler:
@@ -318,9 +345,9 @@ class _Compiler:
         self.is_task = task is not None
         self.task = task or bundle.job.task  # beside steps, a hook has an empty one
         self.plugin_key = plugin_key(task_path(self.task))
-        self.order = order = _Order(bundle, name, siblings)
+        self.order = _Order(bundle, siblings)
         for_each = self.task.for_each is not None
-        self.tasks = Tasks(lambda: order.before, lambda: order.names, outputs, partial(has_items, bundle.job))
+        self.tasks = Tasks(name, self.order.precedence, outputs, partial(has_items, bundle.job))
         self.open_item = for_each and self.is_task and item is None
         self.defaults: Collection[str] = ()  # assets that come from the plugin
         try:
@@ -349,7 +376,8 @@ class _Compiler:
             task_config = common.task_config
             self._use(system)
         else:
-            system = self._system(self.interval)
+            self.siblings.system = self.siblings.system or self._system(self.interval)
+            system = dict(self.siblings.system)
             self._use(system)
             task_config = self._config(self.task, task_path(self.task), system) if self.task.name else {}
         config_steps = left - self.budget.left
@@ -465,7 +493,7 @@ class _Compiler:
             whole = self.context
             if key not in spec.config and PROJECT_NAME in text:
                 self.context = {**whole, PROJECT_NAME: self.bundle.project}
-            values[key] = self._text(text, _config_path(path, key))
+            values[key] = self._value(path, key, text)
             self.context = whole
             if key in spec.config or len(self.problems) == before:
                 continue
@@ -475,6 +503,20 @@ class _Compiler:
                 self.warnings.append(replace(problem, message=message, severity=Severity.WARNING))
             del self.problems[before:]
         return values
+
+    def _value(self, path: str, key: str, text: str) -> str:
+        """Render a config value, unless an earlier step has rendered the same one without any finding."""
+        place = _config_path(path, key)
+        is_step = self.is_task and bool(self.job.steps)
+        if not is_step or PROJECT_NAME in text or _OF_ONE_STEP.search(text):
+            return self._text(text, place)
+        if (known := self.siblings.values.get((key, text))) and self._pays(known[1]):
+            return known[0]
+        left = self.budget.left
+        value = self._text(text, place)
+        if not any((self.problems, self.missing, self.param_problems, self.output_problems, self.warnings)):
+            self.siblings.values[key, text] = value, left - self.budget.left
+        return value
 
     def _text(self, text: str, key: str, *, asset: str = "", name: str = "") -> str:
         """Render one text. Return "" if it cannot be rendered. Raises SpecError if the budget is used up.
@@ -578,31 +620,22 @@ class _Compiler:
         return any(path[0] == "params" and (len(path) < 2 or path[1] in self.open_params) for path in paths)
 
     def _files(self, assets: Mapping[str, bytes], task_config: Mapping[str, str]) -> dict[str, bytes]:
-        defaults = {
-            path: text.encode()
-            for path, text in (self.bundle.plugins[self.task.name].default_assets if self.task.name else {}).items()
-            if path not in assets
-        }
-        for message in asset_problems({**defaults, **assets}):
+        plugin = self.task.name
+        if plugin not in self.siblings.sources:
+            defaults = self.bundle.plugins[plugin].default_assets if plugin else {}
+            self.siblings.sources[plugin] = _Sources(assets, defaults)
+        sources = self.siblings.sources[plugin]
+        for message in sources.problems:
             self._problem("assets", message)
-        texts: dict[str, str] = {}
-        files: dict[str, bytes] = {}
-        self.defaults = defaults.keys()
-        for path, data in {**defaults, **assets}.items():
-            try:
-                texts[path] = data.decode()
-            except UnicodeDecodeError:
-                files[path] = data  # not a text: unchanged
-        for path in sorted(not_included(texts)):
-            files[path] = texts.pop(path).encode()
-        texts = {path: as_tasks_read(text, path) for path, text in texts.items()}
-        if not self._take_partials({p: text for p, text in texts.items() if "{{" in text or p.endswith(UNRENDERED)}):
+        self.defaults = sources.defaults.keys()
+        if not self._take_partials(sources.partials):
             return {}
-        for path, text in texts.items():
+        files = dict(sources.verbatim)
+        for path, text in sources.texts.items():
             if path == QUERY_ASSET and self._one_query_a_day(task_config):
                 files[path] = _with_end_of(text, self._daily(text, path)).encode()
-            elif path.endswith(UNRENDERED) or "{{" not in text:
-                files[path] = text.encode()
+            elif path in sources.literal:
+                files[path] = sources.literal[path]
             else:
                 files[path] = _with_end_of(text, self._asset(text, path)).encode()
         return {path: data for path, data in files.items() if path not in self.left_out}

@@ -7,7 +7,7 @@ from datetime import datetime
 
 import msgspec
 
-from agent.jobspec.bundle import Bundle
+from agent.jobspec.bundle import Bundle, Precedence
 from agent.jobspec.errors import Code, Problem, SpecError
 from agent.jobspec.files.item_lists import listed, without_null
 from agent.jobspec.instances import task_called, task_path
@@ -35,8 +35,9 @@ def items_of(
     started_at: datetime,
     outputs: Mapping[str, TaskOutputs] | None = None,
     budget: Budget | None = None,
+    precedence: Precedence | None = None,
 ) -> tuple[str, ...] | None:
-    """Return the values of the task or a step, each as JSON. The arguments are those of `compile_instance`.
+    """Return the values of the task or a step, each as JSON. The arguments are those of `open_context`.
 
     Returns:
         None: they depend on outputs or parameters that exist only in a run.
@@ -52,7 +53,7 @@ def items_of(
     budget = budget or Budget(STEPS_MAX)
     for_each = task.for_each
     key = key_of(task)
-    context, tasks = open_context(bundle, name, scheduled_at, started_at, outputs)
+    context, tasks = open_context(bundle, name, scheduled_at, started_at, outputs, precedence)
     found: list[object] = []
     for text in for_each.values:
         if "{{" not in text:

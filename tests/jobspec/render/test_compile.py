@@ -687,6 +687,10 @@ def test_a_script_without_a_secret_starts_only_one_shell(value: str) -> None:
 def test_an_empty_script_runs_the_command_of_the_plugin() -> None:
     of = script("shell", "SCRIPT", "{{/* .secret.KEY */}} ")
     assert launch(of, "shell", compiled(of, "shell").environment, "process").argv == BUILTIN["shell"].command
+
+
+@pytest.mark.parametrize("value", ["echo .secret.KEY", "echo {{ .DSTART }}", "{{/* .secret.KEY */}} "])
+def test_a_container_command_without_a_secret_runs_the_entrypoint_of_the_plugin(value: str) -> None:
     of = script("container", "COMMAND", value)
     entrypoint = ("/bin/sh", "-c", 'exec /bin/sh -c "$COMMAND"')
     made = launch(of, "container", compiled(of, "container").environment, "docker")

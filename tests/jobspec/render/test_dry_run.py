@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from datetime import UTC, datetime
 
 import pytest
@@ -198,5 +199,26 @@ def test_instances_that_share_their_renderings_get_the_same_result_with_any_budg
         monkeypatch.setattr(dry_run, "STEPS_MAX", steps)
         shared = tried(spec, f"{PLUGIN}---\n{HOOK}", assets={"a": asset.encode()})
         with monkeypatch.context() as alone:
-            alone.setattr(dry_run, "Siblings", lambda planned: None)
+            alone.setattr(dry_run, "Siblings", lambda precedence: None)
             assert tried(spec, f"{PLUGIN}---\n{HOOK}", assets={"a": asset.encode()}) == shared
+
+
+def with_steps(*configs):
+    steps = {f"s{number}": {"task": "mine", "config": config} for number, config in enumerate(configs)}
+    return json.dumps({"version": 3, "name": "sample", "owner": "me", "steps": steps})
+
+
+def test_steps_share_a_rendered_value_only_if_it_is_the_same_for_each():
+    shared = {"A": "{{ .GLOBAL__project }}", "B": "{{ .JOB_DESTINATION }}"}
+    spec = with_steps({**shared, "TABLE": "a"}, {**shared, "TABLE": "b"})
+    found = tried(spec, plugins=f"{PLUGIN}destination_urn_template: db://<TABLE>\n")
+    values = [(task.environment["A"], task.environment["B"]) for task in found.tasks]
+    assert values == [("acme", "db://a"), ("acme", "db://b")]
+
+
+@pytest.mark.parametrize(
+    ("value", "kind"), [("{{ .GLOBAL__nope }}", "problems"), ("{{ .secret.S }}", "missing"), ("{{8}}", "warnings")]
+)
+def test_a_finding_in_a_value_is_reported_for_each_step_that_has_it(value, kind):
+    found = tried(with_steps({"A": value}, {"A": value}))
+    assert [one.key for one in getattr(found, kind)] == ["steps.s0.config.A", "steps.s1.config.A"]
