@@ -93,9 +93,10 @@ def words_of(arguments: Sequence[str]) -> list[str]:
 
 
 class LazyGroup(click.Group):
-    """A command group with a table of `module:attribute` and a help line for each command. Takes the shared options.
+    """A command group that takes the shared options.
 
     Args:
+        lazy: the `module:attribute` of each command that is imported on first use.
         otherwise: commands that take what a user may have typed in place of a command.
     """
 
@@ -104,7 +105,7 @@ class LazyGroup(click.Group):
     def __init__(
         self,
         *args: object,
-        lazy: Mapping[str, tuple[str, str]] | None = None,
+        lazy: Mapping[str, str] | None = None,
         otherwise: Sequence[str] = (),
         **kwargs: object,
     ) -> None:
@@ -114,14 +115,14 @@ class LazyGroup(click.Group):
         self.params += shared_options()
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Return all command names, in the order of the table."""
-        return [*self.lazy, *super().list_commands(ctx)]
+        """Return all command names, sorted."""
+        return sorted([*self.lazy, *super().list_commands(ctx)])
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import and return a command."""
         if cmd_name not in self.lazy:
             return super().get_command(ctx, cmd_name)
-        module, _colon, attribute = self.lazy[cmd_name][0].partition(":")
+        module, _colon, attribute = self.lazy[cmd_name].partition(":")
         command = getattr(importlib.import_module(module), attribute)
         assert isinstance(command, click.Command)
         return command

@@ -17,6 +17,7 @@ from agent import __version__
 from agent.cli.lazy import LazyGroup, words_of
 from agent.cli.systems import WORDS, explained
 from agent.cli.terminal.streams import ending, guarded
+from agent.util.collector import SURVIVORS_MAX
 
 USAGE: Final = 2
 PASSED: Final = "PRIME_OPTIMUS_PASSED"  # paths of the `optimus` programs that did not know this command
@@ -72,7 +73,8 @@ SECTIONS: Final = {
         "version": ("agent.cli.main:version", "Print the version"),
     },
 }
-COMMANDS: Final = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
+COMMANDS: Final = {name: place for section in SECTIONS.values() for name, (place, _text) in section.items()}
+LONG_LIVED: Final = frozenset({"agent", "dev", "mcp", "test"})  # these keep the default garbage collection
 
 FOREIGN: Final = frozenset({"init"})  # commands of Optimus that do something else than those of prime
 EQUIVALENTS: Final = {
@@ -133,6 +135,10 @@ class Program(LazyGroup):
         ctx.meta[WORDS] = list(args)
         return super().parse_args(ctx, args)
 
+    def list_commands(self, _ctx: click.Context) -> list[str]:
+        """Return all command names, in the order of their sections."""
+        return list(COMMANDS)
+
     def format_commands(self, _ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the command list of `--help` in sections, without importing the commands."""
         width = max(map(len, COMMANDS))
@@ -181,6 +187,8 @@ def version() -> None:
 def main(name: str = "prime") -> None:
     """The entry point `prime`."""
     atexit.register(gc.freeze)  # else the exit searches all modules for cycles, which takes a sixth of a command
+    if LONG_LIVED.isdisjoint(words_of(sys.argv[1:])[:1]):
+        gc.set_threshold(SURVIVORS_MAX)  # imports create many objects and hardly any garbage
     cli(prog_name=name)
 
 

@@ -25,6 +25,7 @@ AGENTS = {
     "executors",
 }
 CLIENTS = {"agent.client", "http.client", "importlib.metadata", "json", "logging", "ssl", "urllib3", "yaml"}
+OTHER_COMMANDS = {"agent.cli.commands.job_exec", "agent.cli.commands.problems", "agent.cli.project.apply"}
 
 PROGRAM = """
 import json, sys
@@ -56,6 +57,8 @@ def test_a_package_that_shares_its_files_is_warned_of(tmp_path: Path, package: s
     [
         (["--help"], HEAVY | AGENTS | CLIENTS, "click"),
         (["--host", UNUSED_URL, "job", "run", "sales.daily-orders"], HEAVY | AGENTS, "urllib3"),
+        (["--host", UNUSED_URL, "job", "list"], HEAVY | AGENTS | OTHER_COMMANDS, "urllib3"),
+        (["--host", UNUSED_URL, "run", "list"], HEAVY | AGENTS | OTHER_COMMANDS, "urllib3"),
         (["agent", "start", "--executors", "unknown"], {"peewee", "psycopg"}, "agent.executor_registry"),
     ],
 )

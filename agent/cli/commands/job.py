@@ -11,12 +11,7 @@ import click
 
 from agent.cli.commands.days import applied_time, day_option, local_data, local_time, note_data, refuse_with_day
 from agent.cli.commands.job_choice import as_query, choice_options, jobs_argument, take_choice
-from agent.cli.commands.job_code import job_code
-from agent.cli.commands.job_exec import exec_
-from agent.cli.commands.job_install import install
-from agent.cli.commands.job_state import job_state
 from agent.cli.commands.local_job import checked, find, instance_of, local_run
-from agent.cli.commands.schedule import disable, enable, next_of, reason_of, rename, show_ticks, tick_record
 from agent.cli.commands.submission import (
     applied_names,
     config_of,
@@ -57,28 +52,14 @@ from agent.cli.common import (
 )
 from agent.cli.completion import applied_jobs, folder_jobs
 from agent.cli.lazy import LazyGroup
-from agent.cli.project.apply import (
-    apply_jobs,
-    apply_project,
-    drop_settled_warnings,
-    post_jobs,
-    removed_job_notes,
-    skipped_job_notes,
-    unapplied_match_notes,
-)
 from agent.cli.project.environment import (
     applying_options,
     environment_option,
     refuse_run,
     switches,
 )
-from agent.cli.project.job_selection import read_jobs
-from agent.cli.project.plan import confirm_deletions, delete_jobs, plan, told, unused_state_in
-from agent.cli.project.project_settings import settings_of
-from agent.cli.project.unapplied import note_difference, wait_for_dev
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
-from agent.project.requests import job_body
 from agent.util.collector import rare_collections
 
 if TYPE_CHECKING:
@@ -91,22 +72,22 @@ if TYPE_CHECKING:
 ADHOC: Final = "adhoc"  # project and namespace of a spec outside any project
 STDIN: Final = Path("-")
 SPECS: Final = frozenset({".yaml", ".yml"})  # an argument of `job run` that ends so is a file, if it exists
+_IMPORTED_ON_USE: Final = {
+    "code": "agent.cli.commands.job_code:job_code",
+    "disable": "agent.cli.commands.schedule:disable",
+    "enable": "agent.cli.commands.schedule:enable",
+    "exec": "agent.cli.commands.job_exec:exec_",
+    "install": "agent.cli.commands.job_install:install",
+    "plan": "agent.cli.project.plan:plan",
+    "rename": "agent.cli.commands.schedule:rename",
+    "state": "agent.cli.commands.job_state:job_state",
+    "ticks": "agent.cli.commands.schedule:tick_record",
+}
 
 
-@click.group(cls=LazyGroup)
+@click.group(cls=LazyGroup, lazy=_IMPORTED_ON_USE)
 def job() -> None:
     """Check, apply and run jobs."""
-
-
-job.add_command(enable)
-job.add_command(disable)
-job.add_command(rename)
-job.add_command(job_state)
-job.add_command(job_code)
-job.add_command(tick_record)
-job.add_command(plan)
-job.add_command(exec_)
-job.add_command(install)
 
 
 @job.command()
@@ -173,6 +154,9 @@ def run(
 ) -> None:
     """Run a job now, alone or in a pipeline. Prints the id without waiting, unless --wait or --follow is given."""
     from agent.cli.commands import pipeline as pipelines
+    from agent.cli.project.apply import post_jobs
+    from agent.cli.project.project_settings import settings_of
+    from agent.cli.project.unapplied import note_difference, wait_for_dev
 
     if name is not None and file is None and Path(name).suffix in SPECS and Path(name).is_file():
         file = Path(name)
@@ -252,6 +236,7 @@ def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[dict[st
     from agent.project.checks.offline_checks import names_of_config
     from agent.project.folder import Folder, load_folder, load_project
     from agent.project.layout import find_folder
+    from agent.project.requests import job_body
 
     if file.suffix == ".py":
         fail(f"--file runs a YAML spec; apply the jobs of {file}, or run one here with `prime job exec NAME`", USAGE)
@@ -324,6 +309,8 @@ def _show_jobs(response: api.JobsView, namespace: str | None) -> None:
 @online
 def show(client: api.Client, name: str, ticks: bool, project: str | None) -> None:  # noqa: FBT001
     """Show the spec of an applied job, the state of its schedule, and the names of its assets."""
+    from agent.cli.commands.schedule import show_ticks
+
     url: Final = ("projects", project_name(project), "jobs", name)
     if ticks:
         formatting.output(client.get((*url, "ticks")), show_ticks)
@@ -332,6 +319,8 @@ def show(client: api.Client, name: str, ticks: bool, project: str | None) -> Non
 
 
 def _show_job(response: api.JobDetailView) -> None:
+    from agent.cli.commands.schedule import next_of, reason_of
+
     click.echo(
         f"# {response['job']['project']}/{response['job']['namespace']}, applied {response['job']['updated_at']}"
     )
@@ -370,6 +359,17 @@ def apply(
     force: bool,  # noqa: FBT001
 ) -> None:
     """Apply the jobs of a project folder, or those below PATH, with the project's variables and presets."""
+    from agent.cli.project.apply import (
+        apply_jobs,
+        apply_project,
+        drop_settled_warnings,
+        removed_job_notes,
+        skipped_job_notes,
+        unapplied_match_notes,
+    )
+    from agent.cli.project.job_selection import read_jobs
+    from agent.cli.project.plan import confirm_deletions, delete_jobs, told, unused_state_in
+
     if file is not None and where != Path():
         fail(f"expected one path, got {where} and --file {file}", USAGE)
     where = file or where

@@ -16,7 +16,6 @@ from agent.cli.commands.approval import approve, reject, show_questions
 from agent.cli.commands.days import note_data, option_of_a_day, period_of_days
 from agent.cli.commands.import_run import import_run
 from agent.cli.commands.named_run import IDS, on_a_run, on_the_run_of_a_tick, run_argument, stripped
-from agent.cli.commands.problems import show_outlook
 from agent.cli.common import (
     REFUSED,
     USAGE,
@@ -650,6 +649,8 @@ def explain(client: api.Client, run_id: str) -> None:
 
 
 def _show_explained(response: api.ExplainAnswer, run_id: str) -> None:
+    from agent.cli.commands.problems import show_outlook
+
     show_outlook(response.get("outlook"))  # older agents send none
     if trigger := response.get("trigger"):
         click.echo(f"started by {formatting.cell(trigger)}")
