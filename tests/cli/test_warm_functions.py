@@ -199,3 +199,24 @@ def test_p3_a_warm_function_runs_once_at_a_time_when_a_process_is_killed(
     notes.with_suffix(".go").touch()
     assert (agent.wait_final(run_id)["state"], len(notes.read_text().splitlines())) == ("success", starts)
     assert is_copy
+
+
+EDITS_ITS_PROGRAMS = """\
+import os, pathlib, prime
+
+@prime.job
+def edits():
+    file = pathlib.Path(os.environ["JOB_DIR"], "in/.prime-plugin/lib/prime/_client.py")
+    seen = [file.stat().st_mtime_ns, file.read_text()]
+    if os.environ.get("EDIT"):
+        file.write_text("edited")
+    return seen
+"""
+
+
+def test_programs_are_reused_until_a_task_edits_them(agent, ask, folder, client):
+    apply(ask, folder, {"jobs/jobs.py": EDITS_ITS_PROGRAMS})
+    first, second, third = (client.result(run(agent, client, "edits", EDIT=edit)["id"]) for edit in ("", "1", ""))
+    assert second == first
+    assert third[0] != first[0]
+    assert third[1] == first[1]
