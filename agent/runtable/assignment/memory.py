@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterable
+from functools import cached_property
 
 from agent.runtable.assignment.fair_queue import IN_TURN_EVERY, FairQueue
 from agent.runtable.indexes.ready_queue import SchedulingKey
@@ -35,7 +36,7 @@ def can_make_room(table: Table, agent: Agent, need: SchedulingKey) -> bool:
     """
     if not (agent.memory_bytes and need.memory_bytes):
         return True
-    return need.memory_bytes <= agent.memory_bytes - table.memory.waiting[agent.id]
+    return need.memory_bytes <= agent.memory_bytes - table.memory.waiting.get(agent.id, 0)
 
 
 class MemoryCapacity:
@@ -45,20 +46,30 @@ class MemoryCapacity:
         """Start from the current table, which is not changed."""
         self._table = table
         self._queue = queue
-        self._assigned_bytes = Counter[str]()
         self._placements = Counter[str]()
-        self._kept_bytes = Counter[str]()
         self._keepers: dict[str, list[SchedulingKey]] = {}
         self._kept_on: dict[SchedulingKey, Agent] = {}
 
+    @cached_property
+    def _free(self) -> dict[str, float]:
+        return {agent.id: free_bytes(self._table, agent) for agent in self._table.rows.agents.values()}
+
+    @cached_property
+    def _unkept(self) -> dict[str, float]:
+        return dict(self._free)
+
+    def is_exhausted(self, need: SchedulingKey) -> bool:
+        """Return whether a request exceeds the free memory of every agent, which is cheaper than `has_room` on each."""
+        return bool(need.memory_bytes) and need.memory_bytes > max(self._free.values())
+
     def free(self, agent: Agent) -> float:
         """Return an agent's free bytes, kept or not."""
-        return free_bytes(self._table, agent) - self._assigned_bytes[agent.id]
+        return self._free[agent.id]
 
     def keep(self, need: SchedulingKey, agents: Iterable[Agent]) -> None:
         """Keep memory for a need's next instance on the one agent that is closest to fitting it."""
-        agent = max(agents, key=lambda agent: self.free(agent) - self._kept_bytes[agent.id])
-        self._kept_bytes[agent.id] += need.memory_bytes
+        agent = max(agents, key=lambda agent: self._unkept[agent.id])
+        self._unkept[agent.id] -= need.memory_bytes
         self._keepers.setdefault(agent.id, []).append(need)
         self._kept_on[need] = agent
 
@@ -84,7 +95,7 @@ class MemoryCapacity:
     def take(self, agent: Agent, need: SchedulingKey) -> None:
         """Record that a need's next instance was assigned to an agent."""
         if need.memory_bytes:
-            self._assigned_bytes[agent.id] += need.memory_bytes
+            self._free[agent.id] -= need.memory_bytes
             self._placements[agent.id] += 1
 
     def release(self, need: SchedulingKey) -> None:

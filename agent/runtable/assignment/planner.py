@@ -99,7 +99,7 @@ def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[
         need, key = entry
         if need not in candidates:  # its namespace has its first turn
             for other in table.waiting.teams[need.team].needs:
-                candidates[other] = list(able(agents, other))
+                candidates[other] = [] if memory.is_exhausted(other) else list(able(agents, other))
                 if not candidates[other] or not _has_room(reservations, other):
                     queue.drop(other)
             continue

@@ -70,8 +70,12 @@ class Reservations:
     def memory(self) -> MemoryCapacity:
         """The agents' free memory, kept for the needs that lack nothing else."""
         memory = MemoryCapacity(self._table, self.queue)
+        suitable: dict[SchedulingKey, list[Agent]] = {}  # many needs share the same agents
         for need in self._memory_keepers:
-            memory.keep(need, self._agents_for(need))
+            kind = need._replace(memory_bytes=0, weight=0, pools=(), step="", step_max=0)
+            if kind not in suitable:
+                suitable[kind] = list(self._agents_for(kind))
+            memory.keep(need, [agent for agent in suitable[kind] if can_make_room(self._table, agent, need)])
         return memory
 
     @cached_property

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final
 
+from agent.runtable.assignment.memory import is_declared
 from agent.runtable.assignment.pools import ALL_REPLAYS, ALL_TESTS, limits_of, replays_max, slots_of, tests_max
 from agent.runtable.assignment.reservations import Reservation, Reservations
 from agent.runtable.indexes.pool_index import required_slots, step_pool
@@ -28,11 +30,24 @@ def why_held(table: Table, run: Run) -> str:
     return f"waits for its concurrency limit: {describe_limit(table, run)}{ending}{lent}"
 
 
+def reservations_of(table: Table) -> Reservations:
+    """Return a table's reservations, for reading only.
+
+    Memory reservations compare every need with every agent, so all explanations at one log index share them.
+    """
+    return _shared_reservations(table, table.rows.index) if is_declared(table) else Reservations(table)
+
+
+@lru_cache(maxsize=1)
+def _shared_reservations(table: Table, _index: int) -> Reservations:
+    return Reservations(table)
+
+
 def why_no_room(table: Table, need: SchedulingKey, key: InstanceKey) -> str | None:
     """Explain why pools and shares have no room for a waiting instance. None = they have."""
     if not limits_of(need):
         return None
-    reservations = Reservations(table)
+    reservations = reservations_of(table)
     pool = reservations.capacity.full(need)
     kept = reservations.against(need)
     if pool is None:

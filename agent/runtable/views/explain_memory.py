@@ -6,11 +6,10 @@ from collections.abc import Sequence
 
 from agent.runtable.assignment.memory import can_make_room
 from agent.runtable.assignment.placement import fits
-from agent.runtable.assignment.reservations import Reservations
 from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
-from agent.runtable.views.explain_limits import HOLDERS_MAX
+from agent.runtable.views.explain_limits import HOLDERS_MAX, reservations_of
 from agent.util.sizes import memory_text
 from agent.util.text import listed
 
@@ -31,7 +30,7 @@ def why_no_memory(table: Table, agents: Sequence[Agent], need: SchedulingKey, ke
     """Explain why none of these agents has memory for an instance; "" = one has."""
     if not need.memory_bytes or not all(agent.memory_bytes for agent in agents):
         return ""
-    reservations = Reservations(table)
+    reservations = reservations_of(table)
     memory = reservations.memory
     if any(memory.has_room(agent, need) for agent in agents):
         return ""
