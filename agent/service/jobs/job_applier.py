@@ -35,7 +35,9 @@ from agent.service.jobs.file_checks import keep_unchanged
 from agent.service.jobs.followed_jobs import follower_notes
 from agent.service.jobs.job_checker import CheckedJobs, JobChecker
 from agent.service.jobs.job_commands import JobRows, job_row, store_jobs
+from agent.service.jobs.job_validation import scope_of
 from agent.service.jobs.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
+from agent.service.jobs.memory_notes import memory_notes
 from agent.service.jobs.models.changes import ModelChanges
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
@@ -138,6 +140,8 @@ class JobApplier:
         await asyncio.sleep(0)
         notes += await waiting_notes(self._table, project, changed, context.blobs, self._catalog.windows)
         notes += _window_notes(empty)
+        scope = scope_of(context, project, namespace, self._catalog.plugins(project))
+        notes += await memory_notes(self._table, scope, blobs)
         notes = (*file_notes, *code_notes, *notes, *state_notes)
         return Accepted(
             index,
