@@ -36,8 +36,8 @@ IN_AN_EMPTY_FOLDER = [
 
 
 @pytest.mark.parametrize("page", IN_EXAMPLES)
-def test_a_page_does_what_it_shows_in_the_examples(page: str, shell: Shell) -> None:
-    follow(document(page), shell)
+def test_a_page_does_what_it_shows_in_the_examples(page: str, agents: Agents, shell: Shell) -> None:
+    follow(document(page).replace("localhost:9100", agents.address), shell)
 
 
 @pytest.mark.parametrize("page", IN_AN_EMPTY_FOLDER)
