@@ -151,7 +151,7 @@ def test_the_site_has_every_page_and_no_dead_link(tmp_path: Path) -> None:
     assert set(named) == set(paths)
 
     for_assistants = (tmp_path / "llms.txt").read_text()
-    assert for_assistants.startswith("# prime\n\n> prime is a scheduler")
+    assert for_assistants.startswith("# prime\n\n> prime is a highly available orchestrator")
     linked = re.findall(r"\]\((\S+?)\)", for_assistants)
     assert "docs/concepts.md" in linked
     assert [path for path in linked if (tmp_path / path).read_bytes() != (ROOT / path).read_bytes()] == []
