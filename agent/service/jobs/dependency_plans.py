@@ -138,9 +138,7 @@ async def plan_dependencies(
             own_jobs[draft.name] = draft.job
             if draft.resources is not None:
                 own_resources[draft.name] = draft.resources
-        if _as_graph_reads(own_jobs, own_resources) == _as_graph_reads(
-            jobs.get(project, {}), resources.get(project, {})
-        ):
+        if as_graph_reads(own_jobs, own_resources) == as_graph_reads(jobs.get(project, {}), resources.get(project, {})):
             return DependencyPlanView([], [])
         before = JobGraph(jobs, resources, alone, claims)
         planned = {**jobs, project: own_jobs}
@@ -200,7 +198,8 @@ def terms_in(drafts: Sequence[bytes]) -> dict[str, ScheduleTerms | None]:
     return {draft.name: draft.terms for draft in map(_decode, drafts)}
 
 
-def _as_graph_reads(jobs: Mapping[str, Job], resources: Mapping[str, JobResources]) -> dict[str, object]:
+def as_graph_reads(jobs: Mapping[str, Job], resources: Mapping[str, JobResources]) -> dict[str, object]:
+    """Return the parts of these jobs from which the dependency graph is derived."""
     none = JobResources()
     return {
         name: (job.namespace, bool(job.interval), job.dependencies, resources.get(name, none))

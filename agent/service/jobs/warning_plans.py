@@ -18,6 +18,7 @@ from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.job_blob import JobBlob
 from agent.runtable import codec
 from agent.runtable.apply import apply
+from agent.runtable.indexes.job_graph import JobGraph
 from agent.runtable.rows.catalog_rows import JobResources, Project, Role
 from agent.runtable.rows.model import TableImage
 from agent.runtable.table import Table
@@ -26,6 +27,7 @@ from agent.service.auth.reach import Reach
 from agent.service.context import Context, JobFile
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dependencies import refuse_circle, relative_name
+from agent.service.jobs.dependency_plans import as_graph_reads
 from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, unstored_blobs
 from agent.service.jobs.job_commands import JobRows, job_row, put_command
 from agent.service.jobs.job_parser import parser_of
@@ -34,6 +36,7 @@ from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.unchanged_jobs import stored_warnings
 from agent.service.schedules.terms import terms_of
 from agent.store.blobs import name_of
+from agent.util.pacing import paced
 from prime._dbt_contract import LISTING
 
 
@@ -54,6 +57,15 @@ class PlannedWarnings(NamedTuple):
 
     warnings: list[Problem]
     downstreams: dict[str, list[str]]
+
+
+class _ScratchTable(Table):
+    """A run table that can borrow the live dependency graph. Deriving a new one is most of a small plan's cost."""
+
+    def use_graph(self, graph: JobGraph) -> None:
+        """Adopt a graph that matches the rows. The table must not change afterwards."""
+        self._graph = graph
+        self._graph_changes = {}
 
 
 def preview_of(namespace: str, file: JobFile, checked: CheckedFile) -> bytes:
@@ -139,15 +151,18 @@ class WarningPlan:
         windows = await self._catalog.ending_windows(project, specs, settings.presets)
         command = put_command(now_ms, project, settings, rows)
         command = msgspec.structs.replace(command, move=True, windows=windows)
-        image = _copy_catalog(self._catalog.table.rows)
+        await paced(self._catalog.table.graph_steps())
+        live = self._catalog.table
+        same_graph = None if _changes_graph(live.rows, project, rows) else live.graph
+        image = _copy_catalog(live.rows)
         image.projects[project] = settings
 
         def rehearse() -> Table:
-            table = Table(image)
+            table = _ScratchTable(image)
             result = apply(table, image.index + 1, codec.encode(command))
             if not result.ok:
                 raise Refusal(result.code, f"`job apply` would currently be rejected with {result.code}", 409)
-            _ = table.graph  # derived in this thread
+            table.use_graph(same_graph or table.graph)
             return table
 
         return self._catalog.assuming(await asyncio.to_thread(rehearse), contents)
@@ -177,6 +192,12 @@ def _rows_of(
         rows.terms[name] = terms_of(project, blob.job)
         rows.blobs[name] = blob
     return rows, contents
+
+
+def _changes_graph(live: TableImage, project: str, planned: JobRows) -> bool:
+    jobs = live.jobs.get(project, {})
+    replaced = {name: jobs[name] for name in planned.jobs if name in jobs}
+    return as_graph_reads(replaced, live.resources.get(project, {})) != as_graph_reads(planned.jobs, planned.resources)
 
 
 def _copy_catalog(rows: TableImage) -> TableImage:
