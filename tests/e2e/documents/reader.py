@@ -177,7 +177,7 @@ def follow(document: str, *shells: Shell, beside: Callable[[], Shell] | None = N
     beside: opens a terminal for a program that stays in it; None = these run already.
     """
     for shown in commands_of(document):
-        if shown.command == RUNS_TESTS:
+        if shown.command.partition("#")[0].strip() == RUNS_TESTS:
             continue
         if shown.where == BESIDE:
             if beside is not None:
