@@ -30,7 +30,7 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.rows.notification_rows import EventState
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, Replay
-from agent.runtable.runs import concurrency, past
+from agent.runtable.runs import concurrency, past, reload_waits
 from agent.runtable.runs.gates import verdict
 from agent.runtable.runs.places import Places
 from agent.runtable.runs.replays import ACTIVE_MAX, KEPT_MAX
@@ -169,7 +169,8 @@ def _check_instance(run: Run, instance: Instance) -> None:
         assert instance.due_ms is not None, f"{where}: waits for a slot without a deadline (P1)"
     if instance.state is InstanceState.UP_FOR_RETRY:
         assert instance.due_ms is not None, f"{where}: waits for its retry without a deadline (P1)"
-    if instance.final or instance.state in {InstanceState.PENDING, InstanceState.UNKNOWN}:
+    awaits_others = instance.state is InstanceState.PENDING and not reload_waits.is_waiting(run)
+    if instance.final or awaits_others or instance.state is InstanceState.UNKNOWN:
         assert instance.due_ms is None, f"{where}: has a deadline it cannot need"
     assert instance.clears <= instance.number, where
 

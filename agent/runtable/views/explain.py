@@ -23,7 +23,7 @@ from agent.runtable.rows.model import (
     Slot,
     TriggerRule,
 )
-from agent.runtable.runs import approvals, items, sensors
+from agent.runtable.runs import approvals, items, reload_waits, sensors
 from agent.runtable.runs.lifecycle import as_seen, tries
 from agent.runtable.table import Table
 from agent.runtable.ticks.claims import will_be_replaced
@@ -360,6 +360,9 @@ def _why_pending(table: Table, run: Run, instance: Instance, words: TickWords) -
     if not run.begun:
         waiting = sum(gate.waits for gate in run.gates)
         return f"waits for the dependencies of its run: {waiting} of {len(run.gates)} are not met yet"
+    if reload_waits.is_waiting(run):
+        jobs = listed(reload_waits.reloading_jobs(table, run)) or "its upstream jobs"
+        return f"waits for the reloads of {jobs} to finish, for at most an hour"
     if instance.plan.kind is InstanceKind.FAIL and sensors.verdict(run) is InstanceState.SUCCESS:
         return "waits for a failure of an earlier hook or the task"
     awaited = [earlier.plan.name for earlier in run.instances if not earlier.final and _comes_before(earlier, instance)]

@@ -7,6 +7,7 @@ from typing import Final
 
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import InstanceState, Origin, Run, RunState
+from agent.runtable.runs import reload_waits
 from agent.runtable.table import Table
 
 LATE_MS: Final = 5 * 60_000
@@ -16,7 +17,7 @@ ASKING: Final = "waiting for approval"
 class Progress(StrEnum):
     """What an unfinished run does."""
 
-    WAITING = "waiting"  # for its dependencies, or for a repair
+    WAITING = "waiting"  # for its dependencies, a repair or reloads
     QUEUED = "queued"  # could start: for a slot, a pool, or an earlier run of its job
     LATE = "late"  # the same, by its schedule, for longer than LATE_MS
     RUNNING = "running"
@@ -56,5 +57,7 @@ def late_from_ms(run: Run) -> int | None:
 
 
 def _waits(run: Run) -> bool:
+    if reload_waits.is_waiting(run):
+        return True
     sensors = (instance for instance in run.instances if instance.plan.sensor is not None)
     return bool(run.claimed) or any(gate.waits for gate in run.gates) or any(not sensor.final for sensor in sensors)
