@@ -6,6 +6,7 @@ from functools import partial
 
 from agent.days.alerts.alert_causes import AlertCauses
 from agent.days.alerts.problem_alerts import ProblemAlerts
+from agent.days.alerts.stale_alerts import StaleAlerts
 from agent.days.board.day_grid import DayGrids
 from agent.days.board.job_board import JobBoard
 from agent.days.board.job_grid import JobGrids
@@ -13,6 +14,7 @@ from agent.days.board.job_search import JobSearch
 from agent.days.board.overview import Overviews
 from agent.days.board.replay_grid import ReplayGrids
 from agent.days.findings import Findings, Sources
+from agent.days.problem_counts import ProblemCounts
 from agent.days.problems.dismissing import Dismissing
 from agent.days.problems.failed_callbacks import FailedCallbacks
 from agent.days.problems.failed_events import FailedEvents
@@ -113,11 +115,12 @@ class Service:
         self.tables = Tables(context, self.catalog, self.problems, of_tables)
         self.outdated_models = OutdatedModels(context, self.catalog, self.problems, of_tables.ledgers)
         self.doubts = Doubts(context, self.catalog, of_tables.runs)
-        self.findings = Findings(
-            Sources(
-                context, self.problems, self.failed_events, self.failed_callbacks, self.outdated_models, self.doubts
-            )
+        sources = Sources(
+            context, self.problems, self.failed_events, self.failed_callbacks, self.outdated_models, self.doubts
         )
+        self.findings = Findings(sources)
+        self.problem_counts = ProblemCounts(context, self.findings)
+        self.stale_alerts = StaleAlerts(sources, self.catalog, self.tick_alerts, self.automatic_repairs)
         self.outlooks = Outlooks(self.problems)
         self.alert_causes = AlertCauses(
             context, self.queries, self.problems.endings, self.outlooks, self.data_days, of_tables.failed

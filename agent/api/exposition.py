@@ -19,9 +19,7 @@ from agent.api.context import ApiContext
 from agent.api.metric_definitions import MEASURES, Kind
 from agent.backup.scheduled import Backups, Cause
 from agent.days.problems.census.open_kinds import OpenKind
-from agent.days.problems.problems import Problems
 from agent.days.problems.survey.survey import total
-from agent.days.tables.tables import Tables
 from agent.maintenance.log_archiver import Archiver
 from agent.replication.replica import Replica
 from agent.runtable.assignment.pools import replays_max
@@ -31,6 +29,7 @@ from agent.runtable.rows.schedule_rows import MissedReason
 from agent.runtable.table import Table
 from agent.runtable.views import statistics
 from agent.service.schedules.statistics import ScheduleStatistics
+from agent.services import Service
 from agent.store.mirror.rows import MirrorStatus
 from agent.util.timed_loop import TimedLoop
 from agent.worker import engine_retry
@@ -59,7 +58,7 @@ async def render(context: ApiContext) -> tuple[bytes, str]:
     schedules = context.service.schedules.statistics
     tally = await _count_runs(replica)
     await schedules.read(replica.table, replica.clock.now_ms())
-    ticks = await _ticks(context.service.problems, context.service.tables)
+    ticks = await _ticks(context.service)
     scraped = _Scrape(
         [
             _family(name, values)
@@ -192,13 +191,16 @@ def _schedules(replica: Replica, schedules: ScheduleStatistics) -> Iterator[Meas
     yield "prime_ticks_missed_total", _by_label({reason: missed.get(reason, 0) for reason in MissedReason})
 
 
-async def _ticks(problems: Problems, tables: Tables) -> list[Measurement]:
+async def _ticks(service: Service) -> list[Measurement]:
+    problems = service.problems
     if not problems.available:
         names = "prime_ticks_open", "prime_ticks_stale", "prime_data_age_seconds", "prime_data_ages_left_out"
-        return [(name, {}) for name in names]
+        return [(name, {}) for name in (*names, "prime_problems")]
     census = await problems.census(reuse_factor=TICKS_SHARE)
-    ages, left_out = await tables.ages(census)
+    ages, left_out = await service.tables.ages(census)
+    counts = {"doubtful": sum(map(len, census.doubts.values())), **await service.problem_counts.read()}
     return [
+        ("prime_problems", _by_label(counts)),
         ("prime_data_age_seconds", _by_label(ages)),
         ("prime_data_ages_left_out", left_out),
         ("prime_ticks_open", _by_label({kind: census.kinds[kind] for kind in OpenKind})),

@@ -204,6 +204,12 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         ),
         Metric("prime_ticks_stale", "Successful ticks whose input has changed since."),
         Metric(
+            "prime_problems",
+            "The other entries of `prime problems`: outdated_models, uncovered (gaps), doubtful, failed_events, "
+            "failed_callbacks, ending_schedules, notes. Cached for up to ten minutes.",
+            ("kind",),
+        ),
+        Metric(
             "prime_data_age_seconds",
             "Time since the end of a table's complete data; +Inf if its first tick is missing or stale. At most "
             "1,000 tables: those with missing or stale data first, then the oldest.",

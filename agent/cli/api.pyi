@@ -1414,6 +1414,8 @@ class ProblemGroupView(TypedDict, closed=True):
     first_command: str
     command_project: str | None
     names_ticks: bool
+    exclusion: str
+    dismiss_command: str
 
 class ProblemModelView(TypedDict, closed=True):
     id: str

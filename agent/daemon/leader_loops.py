@@ -49,6 +49,7 @@ def leader_loops(
         "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),
         "doubts": service.doubts.run_forever,
         "problem alerts": service.problem_alerts.run_forever,
+        "stale alerts": service.stale_alerts.run_forever,
         "notifier": notifier.run_forever,
     }
     return {

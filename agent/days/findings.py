@@ -18,12 +18,12 @@ from agent.days.problems.failed_events import FailedEvent, FailedEvents
 from agent.days.problems.lost_upstreams import upstream_notes
 from agent.days.problems.problem_views import FindingView, ProblemReport
 from agent.days.problems.problems import Problems
-from agent.days.problems.scopes import Scope
+from agent.days.problems.scopes import ALL_JOBS, Scope
 from agent.days.tables.doubts import Doubts
 from agent.days.tables.outdated_models import OutdatedModels
 from agent.jobspec.coverage.gaps import GapCause
 from agent.runtable.table import Table
-from agent.service.auth.caller import Caller
+from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.schedules.ending_lists import ending_lists
@@ -192,6 +192,9 @@ async def _ending_schedules(sources: Sources, question: Question, report: Proble
     return Found(report, count=len(ending), entries=len(ending), shown=len(views), is_only_notice=not has_ended)
 
 
+_EMPTY: Final = ProblemReport(
+    open_ticks=0, open_jobs=0, stale_ticks=0, problems=[], problem_count=0, stale=[], stale_count=0, unread=0, index=0
+)
 _SOME_STALE: Final = "Nothing has failed, but some data is stale"
 
 KINDS: Final = (  # the most urgent first
@@ -285,6 +288,18 @@ class Findings:
         offers_repair_all = has_several and _has_repair(report)
         return replace(report, counts=counts, findings=findings, offers_repair_all=offers_repair_all)
 
+    async def counts_beyond_census(self, index: int) -> dict[str, int]:
+        """Count the cluster's problems at a log index by kind, except for missing, stale and doubtful ticks."""
+        question = Question(ALL_JOBS, ANONYMOUS, limit=0, min_index=index)
+        report = replace(_EMPTY, notes=await self._notes_on_waits(question))
+        counts = {}
+        for kind in self.kinds:
+            if kind.find not in (_missing, _stale, _doubtful):
+                found = await kind.find(self._sources, question, report)
+                report = found.report
+                counts[kind.name] = found.count
+        return counts
+
     async def _report_of_ticks(self, question: Question) -> ProblemReport:
         """Return the missing, stale and doubtful ticks, and what else runs wait for: agents, jobs and approvals."""
         sources = self._sources
@@ -294,12 +309,19 @@ class Findings:
             await sources.doubts.catch_up()
         report = await sources.problems.report(scope, question.problem, question.limit, question.min_index, reach)
         report = await sources.outdated_models.with_first_commands(report, reach)
+        notes = await self._notes_on_waits(question)
+        return replace(report, notes=notes, asking_runs=_asking_runs(sources.table, scope, reach))
 
+    async def _notes_on_waits(self, question: Question) -> list[str]:
+        """Return the notes about deleted jobs and absent agents that the selected jobs wait for."""
+        sources = self._sources
+        scope = question.scope
+        reach = question.reach
         notes = await paced(upstream_notes(sources.table, scope, reach))
         if needs_agents(sources.table):
             silent = await question.silent_agents() if question.silent_agents else ()
             notes += await paced(absence_notes(sources.table, silent, scope, reach))
-        return replace(report, notes=notes, asking_runs=_asking_runs(sources.table, scope, reach))
+        return notes
 
 
 def _view(kind: Kind, found: Found) -> FindingView:

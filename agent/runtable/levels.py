@@ -24,3 +24,5 @@ CODES: Final = 22  # tick records say which code wrote each tick
 ORIGINS: Final = 22  # ledgers know old code, and gaps that only `--full-refresh` mends
 COMPARE_DATA: Final = 22  # runs have hashes, and stale ticks can be cleared
 MEMORY: Final = 23  # agents declare their memory, and instances reserve it
+EXCLUDED_TICKS: Final = 23  # tick records say which ticks `backfill --except` left out
+STALE_ALERTS: Final = 23  # the notification event `stale`

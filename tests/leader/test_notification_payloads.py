@@ -40,7 +40,11 @@ def event(kind: EventKind = EventKind.FAILURE, message: str = "exit_code", name:
         "5e0f" * 6, kind, "e", "p", "0123456789abcdef", name, "ns", name, "b", at_ms, at_ms, at_ms, at_ms, "failed",
         instance=name, attempt=3, message=message,
     )  # fmt: skip
-    return msgspec.structs.replace(made, problem=announcement("k").facts) if kind in ("problem", "doubtful") else made
+    return (
+        msgspec.structs.replace(made, problem=announcement("k").facts)
+        if kind in ("problem", "doubtful", "stale")
+        else made
+    )
 
 
 def wish(channel: str, severity: str = "", team: str = "") -> NotificationTarget:

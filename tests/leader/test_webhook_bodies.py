@@ -39,7 +39,7 @@ ERROR = '@everyone "a" ``` [b](http://c) \N{SNOWMAN}'
 
 def notice(kind: EventKind, example: str, error: str = ERROR) -> Notice:
     event = Event("5e0f", kind, "e", "p", "0123", "shop", "ns", "load", "b", 1, 1, 1, 1, "failed", ticks=2)
-    if kind in (EventKind.PROBLEM, EventKind.DOUBTFUL):
+    if kind in (EventKind.PROBLEM, EventKind.DOUBTFUL, EventKind.STALE):
         event = msgspec.structs.replace(event, problem=announcement("k").facts)
     entry = yaml.load(textwrap.dedent(example), Loader=yaml.BaseLoader)["webhook"][0]
     rule = NotificationTarget(on="problem", place="p", webhook=EndpointSpec(**entry["endpoints"][0]))

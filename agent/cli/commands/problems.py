@@ -426,8 +426,9 @@ def _first_day(view: api.ProblemGroupView | api.JobTicksView) -> str:
 
 
 def _why(cause: api.ProblemGroupView | api.RootCauseView) -> str:
+    why = str(cause.get("exclusion") or cause["why"])
     failed = {"hook": cause.get("hook"), "step": cause.get("step")}
-    return "".join(f"{kind} {name}: " for kind, name in failed.items() if name) + cause["why"]
+    return "".join(f"{kind} {name}: " for kind, name in failed.items() if name) + why
 
 
 def _models(problem: api.ProblemGroupView) -> Iterator[str]:

@@ -111,8 +111,14 @@ function share(one, total, unit, ticks) {
   ];
 }
 
-/** Why something failed, with the last line that it wrote. @param {{why: string, output: string}} one */
-export const withOutput = ({ why, output }) => [withCommands(why), output && !why.includes(output) && `: ${output}`];
+/**
+ * Why something failed, with the last line that it wrote.
+ * @param {{why: string, output: string, exclusion?: string}} one
+ */
+export const withOutput = ({ why, output, exclusion }) => [
+  withCommands(exclusion || why),
+  output && !why.includes(output) && `: ${output}`,
+];
 /** @param {Ticks} ticks */
 const link = (ticks) => fullyNamed({ ...ticks, name: ticks.job }, ticks.run ? runPath(ticks.run) : undefined);
 /** When something is expected to end. @param {{expected_end: string | null, if_repaired: boolean}} one */

@@ -64,6 +64,8 @@ class AlertCauses:
 
     async def _data(self, event: Event) -> DataDays | None:
         """Return the data of the run or the ticks of an event, or of the oldest tick of its problem."""
+        if event.kind is EventKind.STALE:  # its text names the days, which may be those of several jobs
+            return None
         at_ms = event.scheduled_at_ms
         own = f"{event.project}/{event.job}"
         if event.problem is not None:

@@ -1,9 +1,10 @@
-"""What the events `problem` and `doubtful` share: the jobs that ask for one, their endpoints, and the proposals."""
+"""What the `problem`, `doubtful` and `stale` events share: their subscribers, endpoints and proposals."""
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
+from weakref import ref
 
 from agent.days.problems.census.job_needs import BATCH
 from agent.errors import Refusal
@@ -28,6 +29,20 @@ class Subscriptions:
         self._catalog = catalog
         self._kind = kind
         self._targets: dict[str, Sequence[NotificationTarget]] = {}  # by spec, of the jobs of the last call
+        self._has_unread = False  # the last call could not read some specs
+        self._of_all: dict[Place, Subscribers] = {}
+        self._version: object = None
+
+    async def of_all_jobs(self) -> dict[Place, Subscribers]:
+        """Return the jobs outside tests that want the event. The result is cached until a job changes."""
+        table = self._catalog.table
+        version = (ref(table), table.job_changes)
+        if version != self._version or self._has_unread:
+            projects = [project for project in table.rows.jobs if not table.is_test(project)]
+            paths = [f"{project}/{job}" for project in projects for job in table.rows.jobs[project]]
+            self._of_all = await self.among(paths)
+            self._version = version
+        return self._of_all
 
     async def among(self, keys: Iterable[str]) -> dict[Place, Subscribers]:
         """Return those of some jobs that want the event."""
@@ -39,6 +54,7 @@ class Subscriptions:
             for spec, blob in (await self._catalog.job_blobs(unread[at : at + BATCH])).items():
                 targets[spec] = [target for target in targets_of(blob.job) if target.on == self._kind]
         self._targets = targets
+        self._has_unread = any(job.spec not in targets for job in unread)
         found = dict[Place, Subscribers]()
         for key, job in jobs.items():
             if targets.get(job.spec):

@@ -33,6 +33,7 @@ from agent.days.problems.census.queued_ticks import is_of_backfill
 from agent.days.problems.problem_views import JobTicksView, ProblemGroupView
 from agent.days.problems.problems import Problems
 from agent.days.problems.scopes import ALL_JOBS, JOBS_MAX
+from agent.days.problems.survey.excluded_ticks import Excluded
 from agent.days.problems.survey.groups import UNFINISHED_KIND, Group
 from agent.days.problems.survey.root_causes import UNREAD, general_cause
 from agent.days.problems.survey.survey import Survey
@@ -114,7 +115,7 @@ class ProblemAlerts:
         places = {place: jobs for place, jobs in subscribers.items() if not census.open.keys().isdisjoint(jobs)}
         announced: dict[Place, dict[str, Announcement]] = {place: {} for place in places}
         for key, row in replica.table.rows.announced.items():
-            if row.facts.kind not in (*_ENDING, EventKind.DOUBTFUL):
+            if row.facts.event is EventKind.PROBLEM and row.facts.kind not in _ENDING:
                 announced.setdefault((row.project, row.namespace), {})[key] = row
         for place, rows in announced.items():
             try:
@@ -208,11 +209,13 @@ class _Index:
 
     @classmethod
     def of(cls, survey: Survey) -> Steps[_Index]:
-        index = cls(survey, dict(survey.groups), {})
+        index = cls(survey, {}, {})
         for number, group in survey.group_of.items():
             ticks = survey.graph.nodes[number].ticks
             index.roots.setdefault(ticks.path, []).append((ticks, group))
-            index.by_id.setdefault(group.former_ids.get(number, group.id), group)
+            if group.excluded is not Excluded.SILENTLY:  # it can inherit the id of a problem that was resolved
+                index.by_id[group.id] = group
+                index.by_id.setdefault(group.former_ids.get(number, group.id), group)
             yield
         return index
 
@@ -260,7 +263,8 @@ def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:
         for group in survey.groups.values():
             if group.kind == OpenKind.REPAIRING or general_cause(graph, group.roots[0]).why == UNREAD:
                 continue
-            nodes = (graph.nodes[number] for number in (*group.roots, *(yield from open_below(graph, group.roots))))
+            roots = () if group.excluded is Excluded.SILENTLY else group.roots
+            nodes = (graph.nodes[number] for number in (*roots, *(yield from open_below(graph, group.roots))))
             for key in dict.fromkeys(node.ticks.path for node in nodes if _suffers(node, group)):
                 for endpoint, place in endpoints_of(survey.census.finder.table, key, subscribers.get(key, ())):
                     found.setdefault((group.id, endpoint), _Wanted(group, endpoint, key, place))
@@ -290,7 +294,7 @@ def _facts(view: ProblemGroupView, key: str) -> ProblemFacts:
     return ProblemFacts(
         key=key,
         kind=view.kind,
-        why=(f"step {view.step}: {view.why}" if view.step else view.why)[:TEXT_MAX],
+        why=(f"step {view.step}: {view.why}" if view.step else view.exclusion or view.why)[:TEXT_MAX],
         error=view.output,
         since_ms=since_ms,
         ticks=view.root_ticks,

@@ -26,7 +26,7 @@ def absence_notes(table: Table, silent: Collection[str], scope: Scope, reach: Re
     absent = {agent.id: agent for agent in table.rows.agents.values() if agent.lost or agent.id in silent}
     if not absent:
         return []
-    waiting = yield from _waiting_runs(table, absent)
+    waiting = yield from waiting_runs(table, absent)
     notes = []
     for name, run_ids in waiting.items():
         selected = yield from _selected_runs(table, run_ids, scope, reach)
@@ -37,7 +37,7 @@ def absence_notes(table: Table, silent: Collection[str], scope: Scope, reach: Re
     return notes[:NOTES_MAX]
 
 
-def _waiting_runs(table: Table, absent: Mapping[str, Agent]) -> Steps[dict[str, set[str]]]:
+def waiting_runs(table: Table, absent: Mapping[str, Agent]) -> Steps[dict[str, set[str]]]:
     """Return for each absent agent the runs that have an attempt on it, or an instance that no present agent fits."""
     present = [agent for agent in table.rows.agents.values() if agent.id not in absent]
     waiting = {}

@@ -17,6 +17,13 @@ NOTES_MAX: Final = 10  # (P12)
 
 def upstream_notes(table: Table, scope: Scope, reach: Reach) -> Steps[list[str]]:
     """Return a note for each deleted or unscheduled job, with the selected jobs that ran after it."""
+    jobs_by_cause = yield from stranded_by_cause(table, scope, reach)
+    notes = [f"no more runs of {listed(paths)}: {cause}" for cause, paths in jobs_by_cause.items()]
+    return notes[:NOTES_MAX]
+
+
+def stranded_by_cause(table: Table, scope: Scope, reach: Reach) -> Steps[dict[str, list[str]]]:
+    """Return the selected jobs that run after a deleted or unscheduled job, by the sentence that says so."""
     jobs_by_cause: dict[str, list[str]] = {}
     # Jobs with `schedule.after` that get no runs because of the job `source` before them.
     stranded_jobs = yield from all_stranded(table, reach)
@@ -26,5 +33,4 @@ def upstream_notes(table: Table, scope: Scope, reach: Reach) -> Steps[list[str]]
         path = path_of(stranded.job)
         if has_no_ticks and scope.has(table, path):
             jobs_by_cause.setdefault(stranded.cause, []).append(path)
-    notes = [f"no more runs of {listed(paths)}: {cause}" for cause, paths in jobs_by_cause.items()]
-    return notes[:NOTES_MAX]
+    return jobs_by_cause

@@ -99,6 +99,8 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `first_command`: the `command` of an out-of-date dbt model that holds up the repair, or "".
     - `command_project`: the project to which `command` limits the problem, or null.
     - `names_ticks`: `command` runs ticks that a repair of this `id` leaves out, such as dismissed or cancelled ones.
+    - `exclusion`: the exact cause if `backfill --except` left the roots out, else "". Show it instead of `why`.
+    - `dismiss_command`: dismisses such roots, else "".
     """
 
     id: str
@@ -135,6 +137,8 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     first_command: str = ""
     command_project: str | None = None
     names_ticks: bool = False
+    exclusion: str = ""
+    dismiss_command: str = ""
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):

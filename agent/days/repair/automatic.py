@@ -50,6 +50,7 @@ class AutomaticRepairs:
         self._context = context
         self._repairs = repairs
         self._stale = stale
+        self.looked_index = 0  # every repair that was due at this log index has been tried
         # The situation in which a namespace last had nothing to run.
         self._fruitless_tries: dict[NamespaceKey, object] = {}
         self._waiting_since_ms: dict[JobKey, int] = {}  # the stale jobs that have found a running build below them
@@ -70,6 +71,7 @@ class AutomaticRepairs:
         """Start a repair in each namespace that has due ticks. Return False if that must be tried again."""
         if not _is_used(self._context.replica.table):  # no job has `on_stale: run`
             return True
+        index = self._context.replica.applied_index
         if not await self._stale.catch_up():  # the stale ticks are not up to date
             return False
         places = await self._stale_jobs()
@@ -87,6 +89,7 @@ class AutomaticRepairs:
             except Exception:  # a job must not be able to stop the leader
                 log.exception("an automatic repair cannot be planned", extra=details)
                 is_done = False
+        self.looked_index = index
         return is_done
 
     async def _stale_jobs(self) -> dict[NamespaceKey, list[JobKey]]:

@@ -51,7 +51,7 @@ class AutomaticJobs:
         rows = self._table.rows
         in_repair = set(self._in_repair)
         builds = [path for path, schedule in rows.schedules.items() if schedule.terms.can_build] if in_repair else []
-        for build in filter(self._is_building, map(job_of, builds)):
+        for build in filter(self.is_building, map(job_of, builds)):
             in_repair.difference_update(job_links.upstreams(self._table, build))
         left_out = set(map("/".join, in_repair))
         others = (path for path in rows.records if path not in left_out)
@@ -66,13 +66,13 @@ class AutomaticJobs:
         if not self.runs_by_itself(key) or self._is_busy(key):
             return False
         inputs = job_links.across_builds(self._table, key, job_links.upstreams)
-        return not any(map(self._is_building, inputs))
+        return not any(map(self.is_building, inputs))
 
     def would_overlap_build(self, key: JobKey) -> bool:
         """Return whether a job has `compare_data`, and a build below it runs. Each reload would outdate that build."""
         if not compares_data(self._table, key):
             return False
-        return any(map(self._is_building, job_links.downstreams(self._table, key)))
+        return any(map(self.is_building, job_links.downstreams(self._table, key)))
 
     def awaits_root(self, key: JobKey) -> bool:
         """Return whether a job waits for a repair or backfill of a job that has made its ticks stale.
@@ -138,9 +138,9 @@ class AutomaticJobs:
 
     def _is_busy(self, key: JobKey) -> bool:
         """Return whether a job is in another repair or backfill, or is a build that runs right now."""
-        return key in self._in_repair or self._is_building(key)
+        return key in self._in_repair or self.is_building(key)
 
-    def _is_building(self, key: JobKey) -> bool:
+    def is_building(self, key: JobKey) -> bool:
         """Return whether a job is a build with a run in progress.
 
         That run may have begun before the reloads, and a repair could not repeat it. So the build and its readers wait

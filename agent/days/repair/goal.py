@@ -11,8 +11,9 @@ from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.repair.planning.plan import Hold, PlannedJob, PlannedTick, RepairPlan, stretches
 from agent.days.repair.selection.request import Rules
 from agent.jobspec import bundle as bundles
+from agent.lineage.job_keys import path_of, schedule_of
 from agent.lineage.times import Tick
-from agent.runtable import codec
+from agent.runtable import codec, levels
 from agent.runtable.commands import CreateRepair
 from agent.runtable.rows.model import Origin
 from agent.runtable.rows.replay_rows import (
@@ -109,7 +110,18 @@ class GoalWriter:
         days = self._rules.backfill
         if days is None:  # a repair, not a backfill
             return terms
-        return replace(terms, backfill=BackfillTerms(days.first.isoformat(), days.last.isoformat(), days.again))
+        backfill = BackfillTerms(days.first.isoformat(), days.last.isoformat(), days.again)
+        return replace(terms, backfill=backfill, excluded=tuple(self._excluded_followers(plan)))
+
+    def _excluded_followers(self, plan: RepairPlan) -> Iterator[str]:
+        """Yield the excepted jobs with `schedule.after`. The backfill leaves their days missing."""
+        table = self._context.replica.table
+        if table.rows.level < levels.EXCLUDED_TICKS:
+            return
+        for key in sorted(plan.excepted):
+            schedule = schedule_of(table, key)
+            if schedule is not None and schedule.terms.after:
+                yield path_of(key)
 
     def _replay_plan(
         self, batch: Sequence[_GoalJob], shared: RepairTerms, plan: RepairPlan, finder: OpenTickFinder

@@ -25,7 +25,7 @@ from agent.days.problems.problem_views import (
     StaleGroupView,
 )
 from agent.days.problems.problems import Problems
-from agent.days.problems.scopes import Scope
+from agent.days.problems.scopes import ALL_JOBS, Scope
 from agent.days.tables.ledgers import Ledgers, Reading
 from agent.errors import Refusal
 from agent.jobspec.tables.dbt_models import MICROBATCH, Incremental
@@ -85,7 +85,7 @@ class OutdatedModels:
         shown_jobs = 0
         total = 0
         notes = []
-        for key in self._jobs_to_check(reach):
+        for key in self.jobs_to_check(reach):
             try:
                 standing = await self._ledgers.of_job(key)
             except (BlobError, Refusal, ValueError) as error:
@@ -101,7 +101,16 @@ class OutdatedModels:
                 shown_jobs += 1
         return OutdatedList(shown, total, notes)
 
-    def _jobs_to_check(self, reach: Reach) -> list[JobKey]:
+    async def of_job(self, key: JobKey, reach: Reach) -> tuple[list[OutdatedModelView], Standing | None]:
+        """Return a job's out-of-date models, and its standing if there are any. Raises as `Ledgers` does."""
+        standing = await self._ledgers.of_job(key)
+        if standing is None or not standing.outdated:
+            return [], None
+        readers = self._readers(standing, reach)
+        views = await self._views(standing, self._in_scope(standing, readers, ALL_JOBS)[:MODELS_MAX], readers)
+        return views, standing
+
+    def jobs_to_check(self, reach: Reach) -> list[JobKey]:
         """Return the caller's jobs that can have out-of-date models. Upstream ones come first."""
         table = self._catalog.table
         with_ledger = [job_of(path) for path, record in table.rows.records.items() if record.ledger]
@@ -199,7 +208,7 @@ class OutdatedModels:
         """
         if not any(group.command for group in groups):
             return groups
-        for key in self._jobs_to_check(reach):
+        for key in self.jobs_to_check(reach):
             try:
                 standing = await self._ledgers.of_job(key)
                 if standing is None or not standing.binding:

@@ -41,6 +41,7 @@ EVENTS: Final = {
     "problem": "problem",
     "approval": "approval",
     "doubtful": "doubtful",
+    "stale": "stale",
 }
 """The valid values of `on`, and their events."""
 SLA_MISS: Final = "sla_miss"

@@ -38,7 +38,8 @@ OBJECTS: Final[Mapping[str, Mapping[str, object]]] = {
     },
 }
 """Examples of the fields that are objects, for the trial of an apply."""
-_OWN_OBJECT: Final = {"problem": "problem", "doubtful": "problem", "missed": "missed"}  # what each such event has
+# The object that each of these events has.
+_OWN_OBJECT: Final = {"problem": "problem", "doubtful": "problem", "stale": "problem", "missed": "missed"}
 
 
 class BodyError(Exception):

@@ -172,6 +172,8 @@ def _problem_summary(facts: ProblemFacts, data: DataDays | None, *, gone: bool) 
     A problem also ends by a dismissal, so the sentence for its end does not claim that the data was loaded.
     """
     jobs = _some(facts.jobs[:NAMES_MAX], facts.job_count)
+    if facts.event is EventKind.STALE:
+        return f"Resolved: {jobs} (was: {facts.why})" if gone else f"{jobs}: {facts.why}"
     if not facts.ticks:
         return f"Resolved: the schedule of {jobs} needs no more times" if gone else f"{jobs}: {facts.why}"
 
@@ -203,7 +205,8 @@ def explanation(notice: Notice) -> list[str]:
     lines += [cause.approval] if cause.approval else []
     lines += [f"tables: {_some(cause.tables, cause.table_count)}"] if cause.tables else []
     if facts is not None:
-        lines += [f"blocks: {_some(facts.blocked, facts.blocked_count)}"] if facts.blocked else []
+        effect = "affects" if event.kind is EventKind.STALE else "blocks"
+        lines += [f"{effect}: {_some(facts.blocked, facts.blocked_count)}"] if facts.blocked else []
         lines += [f"repair: {facts.command}"] if facts.command else []
         lines += [f"note: {advice}" for advice in facts.advice]
     return lines

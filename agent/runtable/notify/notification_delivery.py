@@ -42,6 +42,7 @@ _ENDS: Final = frozenset(
         EventKind.MISSED,
         EventKind.PROBLEM,
         EventKind.DOUBTFUL,
+        EventKind.STALE,
     }
 )
 """The kinds that report the state of a run, a replay, missed ticks or a problem: only the last one counts."""

@@ -17,7 +17,7 @@ ANNOUNCED_MAX: Final = 10_000  # (P12)
 
 
 def announce(table: Table, cmd: c.AnnounceProblem) -> str:
-    """Store or delete an announcement. A new one and a deleted one create a notification."""
+    """Store or delete an announcement. A new one, a follow-up and a deletion create a notification."""
     announced = table.rows.announced
     before = announced.get(cmd.key)
     if cmd.announcement is None:
@@ -29,10 +29,14 @@ def announce(table: Table, cmd: c.AnnounceProblem) -> str:
         if before is None and len(announced) >= ANNOUNCED_MAX:
             return "too_many_events"
         announced[cmd.key] = cmd.announcement
-        if before is None:
+        if before is None or _is_follow_up(before, cmd.announcement):
             _notify(table, cmd.key, cmd.announcement, PROBLEM_OPEN)
     table.size(f"announced/{cmd.key}", cmd.announcement)
     return "ok"
+
+
+def _is_follow_up(before: Announcement, row: Announcement) -> bool:
+    return row.facts.event is EventKind.STALE and row.root_ms > before.root_ms
 
 
 def _notify(table: Table, key: str, row: Announcement, state: str) -> None:
@@ -40,7 +44,7 @@ def _notify(table: Table, key: str, row: Announcement, state: str) -> None:
     made = f"{rows.cluster}/{rows.generation}/{rows.index}/{key}"
     event = Event(
         hashlib.sha256(made.encode(errors="surrogatepass")).hexdigest()[:24],
-        EventKind.DOUBTFUL if row.facts.kind == EventKind.DOUBTFUL else EventKind.PROBLEM,
+        row.facts.event,
         row.endpoint,
         row.place,
         "",

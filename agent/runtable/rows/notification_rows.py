@@ -31,6 +31,11 @@ class EventKind(StrEnum):
     PROBLEM = "problem"  # ticks with one cause are open, or no longer
     APPROVAL = "approval"  # an instance has asked a person
     DOUBTFUL = "doubtful"  # a successful tick has far fewer rows than usual, or no longer
+    STALE = "stale"  # anything else that `prime problems` lists needs an operator, or no longer
+
+
+STALE_KINDS: Final = frozenset({"stale", "outdated_models", "uncovered", "failed_events", "failed_callbacks", "notes"})
+"""The values of `ProblemFacts.kind` that the event STALE reports."""
 
 
 class EventState(StrEnum):
@@ -93,6 +98,13 @@ class ProblemFacts(FrozenRow, frozen=True):
     command: str
     advice: tuple[str, ...]
 
+    @property
+    def event(self) -> EventKind:
+        """The event that reports it."""
+        if self.kind in STALE_KINDS:
+            return EventKind.STALE
+        return EventKind.DOUBTFUL if self.kind == EventKind.DOUBTFUL else EventKind.PROBLEM
+
 
 class Announcement(FrozenRow, frozen=True):
     """A problem of which an endpoint has been notified, and which is not gone yet.
@@ -101,6 +113,7 @@ class Announcement(FrozenRow, frozen=True):
         endpoint, place, project, namespace, job, bundle: as in `Event`.
         facts: as they were sent.
         problem, root, root_ms: its id, and job and time of one root tick. The leader finds it again by them.
+            For the event STALE, `root_ms` is the time of the last message.
     """
 
     endpoint: str
@@ -133,7 +146,7 @@ class Event(msgspec.Struct, array_like=True, gc=False, frozen=True):
         failed: the instance whose failure has caused the event; "" = none.
         exit_code: of that instance, or of the task of a successful run.
         item: that instance's value of `for_each`, as JSON. A long one is cut, and is a text then.
-        problem: of the kinds PROBLEM and DOUBTFUL.
+        problem: of the kinds PROBLEM, DOUBTFUL and STALE.
     """
 
     id: str

@@ -112,6 +112,7 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
         builds: those of `latest` whose success may run again without `stale`, also in a repair.
         automatic: the leader has started it, for jobs with `on_stale: run`.
         again: (position, tick) of the successes that run although they are not stale, in order.
+        excluded: the jobs (`project/job`) with `schedule.after` that a backfill's `--except` names.
     """
 
     parts: tuple[str, ...]
@@ -128,6 +129,7 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
     builds: tuple[Count, ...] = ()
     automatic: bool = False
     again: tuple[tuple[Count, Count], ...] = ()
+    excluded: tuple[str, ...] = ()
 
     def runs_again(self, position: int, tick_ms: int) -> bool:
         """Return whether a tick is in `again`."""

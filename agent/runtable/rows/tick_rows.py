@@ -310,6 +310,7 @@ class TickRecord(FrozenRow, frozen=True):
         inherited: the stale ticks that have only stale inputs, and no changed one (docs/design/unchanged.md).
         distrusted_index: the hash of a run that began before this log index may no longer describe its data.
         replaced_windows: those with which ticks had succeeded before a correction, oldest first.
+        excluded: missed ticks that `backfill --except` left out, until they get a run.
     """
 
     states: Ranges = Ranges()
@@ -338,6 +339,7 @@ class TickRecord(FrozenRow, frozen=True):
     inherited: Ranges = Ranges()
     distrusted_index: Count = 0
     replaced_windows: tuple[ReplacedWindow, ...] = ()
+    excluded: Ranges = Ranges()
 
     @property
     def at_limit(self) -> bool:

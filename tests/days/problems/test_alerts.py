@@ -13,9 +13,13 @@ from typing import Any
 import pytest
 
 from agent.days.alerts.alert_causes import reach_of_alerts
-from tests.api.dbt_jobs import Dbt
-from tests.api.harness import in_loop
-from tests.api.repairing import Warehouse, dismiss, job, settle, warehouse
+from prime._contract import DAG_ROLE
+from prime._dag_contract import CALLBACKS
+from tests.api.backfilling import ALL, days
+from tests.api.dbt_jobs import INCREMENTAL, Dbt
+from tests.api.harness import Prime, in_loop, prime
+from tests.api.repairing import LATEST, Warehouse, dismiss, job, settle, warehouse
+from tests.api.webhooks import BEARER, SECRET, send
 from tests.leader.receivers import Receiver, delivering, receiver, secret, waiting
 
 pytestmark = pytest.mark.system
@@ -44,6 +48,7 @@ class Alerted:
         for _ in range(2):
             await agent.service.problems.complete(reach=reach_of_alerts("p", "n"))  # a look may use an old survey
             await agent.service.problem_alerts.look()
+            await agent.service.stale_alerts.look()
         await agent.until(lambda: not waiting(agent))
         return [json.loads(body) for _headers, body in self.server.got.pop(path, [])]
 
@@ -175,3 +180,61 @@ async def test_a_list_of_times_is_a_problem_from_60_days_before_its_end(tmp_path
         assert await apply() == ([True], [("schedule_ended", "open")])
         assert await apply(final=True) == ([], [("schedule_ended", "gone"), ("schedule_ends", "gone")])
         assert len((await agent.ok("GET", "/api/v1/runs?job=close"))["runs"]) == 2
+
+
+@in_loop
+async def test_an_out_of_date_model_and_its_stale_reader_share_one_message(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        house = told.house
+        dbt = Dbt(house, kinds={"orders": INCREMENTAL})
+        await house.apply(job("load", days=3, writes=["raw.orders"], behavior=ALL))
+        report = told.job("report", on="stale", days=3, reads=["m.margin"], behavior=dict(ALL))
+        await dbt.apply(report, config={"INCREMENTAL": "repair"}, days=3, behavior=LATEST)
+        await house.repair(**days(1, 3, jobs=["load", "report"]))
+        assert await told.news() == []
+
+        await house.repair(**days(2, 2, again=True, jobs=["load"]))
+        (opened,) = await told.news()
+        facts = opened["problem"]
+        assert (opened["event"], facts["kind"], facts["blocked"]) == ("stale", "outdated_models", ["p/report"])
+        assert facts["command"] == "prime repair p/models --full-refresh --stale"
+        (slack,) = await told.news("/slack")
+        assert all(text in slack["text"] for text in ("m.orders", facts["command"]))
+        assert (await house.agent.service.findings.counts_beyond_census(0))["outdated_models"] == 1
+
+        await house.repair(jobs=["models"], full_refresh=True, stale=True)
+        assert [one["state"] for one in await told.news()] == ["gone"]
+        trigger, resolve = await told.news("/pager")
+        assert (resolve["event_action"], resolve["dedup_key"]) == ("resolve", trigger["dedup_key"])
+
+
+async def stale_events(agent: Prime) -> list[tuple[str, str]]:
+    for _ in range(2):
+        await agent.service.stale_alerts.look()
+    return sorted((event.problem.kind, event.state) for event in agent.replica.table.rows.events.values())
+
+
+@in_loop
+async def test_failed_events_and_callbacks_are_sent_and_counted_until_they_are_dismissed(tmp_path: Path) -> None:
+    def work(code: int, **config: str) -> dict[str, Any]:
+        return {"executor": "mock", "config": {"IMAGE": "none", "MOCK_EXIT_CODE": str(code), **config}}
+
+    shared = {"version": 3, "owner": "me", "behavior": {"notify": [{"on": "stale", "channels": ["slack://#data"]}]}}
+    hook = {"name": "container", "instance": CALLBACKS, "hooktype": "teardown", **work(1, **{DAG_ROLE: "callbacks"})}
+    dag = {"name": "dag", "steps": {"a": {"task": "container", **work(0, **{DAG_ROLE: "task a"})}}, "hooks": [hook]}
+    order = {"name": "order", "task": {"name": "container", **work(1)}, "trigger": {"webhook": {"secret": "HOOK"}}}
+    specs = [{"path": f"{spec['name']}/job.yaml", "yaml": json.dumps(shared | spec)} for spec in (dag, order)]
+    async with prime(tmp_path) as agent:
+        await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
+        await secret(agent, "HOOK", SECRET)
+        await agent.ended((await agent.submit("dag"))["id"])
+        for body in (b"1", b"2"):
+            await agent.ended((await send(agent, body, BEARER))[1]["run_id"])
+        assert await stale_events(agent) == [("failed_callbacks", "open"), ("failed_events", "open")]
+        counts = await agent.service.findings.counts_beyond_census(agent.replica.applied_index)
+        assert (counts["failed_callbacks"], counts["failed_events"]) == (1, 2)
+        for name, kind in (("dag", "callbacks"), ("order", "events")):
+            await agent.ok(
+                "POST", "/api/v1/problems/dismiss", {"project": "p", "jobs": [name], kind: True, "reason": "-"}
+            )
+        assert [state for _kind, state in await stale_events(agent)] == ["gone", "open"] * 2

@@ -33,7 +33,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, begins_ms
 from agent.runtable.views.explain_replay import explain_replay
 from tests.runtable.builders import HOUR_MS, hook, mentions, task
-from tests.runtable.hourly import at, on
+from tests.runtable.hourly import at, hours, on
 from tests.runtable.repairing import Repairing, repaired
 from tests.runtable.replaying import template
 
@@ -243,6 +243,18 @@ def test_a_withheld_tick_gets_no_run_from_the_success_of_the_tick_that_it_follow
     driver.repair(repaired("a", 11), repaired("f", 11), withheld=((1, at(11)),))
     assert (driver.work(), driver.replay().state) == (["a11"], ReplayState.SUCCESS)
     assert (driver.state("f", 11), driver.table.rows.schedules["p/f"].pending) == (TickState.OUTAGE, ())
+
+
+def test_a_tick_that_a_backfill_excludes_keeps_that_cause_until_it_runs() -> None:
+    driver = cluster()
+    for name in "fg":
+        driver.put(name, timetable=Timetable(""), after="p/a")
+    driver.now_ms = at(13)
+    driver.repair(repaired("a", 11, 12), excluded=("p/f",))
+    driver.work()
+    assert [hours(driver.record(name).excluded) for name in "fg"] == [[11, 12], []]
+    driver.ran("f", 11)
+    assert hours(driver.record("f").excluded) == [12]
 
 
 def test_a_tick_that_depends_on_its_past_passes_over_a_withheld_one() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.runtable.notify import problem_notifications
@@ -27,3 +28,14 @@ def test_announcements_are_bounded_p12(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(problem_notifications, "ANNOUNCED_MAX", 1)
     driver = Scheduling().found()
     assert [announce(driver, key, announcement(key)) for key in "aba"] == ["ok", "too_many_events", "ok"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "sent"), [("uncovered", ["stale"] * 2), ("doubtful", ["doubtful"]), ("failed", ["problem"])]
+)
+def test_only_the_stale_event_has_follow_ups(kind: str, sent: list[str]) -> None:
+    driver = Scheduling().found()
+    row = announcement("k")
+    for root_ms in (1, 1, 2):
+        announce(driver, "k", replace(row, facts=replace(row.facts, kind=kind), root_ms=root_ms))
+    assert [event.kind for event in driver.table.rows.events.values()] == sent

@@ -32,6 +32,7 @@ from agent.runtable.rows.model import (
 from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, MissedReason
 from agent.runtable.rows.tick_rows import Ranges, TickState
 from agent.runtable.runs.lifecycle import has_failed
+from agent.runtable.runs.repair_ticks import is_wanted
 from agent.runtable.runs.tick_waits import stopped_at
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import missed_range
@@ -149,6 +150,23 @@ class OpenTickFinder:
         if replay is None:
             return run.replay
         return replay.public_id
+
+    def superseding_repair(self, ticks: Ticks) -> str | None:
+        """Return the id of a repair whose run of a later tick will close some ended ticks, if it succeeds."""
+        if not ended_without_success(ticks) or not self.needs(ticks.path).kind.closes_earlier:
+            return None
+        table = self.table
+        for run in table.replaying.of_repairs_of(ticks.key):
+            if run.scheduled_at_ms > ticks.last_ms and run.cancelled_by is None:
+                return table.rows.replays[run.replay].public_id
+        for replay_id, position in table.replaying.of_jobs.get(ticks.key, {}).items():
+            replay = table.rows.replays[replay_id]
+            if replay.plan.repair is None or replay.progress[position].exhausted:
+                continue
+            _first_ms, last_ms = replay.plan.jobs[position].stretches[-1]
+            if last_ms > ticks.last_ms and is_wanted(table, replay, position, last_ms):
+                return replay.public_id
+        return None
 
     def run_of(self, ticks: Ticks) -> Run | None:
         """Return the unfinished run of a tick, if it has one."""

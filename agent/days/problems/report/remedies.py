@@ -116,7 +116,7 @@ def remedy_of(
         _name_ticks(remedy, finder, to_name, windows)
         remedy.advice += _about_obstacles(work, starts)
         if general_cause(graph, roots[0]).why == NOT_FOLLOWED:  # such as a mail, after a backfill with `--except`
-            dismissal = f"prime problems dismiss --problem {group.id} --reason TEXT"
+            dismissal = dismiss_command(group)
             remedy.advise_on_command(f"if you have left it out on purpose, do not repair it, but use `{dismissal}`")
         yield from _advise_resume(remedy, finder.table, to_name)
         # Inputs that have failed since the roots ran would hold up the repair.
@@ -127,6 +127,11 @@ def remedy_of(
     return remedy
 
 
+def dismiss_command(group: Group) -> str:
+    """Return the command that dismisses a problem."""
+    return f"prime problems dismiss --problem {group.id} --reason TEXT"
+
+
 def _find_work(survey: Survey, roots: Sequence[int], below: Sequence[int]) -> Steps[_Work]:
     """Find the ticks of a problem that need a new run, and that no repair under way will run."""
     finder = survey.census.finder
@@ -134,7 +139,7 @@ def _find_work(survey: Survey, roots: Sequence[int], below: Sequence[int]) -> St
     work = _Work()
     for number in roots:
         node = nodes[number]
-        replay = finder.replay_of(node.ticks)
+        replay = finder.replay_of(node.ticks) or finder.superseding_repair(node.ticks)
         work.replay = work.replay or replay
         if replay is None and _needs_new_run(finder, node):
             _add_work(work, finder, number, node)
@@ -248,8 +253,7 @@ def _about_approvals(graph: WaitGraph, group: Group, roots: Sequence[int], *, re
             break
     was_refused = any(node.ending is not None and node.ending.unapproved for node in nodes)
     if repairable and was_refused:
-        dismiss = f"prime problems dismiss --problem {group.id} --reason TEXT"
-        yield f"a repair asks for approval again; to do without this data: `{dismiss}`"
+        yield f"a repair asks for approval again; to do without this data: `{dismiss_command(group)}`"
 
 
 def _advise_resume(remedy: Remedy, table: Table, to_name: Sequence[Ticks]) -> Steps[None]:

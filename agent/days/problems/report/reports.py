@@ -16,7 +16,7 @@ from agent.days.problems.report.changed_jobs import ChangedJobs
 from agent.days.problems.report.doubt_entries import doubt_entry, doubts_in_scope
 from agent.days.problems.report.expected_ends import ExpectedEnds, UsualDurations
 from agent.days.problems.report.group_outlines import Outline, deadline_view, job_views, outline_of
-from agent.days.problems.report.remedies import CHANGED_TASK, remedy_of
+from agent.days.problems.report.remedies import CHANGED_TASK, dismiss_command, remedy_of
 from agent.days.problems.report.report_selection import (
     by_next_deadline,
     concerns_scope,
@@ -30,6 +30,7 @@ from agent.days.problems.report.tallies import Tally
 from agent.days.problems.scopes import Scope
 from agent.days.problems.survey.cause_patterns import differ_in_words
 from agent.days.problems.survey.endings import Ending
+from agent.days.problems.survey.excluded_ticks import EXCLUDED, Excluded
 from agent.days.problems.survey.groups import Group, kind_of
 from agent.days.problems.survey.root_causes import RUNS_AGAIN, cause_of, general_cause, jobs_in_causes
 from agent.days.problems.survey.survey import Survey, stale_id, total
@@ -205,10 +206,13 @@ class Reports:
             remedy.advice += _about_differing_errors(graph, newest_roots)
             remedy.advice += await self._about_ready_readers(graph, outline, affected.ready_readers)
 
+        is_excluded = group.excluded is not Excluded.NO
         return v.ProblemGroupView(
             id=group.id,
             kind=group.kind,
             why=cause.why,
+            exclusion=EXCLUDED if is_excluded else "",
+            dismiss_command=dismiss_command(group) if is_excluded else "",
             output=cause.output,
             instance=cause.instance,
             hook=cause.hook,

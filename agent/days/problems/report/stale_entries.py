@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Awaitable, Callable, Collection
+from typing import Final
 
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.problem_views import StaleGroupView, ticks_view
@@ -23,6 +24,8 @@ from agent.service.auth.reach import namespace_of
 from agent.service.data_days import DataDayFinder
 from agent.util import text
 from agent.util.pacing import Steps, in_slices, paced
+
+USUALLY_AUTOMATIC: Final = "prime usually repairs recent days"
 
 StaleTables = Callable[[Table, str, Collection[str]], Awaitable[list[str]]]
 """Takes a job and those that are stale because of it, and returns their stale tables (`tables/stale_tables.py`)."""
@@ -60,7 +63,7 @@ async def stale_entry(
     needs_operator = is_revised or bool(census.marked_as_failed(root) or dismissed)
     if automatic and not needs_operator:
         names = text.listed(automatic)
-        remedy.advice.append(f"prime usually repairs recent days of {names} by itself; see `prime backfill list`")
+        remedy.advice.append(f"{USUALLY_AUTOMATIC} of {names} by itself; see `prime backfill list`")
 
     tables = await tables_of(table, root, by_job)
     project, job = job_of(root)

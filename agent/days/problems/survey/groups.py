@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Container
 from dataclasses import dataclass, field
 from functools import cache
@@ -11,6 +12,7 @@ from typing import Final
 from agent.days.problems.census.open_kinds import KIND_BY_ENDED_STATE, OpenKind
 from agent.days.problems.census.waits import ended_without_success
 from agent.days.problems.survey.cause_patterns import common_patterns
+from agent.days.problems.survey.excluded_ticks import Excluded, exclusion_of
 from agent.days.problems.survey.root_causes import FREED, NOT_FOLLOWED, general_cause
 from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.survey.wait_nodes import Node
@@ -34,12 +36,14 @@ class Group:
     Attributes:
         kind: why they are open, or would be; UNFINISHED_KIND if they only take their time.
         closed: they have ended and are not open, but hold up open ticks.
+        excluded: whether `backfill --except` left them out.
         former_ids: the ids that the roots of a repair would have by their causes, unless other groups have them.
     """
 
     id: str
     kind: str
     closed: bool
+    excluded: Excluded = Excluded.NO
     roots: list[int] = field(default_factory=list)
     tick_count: int = 0
     holds_up_others: bool = False
@@ -84,13 +88,14 @@ def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Gro
     cause_ids = yield from _cause_ids(graph, roots)
     groups: dict[str, Group] = {}
     group_of = {}
-    for number, cause_id in zip(roots, cause_ids, strict=True):
+    causes = yield from _with_exclusions(graph, roots, cause_ids)
+    for number, (cause_id, excluded) in zip(roots, causes, strict=True):
         node = graph.nodes[number]
         repair = _repair_of(graph, node)
         group_id = cause_id if repair is None else id_of(OpenKind.REPAIRING, repair)
         if group_id not in groups:
             kind = kind_of(node) if repair is None else OpenKind.REPAIRING
-            groups[group_id] = Group(group_id, kind, node.is_closed)
+            groups[group_id] = Group(group_id, kind, node.is_closed, excluded if repair is None else Excluded.NO)
 
         group = groups[group_id]
         group.roots.append(number)
@@ -106,6 +111,22 @@ def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Gro
         group.former_ids = {number: cause_id for number, cause_id in group.former_ids.items() if cause_id not in groups}
         yield
     return groups, group_of
+
+
+def _with_exclusions(graph: WaitGraph, roots: list[int], cause_ids: list[str]) -> Steps[list[tuple[str, Excluded]]]:
+    """Pair each root's id with its exclusion. Excluded ticks keep their id unless other ticks would share it."""
+    causes = []
+    for number, cause_id in zip(roots, cause_ids, strict=True):
+        node = graph.nodes[number]
+        is_listed = node.why_open is not None and not graph.is_hidden_from_caller(node.ticks.path)
+        causes.append((cause_id, exclusion_of(graph.finder.table, node.ticks) if is_listed else Excluded.NO))
+        yield
+    variants = Counter(cause_id for cause_id, _excluded in set(causes))
+    for index, (cause_id, excluded) in enumerate(causes):
+        if excluded is not Excluded.NO and variants[cause_id] > 1:
+            causes[index] = (id_of(cause_id, excluded), excluded)
+        yield
+    return causes
 
 
 def _cause_ids(graph: WaitGraph, roots: list[int]) -> Steps[list[str]]:
@@ -142,13 +163,15 @@ def _cause_ids(graph: WaitGraph, roots: list[int]) -> Steps[list[str]]:
 
 
 def _repair_of(graph: WaitGraph, node: Node) -> str | None:
-    """Return the repair or replay that runs an open root again or has yet to, from its first tick to its last."""
+    """Return the repair or replay that reruns or supersedes an open root, from its first tick to its last."""
     ticks = node.ticks
     if node.why_open is None or graph.is_hidden_from_caller(ticks.path):
         return None
     # It has not ended yet, and is no new try after a failure.
     if node.why_open is not OpenKind.REPAIRING and not ended_without_success(ticks):
         return None
+    if superseding := graph.finder.superseding_repair(ticks):
+        return superseding
     of_last_tick = graph.finder.replay_of(ticks)
     if not of_last_tick:
         return None

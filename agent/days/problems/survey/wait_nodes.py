@@ -12,6 +12,7 @@ from agent.days.problems.census.open_kinds import OpenKind, OpenTicks
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.census.waits import ended_without_success
 from agent.days.problems.survey.endings import EndedRun, Ending, Endings, ForgottenRun, RunEnd
+from agent.days.problems.survey.excluded_ticks import split_by_exclusion
 from agent.days.problems.survey.run_causes import first_failed
 from agent.days.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 from agent.runtable.rows.tick_rows import TickState
@@ -208,7 +209,7 @@ class WaitNodes:
         state = ticks.state
         # The state itself is the cause, as for missed ticks, or the caller may not see it.
         if state not in _WITH_OWN_CAUSE or self.is_hidden_from_caller(path):
-            return [self._add(Node(ticks, why_open))]
+            return [self._add(Node(part, why_open)) for part in split_by_exclusion(self.finder, ticks)]
 
         newest_first = self.finder.timelines.newest(ticks, self._own_nodes_max + 1) or (ticks.last_ms,)
         numbers = []

@@ -320,6 +320,7 @@ class RepairPlan:
         added: the ticks that it adds for gaps.
         fresh_reruns: the successes that run because the request selects them, although they are not stale.
         risks: only a plan for all that is listed has them.
+        excepted: the jobs that `--except` names.
         warnings: about data that may be wrong afterwards, although prime then lists no problem.
     """
 
@@ -336,6 +337,7 @@ class RepairPlan:
     added: list[NewTick] = field(default_factory=list)
     fresh_reruns: set[Tick] = field(default_factory=set)
     risks: list[PlanRisk] = field(default_factory=list)
+    excepted: set[JobKey] = field(default_factory=set)
     warnings: list[str] = field(default_factory=list)
 
     def day_in_words(self, key: JobKey, tick_ms: int) -> str:

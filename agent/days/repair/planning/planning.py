@@ -59,7 +59,7 @@ class Planning:
         self.table = finder.table
         self.selection = selection
         self.rules = rules
-        self.plan = RepairPlan(self.table.rows.index, notes=list(selection.notes))
+        self.plan = RepairPlan(self.table.rows.index, notes=list(selection.notes), excepted=selection.excepted)
 
     def timeline(self, key: JobKey) -> Timeline:
         """Return the scheduled times of a job."""

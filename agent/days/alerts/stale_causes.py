@@ -1,0 +1,238 @@
+"""The root causes that the `stale` event reports: all of `prime problems` that `problem` and `doubtful` leave out."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from itertools import chain
+from typing import Final
+
+from agent.days.alerts import stale_messages
+from agent.days.alerts.alert_causes import reach_of_alerts
+from agent.days.alerts.announcements import Place, Subscriptions
+from agent.days.alerts.pending_work import PendingWork
+from agent.days.alerts.stale_messages import Message
+from agent.days.findings import Sources
+from agent.days.problems.absent_agents import waiting_runs
+from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.problems.failed_events import FailedEvent
+from agent.days.problems.lost_upstreams import stranded_by_cause
+from agent.days.problems.problem_views import OutdatedModelView
+from agent.days.problems.scopes import ALL_JOBS, Scope
+from agent.days.repair.planning.model_work import corrected_tables
+from agent.errors import Refusal
+from agent.lineage import job_links
+from agent.lineage.job_keys import job_of, path_in, path_of
+from agent.runtable.rows.tick_rows import Ranges, TickState
+from agent.runtable.ticks import job_names, stale_ticks
+from agent.service.auth.caller import ANONYMOUS
+from agent.service.auth.reach import UNLIMITED, place_of
+from agent.store.errors import BlobError
+from agent.util.pacing import in_slices, paced
+from agent.util.timestamps import milliseconds
+
+GAP_ENTRIES_MAX: Final = 1000  # of one namespace (P12)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cause:
+    """One root cause, as one namespace sees it.
+
+    Attributes:
+        kind: as in `findings.KINDS`.
+        root: the job (`project/job`) at which it starts, or "" for a note.
+        detail: distinguishes the causes with one kind and root.
+        jobs: those that need an operator. Empty while a repair or another alert covers them all.
+        message: what to send, or a function that reads it.
+        involved: the jobs whose repairs can resolve it.
+        may_pass: running or scheduled work may still resolve it.
+        oldest_ms: the time of its oldest part, or 0. This advances when an operator fixes only that part.
+    """
+
+    kind: str
+    place: Place
+    root: str = ""
+    detail: str = ""
+    jobs: Collection[str]
+    message: Message | Callable[[], Awaitable[Message]]
+    involved: Collection[str] = ()
+    may_pass: bool = False
+    oldest_ms: int = 0
+
+
+class StaleCauses:
+    """One search for the causes in some namespaces. `of_problems` has the subscribers of the `problem` event."""
+
+    def __init__(
+        self, sources: Sources, finder: OpenTickFinder, places: Collection[Place], of_problems: Subscriptions
+    ) -> None:
+        self.work = PendingWork(finder)
+        self._sources = sources
+        self._finder = finder
+        self._table = finder.table
+        self._places = places
+        self._of_problems = of_problems
+        self._behind_models: set[str] = set()  # the jobs that must wait for the command of an out-of-date model
+
+    async def find(self) -> list[Cause]:
+        """Return the causes. Raises Refusal, StoreError."""
+        kinds = (self._models(), self._stale_ticks(), self._gaps(), self._failures(), self._notes())
+        return [cause for kind in kinds async for cause in kind if cause.place in self._places]
+
+    def _by_place(self, paths: Collection[str]) -> dict[Place, list[str]]:
+        """Group jobs by namespace, and drop those outside the search."""
+        found = dict[Place, list[str]]()
+        for path in paths:
+            place = place_of(self._table, job_of(path))
+            if place in self._places:
+                found.setdefault(place, []).append(path)
+        return found
+
+    async def _models(self) -> AsyncIterator[Cause]:
+        """Yield the out-of-date models of each dbt job, grouped by the command that fixes them."""
+        models = self._sources.outdated_models
+        for key in models.jobs_to_check(UNLIMITED):
+            root = path_of(key)
+            place = place_of(self._table, key)
+            if place not in self._places:
+                continue
+            involved = await self.work.with_inputs([root])
+            cause = partial(Cause, kind="outdated_models", place=place, root=root, involved=involved)
+            try:
+                views, standing = await models.of_job(key, reach_of_alerts(*place))
+            except (BlobError, Refusal, ValueError) as error:
+                message = Message(f"its incremental models cannot be checked: {error}")
+                yield cause(jobs=[root], message=message, may_pass=True)
+                continue
+            if standing is None:
+                continue
+            by_remedy = dict[str, list[OutdatedModelView]]()
+            for view in views:
+                by_remedy.setdefault("" if view.refreshable else view.command, []).append(view)
+            needs_only_build = standing.outdated.keys() <= corrected_tables(standing, full_refresh=False).keys()
+            is_built_soon = needs_only_build and self.work.is_rebuilt_soon(root)
+            for detail, group in by_remedy.items():
+                jobs = {root, *chain.from_iterable(view.readers for view in group)}
+                if not detail:  # the refresh also runs the readers
+                    self._behind_models |= jobs
+                yield cause(
+                    detail=detail,
+                    jobs=() if self.work.is_in_repair(root) else jobs,
+                    message=stale_messages.of_models(group),
+                    may_pass=is_built_soon or await self.work.is_changing(involved),
+                )
+
+    async def _stale_ticks(self) -> AsyncIterator[Cause]:
+        """Yield the stale ticks by the job that made them stale. A rerun counts until it succeeds."""
+        by_root = dict[str, dict[str, Ranges]]()
+        marked = [(path, record) for path, record in self._table.rows.records.items() if record.stale_by]
+        async for path, record in in_slices(marked):
+            for stored_root, marks in stale_ticks.by_root(record).items():
+                if self._finder.stale_ticks(path, marks) or any(self._reruns(path, marks)):
+                    by_root.setdefault(job_names.meant(self._table, stored_root), {})[path] = marks
+        for root, marks_by_job in by_root.items():
+            async for cause in self._stale_because_of(root, marks_by_job):
+                yield cause
+
+    async def _stale_because_of(self, root: str, marks_by_job: dict[str, Ranges]) -> AsyncIterator[Cause]:
+        work = self.work
+        involved = await work.with_inputs(marks_by_job) | {root}
+        is_changing = await work.is_changing(involved)
+        for place, paths in self._by_place(marks_by_job).items():
+            stale = {path: self._finder.stale_ticks(path, marks_by_job[path]) async for path in in_slices(paths)}
+            covered = self._behind_models | await self._behind_reported_failures(paths, marks_by_job)
+            jobs = [path for path in paths if stale[path] and path not in covered and not work.is_in_repair(path)]
+            yield Cause(
+                kind="stale",
+                place=place,
+                root=root,
+                jobs=jobs,
+                message=partial(stale_messages.of_stale_ticks, self._sources, root, place),
+                involved=involved,
+                may_pass=is_changing or all(map(work.is_rebuilt_soon, jobs)),
+                oldest_ms=min((ticks[0].first_ms for ticks in stale.values() if ticks), default=0),
+            )
+
+    def _reruns(self, path: str, marks: Ranges) -> Iterator[TickState]:
+        """Yield the states of a job's marked ticks that are running again, or whose rerun did not succeed."""
+        for ticks in (*self._finder.ended(path), *self._finder.unfinished_ticks(path)):
+            if any(span.state is not TickState.NONE for span in marks.within(ticks.first_ms - 1, ticks.last_ms)):
+                yield ticks.state
+
+    async def _behind_reported_failures(self, paths: Sequence[str], marks_by_job: dict[str, Ranges]) -> set[str]:
+        """Return the jobs that will repair themselves after a failed rerun, which the `problem` event reports."""
+        failed = [path async for path in in_slices(paths) if TickState.FAILED in self._reruns(path, marks_by_job[path])]
+        if not failed:
+            return set()
+        queue = list(chain.from_iterable((await self._of_problems.among(failed)).values()))
+        below = set(queue)
+        async for path in in_slices(queue):  # grows in the loop
+            readers = set(map(path_of, job_links.downstreams(self._table, job_of(path)))) - below
+            below |= readers
+            queue += readers
+        return set(filter(self.work.repairs_itself, below))
+
+    async def _gaps(self) -> AsyncIterator[Cause]:
+        """Yield each job's gaps by their cause, for its own namespace and for those of its direct readers."""
+        problems = self._sources.problems
+        paths = set(await problems.gaps.find())
+        paths |= {path_of(reader) for path in paths for reader in job_links.downstreams(self._table, job_of(path))}
+        for place in self._by_place(sorted(paths)):
+            entries = await problems.gap_entries.of(Scope(*place), GAP_ENTRIES_MAX, reach_of_alerts(*place))
+            for view in entries.shown:
+                root = f"{view.project}/{view.job}"
+                has_fixed_start = view.command and view.gap_count == len(view.gaps)
+                yield Cause(
+                    kind="uncovered",
+                    place=place,
+                    root=root,
+                    detail=view.cause,
+                    jobs=() if self.work.is_in_repair(root) else (root, *view.readers),
+                    message=stale_messages.of_gaps(view),
+                    oldest_ms=milliseconds(view.gaps[0].start) if has_fixed_start else 0,
+                )
+
+    async def _failures(self) -> AsyncIterator[Cause]:
+        """Yield the failed events of each job, and each failed callback."""
+        sources = self._sources
+        events, _index = await sources.failed_events.of([ALL_JOBS], ANONYMOUS, self._table.rows.index)
+        by_job = dict[tuple[str, str, str], list[FailedEvent]]()
+        for event in reversed(events):
+            by_job.setdefault(event.place, []).append(event)
+        for (project, namespace, job), of_job in by_job.items():
+            root = f"{project}/{job}"
+            yield Cause(
+                kind="failed_events",
+                place=(project, namespace),
+                root=root,
+                jobs=[root],
+                message=partial(stale_messages.of_events, sources, of_job),
+                oldest_ms=of_job[0].received_ms,
+            )
+        for callback in await sources.failed_callbacks.of([ALL_JOBS], ANONYMOUS):
+            root = f"{callback.project}/{callback.job}"
+            yield Cause(
+                kind="failed_callbacks",
+                place=(callback.project, callback.namespace),
+                root=root,
+                detail=callback.callback,
+                jobs=[root],
+                message=partial(stale_messages.of_callback, sources, callback),
+            )
+
+    async def _notes(self) -> AsyncIterator[Cause]:
+        """Yield each deleted job that others run after, and each lost agent that runs wait for."""
+        table = self._table
+        stranded = await paced(stranded_by_cause(table, ALL_JOBS, UNLIMITED))
+        for place in self._by_place(list(chain.from_iterable(stranded.values()))):
+            for why, paths in (await paced(stranded_by_cause(table, ALL_JOBS, reach_of_alerts(*place)))).items():
+                yield Cause(kind="notes", place=place, detail=why, jobs=paths, message=Message(f"no more runs: {why}"))
+
+        lost = {agent.id: agent for agent in table.rows.agents.values() if agent.lost}
+        for name, run_ids in (await paced(waiting_runs(table, lost))).items():
+            run_by_job = {path_in(run): run.id for run in map(table.rows.runs.get, sorted(run_ids)) if run is not None}
+            for place, paths in self._by_place(run_by_job).items():
+                advice = f"see `prime run explain {run_by_job[paths[0]]}`"
+                message = Message(f"runs are waiting for the lost agent {name}", advice=[advice])
+                yield Cause(kind="notes", place=place, detail=name, jobs=paths, message=message)

@@ -1,0 +1,80 @@
+"""The text of the `stale` event for each kind of cause. The commands are those of `prime problems`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from agent.days.alerts.alert_causes import reach_of_alerts
+from agent.days.alerts.announcements import Place
+from agent.days.findings import Sources
+from agent.days.problems.failed_callbacks import FailedCallback
+from agent.days.problems.failed_events import FailedEvent
+from agent.days.problems.problem_views import OutdatedModelView, UncoveredView
+from agent.days.problems.report.stale_entries import USUALLY_AUTOMATIC
+from agent.days.problems.scopes import Scope
+from agent.days.problems.survey.survey import stale_id
+from agent.lineage.ledger_rows import OutdatedCause
+from agent.util.table_names import short_name
+from agent.util.text import listed
+
+_MODEL_CAUSES: Final = {
+    OutdatedCause.LATE: "a source was loaded late or reloaded",
+    OutdatedCause.INTERRUPTED: "a first build or a refresh did not finish",
+    OutdatedCause.OLD_CODE: "a macro or a parent model changed",
+    OutdatedCause.CHANGED: "the SQL or the materialization changed",
+    OutdatedCause.REVISION: "the job has a new revision",
+}
+
+
+class Message(NamedTuple):
+    """The fields of `ProblemFacts` with these names. `why` follows the name of the root job."""
+
+    why: str
+    command: str = ""
+    advice: Sequence[str] = ()
+    error: str = ""
+    ticks: int = 0
+
+
+async def of_stale_ticks(sources: Sources, root: str, place: Place) -> Message:
+    """Describe the ticks of a namespace that a job made stale. Raises Refusal if there are none any more."""
+    index = sources.context.replica.applied_index
+    report = await sources.problems.report(Scope(*place), stale_id(root), 1, index, reach_of_alerts(*place))
+    (view,) = report.stale
+    runs = "1 run is" if view.stale_ticks == 1 else f"{view.stale_ticks} runs are"
+    days = f" ({view.data.label})" if view.data else ""
+    change = "its data changed" if view.revision is None else "it has a new revision"
+    advice = [text for text in view.advice if not text.startswith(USUALLY_AUTOMATIC)]
+    return Message(f"{change}, so {runs} stale{days}", view.command, advice, ticks=view.stale_ticks)
+
+
+def of_models(views: Sequence[OutdatedModelView]) -> Message:
+    """Describe out-of-date models that share a command."""
+    first = views[0]
+    names = listed([short_name(view.table, view.project) for view in views])
+    why = f"{names} {'is' if len(views) == 1 else 'are'} out of date, because {_MODEL_CAUSES[first.cause]}"
+    advice = "a full refresh drops any rows that are no longer in the source"
+    if not first.refreshable:
+        advice = "prime may not refresh this model, so correct the table yourself before you dismiss it"
+    return Message(why, first.command, [advice])
+
+
+def of_gaps(view: UncoveredView) -> Message:
+    """Describe the gaps of a job that have one cause."""
+    dismissal = [f"if you do not need this data: `{view.dismiss_command}`"] if view.dismiss_command else []
+    return Message(f"some data was never loaded ({view.data.label}): {view.why}", view.command, view.advice + dismissal)
+
+
+async def of_events(sources: Sources, events: Sequence[FailedEvent]) -> Message:
+    """Describe the failed events of a job, given oldest first."""
+    (view,) = await sources.failed_events.views(events[:1])
+    what = "an event" if len(events) == 1 else f"{len(events)} events"
+    advice = f"to list all failed events: `prime problems --job {view.project}/{view.job}`"
+    return Message(f"{what} failed: {view.why}", view.command, [advice], view.output)
+
+
+async def of_callback(sources: Sources, callback: FailedCallback) -> Message:
+    """Describe the failed callback of a DAG."""
+    (view,) = await sources.failed_callbacks.views([callback])
+    return Message(f"{view.callback} failed: {view.why}", advice=[f"see `{view.command}`"], error=view.output)
