@@ -357,11 +357,21 @@ class DockerExecutor:
             await asyncio.sleep(OOM_REPORT_S)
             found = await self._call(self._client.find_id, found.id) or found
         outcome = outcome_of(found)
-        if outcome is None or outcome.reason != "exit_code" or not (watched or found.exit_code in RESTART_CODES):
+        if outcome is None or not self._may_be_interrupted(found, outcome, watched=watched):
             return outcome
         if await self._call(self._client.restarted_since, found):
-            return replace(outcome, exit_code=None, reason="agent_lost", message=f"{RESTARTED}: {outcome.message}")
+            ending = outcome.message or "it exited with code 0 after the stop signal"
+            return replace(outcome, exit_code=None, reason="agent_lost", message=f"{RESTARTED}: {ending}")
         return outcome
+
+    def _may_be_interrupted(self, container: Container, outcome: Outcome, *, watched: bool) -> bool:
+        """Return whether a daemon restart would explain an outcome.
+
+        A program may handle SIGTERM and exit with 0. Without evidence of a signal, that code means finished work.
+        """
+        if outcome.succeeded:
+            return self._watch.was_signalled(container.id)
+        return outcome.reason == "exit_code" and (watched or container.exit_code in RESTART_CODES)
 
     async def stop(self, name: str, directory: Path, grace_s: float) -> None:  # noqa: ARG002  as above
         """Send the image's stop signal (SIGTERM by default), and SIGKILL after grace_s seconds.

@@ -6,8 +6,8 @@ import asyncio
 import contextlib
 import logging
 import threading
-from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from executors.container_common import NAME_LABEL
 from executors.errors import EngineUnreachable, ExecutorError
@@ -23,7 +23,7 @@ SILENCE_S = 30.0  # then a silent stream is reopened: this detects dead connecti
 PAUSE_S_MIN = 0.1
 PAUSE_S_MAX = 2.0
 
-_FILTERS = {"type": ["container"], "label": [NAME_LABEL], "event": ["die", "oom", "destroy"]}
+_FILTERS = {"type": ["container"], "label": [NAME_LABEL], "event": ["kill", "die", "oom", "destroy"]}
 T = TypeVar("T")
 
 _log = logging.getLogger(__name__)
@@ -42,12 +42,17 @@ class EndWatch:
         self._loop = asyncio.get_running_loop()
         self._waiters = Waiters()
         self.waiting = self._waiters.waiting
+        self._signalled: set[str] = set()  # container ids; only the thread changes it
         self._since_ns = client.opened_ns
         self._closing = threading.Event()
         self._lock = threading.Lock()
         self._response: requests.Response | None = None
         self._thread = threading.Thread(target=self._follow, name="docker-events", daemon=True)
         self._thread.start()
+
+    def was_signalled(self, container_id: str) -> bool:
+        """Return whether the daemon reported sending a signal to a container. It forgets that when it restarts."""
+        return container_id in self._signalled
 
     async def close(self) -> None:
         """End the thread and its connection."""
@@ -88,12 +93,19 @@ class EndWatch:
                 self._call_in_loop(self._wake_all_but, self._client.names({}, running=True))
                 for event in self._client.each_event(response):
                     self._since_ns = event["timeNano"]
+                    self._track_signals(event)
                     self._call_in_loop(self._waiters.wake, event["Actor"]["Attributes"][NAME_LABEL])
             except EngineUnreachable:
                 return  # silent for long, or broken: reopening it shows which
             finally:
                 with self._lock:
                     self._response = None
+
+    def _track_signals(self, event: Mapping[str, Any]) -> None:
+        if event.get("Action") == "kill":
+            self._signalled.add(event["Actor"]["ID"])
+        elif event.get("Action") == "destroy":
+            self._signalled.discard(event["Actor"]["ID"])
 
     def _call_in_loop(self, function: Callable[[T], None], argument: T) -> None:
         if not self._closing.is_set():

@@ -778,6 +778,36 @@ def test_an_engine_that_is_started_again_ends_the_work_and_the_wait_says_so(
     check()
 
 
+@pytest.mark.system
+@in_loop
+async def test_exit_code_0_is_a_loss_only_if_a_daemon_shutdown_stopped_the_container_p13(
+    docker_engine: OwnEngine, tmp_path: Path
+) -> None:
+    graceful = Work("trap 'exit 0' TERM\necho ready\nwhile :; do sleep 0.05; done", {})
+    specs = [
+        replace(shell_spec(tmp_path, f"prime-test-{secrets.token_hex(6)}", work, "/data"), image=IMAGE)
+        for work in (Work("echo ready", {}), graceful, graceful)
+    ]
+    finished, stopped, interrupted = specs
+    async with working(docker_engine, tmp_path, 30) as (executor, _other):
+        for spec in specs:
+            await executor.start(spec)
+            await until_seen(executor, spec, b"ready")
+        with sdk.APIClient(docker_engine.url) as api:
+            api.wait(finished.name)
+            api.stop(stopped.name)
+        assert (await executor.wait(stopped.name, stopped.directory)).succeeded
+
+        waiting = asyncio.create_task(executor.wait(interrupted.name, interrupted.directory))
+        await asyncio.to_thread(docker_engine.stop, keep_data=True)
+        await asyncio.to_thread(docker_engine.start)
+        outcome = await waiting
+        assert (outcome.reason, outcome.exit_code) == ("agent_lost", None)
+        assert (await executor.wait(finished.name, finished.directory)).succeeded
+        for spec in specs:
+            await executor.remove(spec.name, spec.directory)
+
+
 @in_loop
 async def test_a_container_that_is_killed_beside_a_running_daemon_has_its_exit_code(
     under_test: DockerUnderTest,
