@@ -35,7 +35,7 @@ def refresh_warnings(models: Collection[Model], refreshed_ids: Iterable[str]) ->
     ]
     texts += [
         f"{_name(parent)} sees the full refresh, and also feeds incremental models that are not refreshed: "
-        f"{listed(names)}. They can get old rows again in this run; refresh them too if that would double their rows"
+        f"{listed(names)}. It is built again without the flag for them, which repeats its hooks"
         for parent, names in sorted(shared.items())
     ]
     if len(texts) > _PARENTS_MAX:

@@ -17,6 +17,7 @@ programs:
   - programs/dbt/kept_parse.py
   - programs/dbt/models.py
   - programs/dbt/packages.py
+  - programs/dbt/passes.py
   - programs/dbt/refresh_flag.py
   - programs/dbt/report.py
   - programs/dbt/results.py

@@ -25,6 +25,7 @@ WRAPPED = (  # by the task, so they are restored after it
     "dbt.compilation.Compiler._create_node_context",
     "dbt.adapters.base.impl.BaseAdapter.get_incremental_strategy_macro",
     "dbt.task.run.ModelRunner.execute",
+    "dbt.task.run.RunTask.run_queue",
     "dbt.materializations.incremental.microbatch.MicrobatchBuilder.build_batches",
     "jinja2.runtime.Context.resolve_or_missing",
 )

@@ -200,7 +200,7 @@ class Shop:
         """Do the work of an attempt, and return it with its result for the mock engine."""
         spec = replace(spec, not_after_s=math.inf)  # after a slow build, the engine would refuse it as never started
         values = dict(spec.environment)
-        if values["PRIME_INSTANCE"] == "dbt":
+        if values["PRIME_INSTANCE"].startswith("dbt"):
             return replace(spec, environment=values | self._build(spec))
         job = values["JOB_NAME"]
         day = datetime.fromisoformat(values["DSTART"]).day

@@ -4,6 +4,7 @@ dbt's own refresh shows the flag to all nodes, and already during the parse. Pro
 reads only recent days unless it sees the flag. A model with history sets `full_refresh: false` when it sees the flag.
 
 The *parents* of a model are here the ephemeral, view and table models above it, up to the nearest nodes that keep rows.
+A parent that reads the flag is *shared* if it also feeds a node that keeps its rows (`passes.py`).
 """
 
 from __future__ import annotations
@@ -16,6 +17,8 @@ from functools import cached_property
 from typing import Any, Final
 
 from ..reporting import say, warn
+from .models import views_on
+from .passes import Pass, plan_passes, run_passes
 
 _PARENT_KINDS: Final = ("ephemeral", "view", "table")
 _READS_FLAG: Final = frozenset({"FULL_REFRESH", "should_full_refresh"})
@@ -90,13 +93,13 @@ class ParsedProject:
     def _children(self) -> dict[str, list[str]]:
         found = defaultdict(list)
         for node_id, node in self.nodes.items():
-            if node_id.startswith("model."):
+            if node_id.startswith(("model.", "snapshot.")):
                 for above in node.depends_on.nodes:
                     found[above].append(node_id)
         return found
 
     def fed_by(self, parents: Iterable[str]) -> set[str]:
-        """Return the models that have one of these among their parents."""
+        """Return the models and snapshots that have one of these among their parents."""
         found: set[str] = set()
         todo = list(parents)
         while todo:
@@ -104,6 +107,17 @@ class ParsedProject:
             found |= below
             todo += filter(self.is_parent_kind, below)
         return found
+
+    def stateful_below(self, parents: Iterable[str]) -> set[str]:
+        """Return the nodes of `fed_by` that keep rows between builds."""
+        return {node_id for node_id in self.fed_by(parents) if not self.is_parent_kind(node_id)}
+
+    def rebuilt_with(self, parents: set[str]) -> set[str]:
+        """Return these parents, the models that are outdated or dropped by rebuilding them, and the tests of both."""
+        models = parents | set(filter(self.is_parent_kind, self.fed_by(parents)))
+        models |= views_on(self.manifest, models)
+        tests = (node_id for node_id in self.nodes if node_id.startswith("test."))
+        return models | {test for test in tests if not models.isdisjoint(self.nodes[test].depends_on.nodes)}
 
     def why_protected(self, node_id: str) -> str:
         """Return why a model forbids its refresh once it sees the flag; "" = it does not."""
@@ -166,6 +180,9 @@ class Refreshes:
         self._allowed: set[str] = set()
         self._protected: dict[str, str] = {}  # why each of the other ordered nodes keeps its rows
         self._parents: set[str] = set()
+        self._left_out: set[str] = set()
+        self._shared: set[str] = set()
+        self._shared_see_flag = False
         self._warnings: set[str] = set()
 
     def watch(self) -> None:
@@ -174,6 +191,7 @@ class Refreshes:
             before_linking(self._prepare)
             self._show_flag_to_models()
             self._show_flag_to_parents()
+            self._build_in_passes()
 
     def _prepare(self, project: ParsedProject) -> None:
         """Find the nodes that permit their refresh, and their parents."""
@@ -207,6 +225,7 @@ class Refreshes:
 
     def leave_out(self, nodes: Collection[str]) -> None:
         """Hide the flag from the parents that only these nodes need, because the attempt does not build them."""
+        self._left_out = set(nodes)
         if self._project is not None:
             self._parents = self._project.parents_of(self._models(self._allowed.difference(nodes)))
 
@@ -219,10 +238,25 @@ class Refreshes:
             project.nodes[node_id].config.full_refresh = True
             self.begun.add(node_id)
             say(f"full refresh of {project.nodes[node_id].name}")
+        self._shared = set(self._shared_parents(project, selected))
         for text in self._risks(project, selected):
             if text not in self._warnings:  # `dbt build` selects twice
                 self._warnings.add(text)
                 warn(f"warning: {text}")
+
+    def _flag_readers(self, project: ParsedProject, selected: Collection[str]) -> set[str]:
+        """Return the parents that read the flag, and that this attempt builds or inlines."""
+        readers = filter(project.reads_flag, self._parents)
+        return {parent for parent in readers if parent in selected or project.nodes[parent].is_ephemeral_model}
+
+    def _shared_parents(self, project: ParsedProject, selected: Collection[str]) -> Iterable[str]:
+        """Yield the shared parents that this attempt can build both ways. Those for another step must keep the flag."""
+        elsewhere = self._allowed - self.begun - self._left_out
+        for_other_steps = self.parents_to_build(elsewhere).intersection(selected)
+        for parent in self._flag_readers(project, selected):
+            keeps_flag = not for_other_steps.isdisjoint({parent, *project.fed_by([parent])})
+            if not keeps_flag and project.stateful_below([parent]) - self.begun:
+                yield parent
 
     def _risks(self, project: ParsedProject, selected: Collection[str]) -> Iterable[str]:
         def name(node_id: str) -> str:
@@ -232,10 +266,41 @@ class Refreshes:
             yield f"{name(node_id)} is not refreshed, because {self._protected[node_id]}"
         for parent in sorted(self.parents_to_build(selected).difference(selected)):
             yield f"ARGS do not select {name(parent)}, so the refresh below it gets only the rows that it has now"
-        for parent in sorted(filter(project.reads_flag, self._parents)):
-            fed = project.fed_by([parent]).intersection(selected) - self._allowed
+        for parent in sorted(self._flag_readers(project, selected) - self._shared):
+            fed = project.fed_by([parent]) - self._allowed
             if others := sorted(map(name, filter(project.is_incremental, fed))):
-                yield f"{name(parent)} sees the full refresh, and so gives other rows than usual to {', '.join(others)}"
+                yield (
+                    f"{name(parent)} sees the refresh of a later step, so {', '.join(others)} can get old "
+                    "rows again; check for duplicates, and build the parent and the refreshed model in one step"
+                )
+
+    def _build_in_passes(self) -> None:
+        """Let dbt build the shared parents with the flag for the refreshed models, and without it for all others."""
+        from dbt.task.run import RunTask
+
+        original = RunTask.run_queue
+
+        def run_queue(task: Any, pool: Any) -> None:
+            project = self._project
+            if project is None or not self._shared:
+                original(task, pool)
+                return
+            names = ", ".join(sorted(project.nodes[parent].name for parent in self._shared))
+
+            def run_pass(current: Pass) -> None:
+                say(f"building {names} {'with' if current.shows_flag else 'without'} flags.FULL_REFRESH")
+                self._shared_see_flag = current.shows_flag
+                original(task, pool)
+
+            stateful = project.stateful_below(self._shared)
+            repeated = project.rebuilt_with(self._shared)
+            passes = plan_passes(task.job_queue.graph.pred, stateful & self.begun, stateful - self.begun, repeated)
+            run_passes(task, list(passes), repeated, run_pass)
+
+        RunTask.run_queue = run_queue
+
+    def _parent_sees_flag(self, node_id: str) -> bool:
+        return self._shared_see_flag if node_id in self._shared else node_id in self._parents
 
     def _show_flag_to_models(self) -> None:
         """Let all templates of the refreshed models see the flag."""
@@ -257,7 +322,7 @@ class Refreshes:
 
         def create_node_context(compiler: Any, node: Any, *arguments: Any, **named: Any) -> Any:
             context = original(compiler, node, *arguments, **named)
-            return _with_flag(context) if node.unique_id in self._parents else context
+            return _with_flag(context) if self._parent_sees_flag(node.unique_id) else context
 
         Compiler._create_node_context = create_node_context  # noqa: SLF001
 
