@@ -156,6 +156,41 @@ def test_a_file_that_only_an_argument_or_a_suffix_names_is_code() -> None:
     ]
 
 
+def in_module(module: str, body: str) -> Fingerprint:
+    keys = {"task": {"name": "python", "config": {CALL: call_text(f"{module}:orders", "", [])}}}
+    files = {"eu/rules.py": "TAX = 1", "us/rules.py": "TAX = 2", "eu/q.sql": "select 1", "us/q.sql": "select 2"}
+    return code(keys, {**files, f"{module.replace('.', '/')}.py": f"def orders(): {body}"})
+
+
+@pytest.mark.parametrize(
+    ("body", "is_change"),
+    [
+        ("return 1", False),
+        ("from eu.rules import TAX", False),
+        ("logging.getLogger(__name__).info(type(1).__name__)", False),
+        ("from .rules import TAX", True),
+        ("import rules", True),
+        ("return Path(__file__).with_name('q.sql').read_text()", True),
+        ("write(table=__name__)", True),
+    ],
+)
+def test_moving_a_jobs_file_is_a_change_only_if_its_location_matters(body: str, is_change: bool) -> None:
+    assert bool(changes(in_module("eu.jobs", body), in_module("us.shop_jobs", body))) is is_change
+
+
+def test_an_edit_in_a_moved_file_and_another_installed_module_are_changes() -> None:
+    assert changes(in_module("eu.jobs", "return 1"), in_module("us.jobs", "return 2"))
+    assert changes(*(code(task("python", **{CALL: call_text(f"{name}:orders", "", [])})) for name in "ab"))
+
+
+def test_the_legacy_hash_is_the_one_that_0_26_0_stored() -> None:
+    assert code(FUNCTION, PROJECT).legacy_digest.hex() == "99c78f13866e69196a04c3a70e2fcb24"
+    assert (
+        code(task("sql", QUERY="select  1"), assets={"a.sql": "a,\n b"}).legacy_digest.hex()
+        == "6afddb8e23c87db4d77cb72a87acd372"
+    )
+
+
 def test_the_print_of_a_tree_is_the_same_with_every_python() -> None:
     tree = ast.parse("def f(a, *, b=None):\n    'doc'\n    return {**a, 1: u'é'}")
     assert prints.of_tree(tree.body[0]) == (
@@ -193,6 +228,58 @@ def test_the_print_of_a_tree_is_the_same_with_every_python() -> None:
 def test_assets_count_without_their_comments(path: str, before: str, after: str, is_code: bool) -> None:
     old, new = (code({"task": {"name": "sql"}}, assets={path: text}) for text in (before, after))
     assert changes(old, new) == ([path] if is_code else [])
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("select a,b from t where(n=1);", "select\n\ta\n  , b\nfrom t\n-- one\nwhere ( n = 1 ) ;\n"),
+        ("a -- it's\nb /* c\nd */ # e\nf", "a  -- it's\r\nb /* c\r\nd */ # e\r\nf\r\n"),
+        ("from {{ .T }} where d='{{ date \"2006\" .D }}'", "from {{ .T }}\nwhere d = '{{ date \"2006\" .D }}'"),
+        (r"select 'it''s', '\d', a[1], $1, $$ a $$", "select 'it''s',\n'\\d',\na[1],\n$1,\n$$ a $$"),
+    ],
+)
+def test_reformatting_sql_is_not_a_change(before: str, after: str) -> None:
+    assert changes(*(code(task("sql", QUERY=text), assets={"a.sql": text}) for text in (before, after))) == []
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "'a~b'",
+        '"a~b"',
+        "`a~b`",
+        "[a~b]",
+        "[a-b~c]",
+        "[a]]b~c]",
+        "$$a~b$$",
+        "$f1$a $$~b$f1$",
+        "'a'~'b'",
+        r"'a\'~b\'c'",
+        "'''a'b~c'd'''",
+        "q'(a'b~c'd)'",
+        "a -- b~c",
+        "a # b~c",
+        "a // b~c",
+        "a /* /* */ ' */ 'b~c' -- '",
+        "a /*+ b~c */",
+        "{{ a~b }}",
+        '{{ print "}}~" }}',
+        '"{{ print "a~b" }}"',
+        '{{ print "\'" }}a~b{{ print "\'" }}',
+        '{{ define "x" }}a~b{{ end }}',
+        "copy t from stdin;\na~b",
+        "select 1~go",
+        "'a~b",
+    ],
+)
+def test_sql_whitespace_counts_wherever_it_could_change_the_result(query: str) -> None:
+    assert changes(*(code(task("sql"), assets={"a.sql": query.replace("~", space)}) for space in " \n"))
+
+
+@pytest.mark.parametrize("query", ["a b", "1- -1", "e 'a'", "1e -5", "a {{ .B }}", "'a' 'b'", "a / *b*/"])
+def test_joining_sql_tokens_is_a_change(query: str) -> None:
+    assert changes(*(code(task("sql", QUERY=text)) for text in (query, query.replace(" ", "", 2))))
 
 
 def test_a_step_lacks_the_files_that_only_other_steps_name() -> None:

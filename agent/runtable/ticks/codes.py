@@ -87,7 +87,7 @@ def changed(record: TickRecord, codes: Codes, change: CodeChange, now_ms: int) -
         if change.after and code.digest == change.after:
             number = code.number
     others = [code for code in former if code.number != number]
-    replaced = replace(present, digest=present.digest or change.before)
+    replaced = replace(present, digest=change.before or present.digest)  # the stored hash may be an older kind
     known = (*others, replaced, Code(number, now_ms, change.after))
     return _with_few_codes(record, replace(codes, known=known, highest=max(codes.highest, number)))
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from agent.service.jobs.code import comparison, prints
+from agent.service.jobs.code.fingerprints import Fingerprint
 from tests.api.backfilling import daily, days, taken
 from tests.api.harness import in_loop
 from tests.api.repairing import PLANS, Warehouse, warehouse
@@ -122,3 +123,18 @@ async def test_the_jobs_of_a_folder_beyond_the_limit_parse_each_of_its_files_onc
             notes = (await house.apply(*jobs))["notes"]
         assert sum("code 1 -> 2: lib/edited.py" in note for note in notes) == 3
         assert sorted(parsed) == [b"x = 1", b"x = 2", b"y = 0"]
+
+
+@in_loop
+async def test_codes_recorded_by_0_26_0_survive_reformatting_and_reverts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with warehouse(tmp_path) as house:
+        with monkeypatch.context() as earlier_release:
+            earlier_release.setattr(Fingerprint, "digest", property(lambda code: code.legacy_digest))
+            await loaded_and_edited(house)
+        for query, number in (("select 1", 1), ("select\r\n  1", 1), ("select 2", 2), ("select  1", 1)):
+            house.files = {"query.sql": query}
+            await house.apply(with_files())
+            assert (await house.agent.ok("GET", f"{LOAD}/codes"))["present"] == number
+        assert await codes(house) == {1: 2, 2: 0}

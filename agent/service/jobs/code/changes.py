@@ -120,20 +120,6 @@ class CodeChanges:
         """Return the version of one of the project's jobs."""
         return Version.of_blob(blob, variables, self._plugins)
 
-    def settings_with(
-        self,
-        config: Mapping[str, str] | None,
-        variables: Mapping[str, str] | None,
-        namespaces: Mapping[str, Namespace] | None,
-    ) -> Project:
-        """Return the settings with variables that the project has after a `PutProject` with these parts."""
-        old = self._settings
-        return Project(
-            config=old.config if config is None else dict(config),
-            variables=old.variables if variables is None else dict(variables),
-            namespaces={**old.namespaces, **(namespaces or {})},
-        )
-
     # -- comparing -----------------------------------------------------------------------------------------------------
 
     async def edit(self, row: Job | None, old: Version | None, new: Version) -> Edit:
@@ -154,10 +140,16 @@ class CodeChanges:
             return Edit(new.job, None, None)
         difference = await self._difference(old, new)
         spec = "" if row is None else row.spec
-        change = CodeChange(spec) if difference is None else CodeChange(spec, difference.before, difference.after)
+        change = CodeChange(spec) if difference is None else self._change(key, spec, difference)
         is_revised = old is not None and (old.job.revision or 1) != (new.job.revision or 1)
         has_new_files = row is not None and old is not None and old.files != new.files
         return Edit(new.job, difference, change if is_recorded else None, is_revised, has_new_files)
+
+    def _change(self, key: JobKey, spec: str, difference: Difference) -> CodeChange:
+        """Return a difference for the run table. Reverting to a code that 0.26.0 recorded restores its number."""
+        known = Codes.unpacked(record_of(self._table, key).codes).known
+        is_legacy = any(code.digest == difference.legacy_after for code in known)
+        return CodeChange(spec, difference.before, difference.legacy_after if is_legacy else difference.after)
 
     async def of_applied(self, row: Job | None, old: JobBlob | None, new: JobBlob, namespace: str) -> Edit:
         """Return `edit` for an apply to a namespace. old: the content of `row`, if it can be read."""
@@ -218,11 +210,13 @@ class CodeChanges:
         except BlobError as error:
             log.warning("the code of a job cannot be compared", extra={"job": new.job.name, "error": str(error)})
         try:
-            digest = (await self._comparison.fingerprint(new)).digest
+            code = await self._comparison.fingerprint(new)
         except BlobError:  # only variables change, and the job cannot run until it is applied again
             return None
         present = Codes.unpacked(record_of(self._table, (self._project, new.job.name)).codes).known[-1]
-        return None if digest == present.digest else Difference(b"", digest, [])
+        if present.digest in (code.digest, code.legacy_digest):
+            return None
+        return Difference(b"", code.digest, [], code.legacy_digest)
 
     def _is_recorded(self, key: JobKey, old: Version | None, new: Version) -> bool:
         """Return whether the codes of a job get numbers. That goes on once it has had days of its own."""

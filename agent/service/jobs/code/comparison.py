@@ -29,11 +29,18 @@ _FILE_BYTES: Final = 100  # what a file counts besides its content
 
 
 class Difference(NamedTuple):
-    """How the code of two versions differs. before, after: the hashes of both. parts: those that differ."""
+    """How the code of two versions differs.
+
+    Attributes:
+        before, after: the hashes of both.
+        parts: those that differ.
+        legacy_after: the hash under which 0.26.0 may have recorded the new version.
+    """
 
     before: bytes
     after: bytes
     parts: list[Part]
+    legacy_after: bytes
 
 
 class CodeComparison:
@@ -84,9 +91,9 @@ class CodeComparison:
         def compare() -> Difference | None:
             before = find_before()
             after = find_after()
-            if before.digest == after.digest:
+            if before.digest == after.digest or before.legacy_digest == after.legacy_digest:
                 return None
-            return Difference(before.digest, after.digest, changed_parts(before, after))
+            return Difference(before.digest, after.digest, changed_parts(before, after), after.legacy_digest)
 
         return await asyncio.to_thread(compare)
 

@@ -68,7 +68,7 @@ def old_ticks(record: TickRecord, codes: Codes, timeline: Timeline) -> list[Stre
 
 def days_of(ranges: Iterable[Stretch], timeline: Timeline, windows: DataWindows | None) -> WrittenDays:
     """Return some ranges of ticks as users read them. Raises ValueError."""
-    joined = _joined(ranges, timeline)
+    joined = joined_ranges(ranges, timeline)
     count = sum(timeline.count(first_ms - 1, last_ms) for first_ms, last_ms in joined)
     newest = joined[-RANGES_MAX:]
     data = [days for ticks in newest if (days := data_of(windows, *ticks)) is not None]
@@ -80,7 +80,7 @@ def days_of(ranges: Iterable[Stretch], timeline: Timeline, windows: DataWindows 
     return WrittenDays(count, "day" if is_daily else "tick", label, data)
 
 
-def _joined(ranges: Iterable[Stretch], timeline: Timeline) -> list[Stretch]:
+def joined_ranges(ranges: Iterable[Stretch], timeline: Timeline) -> list[Stretch]:
     """Return ranges with those joined that have no tick between them."""
     joined: list[Stretch] = []
     for ticks in ranges:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
@@ -17,7 +18,8 @@ from agent.service.jobs.code import prints
 from agent.service.jobs.code.python_code import ROOTS, Imports, PythonFiles
 from agent.service.jobs.code.python_modules import ANY, ModuleParser, Statement
 from agent.service.jobs.code.sources import PYTHON, Sources
-from agent.service.jobs.code.versions import Version
+from agent.service.jobs.code.sql_layout import normalized_sql
+from agent.service.jobs.code.versions import SQL, Version
 from prime._contract import CALL
 from prime._dag_contract import DAG_FILE, VALUES_FILE, DagDescription, source_of
 
@@ -29,6 +31,7 @@ _OF_PACKAGES: Final = re.compile(
 )
 _WORD: Final = re.compile(r"[\w./*-]+")
 _AIRFLOW_VARIABLE: Final = re.compile(r"""\bvar\.(?:value|json)\.(?:get\(\s*["'])?(\w+)""")
+_JOBS_FILE: Final = "<jobs file>"  # replaces the path of the file that defines a function
 _ALL_STEPS: Final = ""  # the only step in the fingerprint of a DAG, whose file defines all its steps
 
 
@@ -49,15 +52,31 @@ class Part(NamedTuple):
         return " in ".join(filter(None, (self.name, self.path)))
 
 
+class NormalForm(NamedTuple):
+    """A part and its value as they are compared: without SQL layout or the location of the jobs file."""
+
+    path: str
+    name: str
+    value: str
+
+
 class Section:
     """Some parts, which steps and jobs can share. The value of a part is its text, or a hash if it is in a file."""
 
-    def __init__(self, parts: Mapping[Part, str]) -> None:
+    def __init__(self, parts: Mapping[Part, str], forms: Mapping[Part, NormalForm] | None = None) -> None:
+        """forms: for the parts that are not compared as they are."""
         self.parts = parts
+        self.forms = {part: NormalForm(*part, value) for part, value in parts.items()}
+        self.forms.update(forms or {})
 
     @cached_property
     def digest(self) -> str:
-        """A hash of all parts."""
+        """A hash of the normal forms of all parts."""
+        return prints.digest_of(text for form in sorted(self.forms.values()) for text in form)
+
+    @cached_property
+    def legacy_digest(self) -> str:
+        """A hash of all parts as they are."""
         return prints.digest_of(text for part in sorted(self.parts) for text in (*part, self.parts[part]))
 
 
@@ -85,10 +104,23 @@ class Fingerprint:
         """A hash of all code."""
         return bytes.fromhex(prints.digest_of(digest for name in sorted(self._steps) for digest in self.of_step(name)))
 
+    @cached_property
+    def legacy_digest(self) -> bytes:
+        """The hash that 0.26.0 stored for this code."""
+        sections = (section for name in sorted(self._steps) for section in self._steps[name])
+        return bytes.fromhex(prints.digest_of(section.legacy_digest for section in sections))
+
+    @cached_property
+    def by_form(self) -> dict[NormalForm, Part]:
+        """All parts, by their normal forms."""
+        sections = dict.fromkeys(section for sections in self._steps.values() for section in sections)
+        return {form: part for section in sections for part, form in section.forms.items()}
+
 
 def changed_parts(old: Fingerprint, new: Fingerprint) -> list[Part]:
     """Return the parts that differ. Edited ones come first, because they usually cause the others to come and go."""
-    different = {part for part, _value in old.parts.items() ^ new.parts.items()}
+    parts = old.by_form | new.by_form
+    different = {parts[form] for form in old.by_form.keys() ^ new.by_form.keys()}
     return sorted(different, key=lambda part: (part not in old.parts or part not in new.parts, part))
 
 
@@ -143,8 +175,12 @@ class Fingerprinter:
         for path in self.sources.assets:
             if any(Part(path) in section.parts for section in files):
                 templates.append(self.sources.files[path].text)
-        own = ((prefix + name, text) for name, text in version.spec_values(spec))
-        return [_values(own), _values(version.variable_values(version.variables_in(templates)))]
+        own = {Part("", prefix + name): text for name, text in version.spec_values(spec)}
+        forms = {}
+        for key, text in _normalized_config(version, spec, files).items():
+            part = Part("", f"{prefix}config {key}")
+            forms[part] = NormalForm(*part, text)
+        return [Section(own, forms), _values(version.variable_values(version.variables_in(templates)))]
 
     def _of_dag(self, version: Version, dag: DagDescription) -> tuple[Section, ...]:
         """Return the code of a DAG. Its steps and params are generated, and differ between releases of prime."""
@@ -170,8 +206,13 @@ class Fingerprinter:
         """Return the statements that a function needs, and the files that they name. In doubt, all files count."""
         if function not in self._functions:
             try:
-                statements = PythonFiles(self.sources.python, self._parser).of_function(function, Imports.BY_NAME)
-                self._functions[function] = self._of_statements(statements)
+                files = PythonFiles(self.sources.python, self._parser)
+                statements = files.of_function(function, Imports.BY_NAME)
+                section = self._of_statements(statements)
+                path = files.path_of(function)
+                if path is not None and not any(statement.reads_own_location for statement in statements[path]):
+                    section = _without_location(section, path)
+                self._functions[function] = section
             except prints.UNPARSABLE:
                 self._functions[function] = self._of_script(frozenset(), _CHECKS)
         return self._functions[function]
@@ -186,7 +227,8 @@ class Fingerprinter:
                     name = min(statement.sets - {ANY, ""}, default="top level")
                     digests.setdefault(Part(path, name), []).append(statement.digest)
                     named |= self.sources.data_named_by(statement.strings)
-        return Section({**{part: " ".join(some) for part, some in digests.items()}, **self._files(named).parts})
+        data = self._files(named)
+        return Section({**{part: " ".join(some) for part, some in digests.items()}, **data.parts}, data.forms)
 
     def _of_script(self, left_out: frozenset[str], checks: str) -> Section:
         """Return all files but some, those in the folder of the checks, and those that only declare packages."""
@@ -198,7 +240,9 @@ class Fingerprinter:
         return self._scripts[left_out, checks]
 
     def _files(self, paths: Iterable[str]) -> Section:
-        return Section({Part(path): self.sources.files[path].digest for path in paths})
+        files = {Part(path): self.sources.files[path] for path in paths}
+        forms = {part: NormalForm(*part, file.normalized_digest) for part, file in files.items()}
+        return Section({part: file.digest for part, file in files.items()}, forms)
 
     def _named_by_config(self, version: Version, spec: TaskSpec | HookSpec) -> set[str]:
         """Return the files that the config of an instance names, also inside a command or an argument."""
@@ -209,6 +253,23 @@ class Fingerprinter:
                 words.add(text.strip())
         scripts = {normpath(word) for word in words} & self.sources.python.keys()
         return scripts | self.sources.data_named_by(words)
+
+
+def _without_location(section: Section, jobs_file: str) -> Section:
+    """Return the code of a function in a form that stays equal when its file is moved or renamed."""
+    moved = {part: form._replace(path=_JOBS_FILE) for part, form in section.forms.items() if part.path == jobs_file}
+    return Section(section.parts, section.forms | moved)
+
+
+def _normalized_config(version: Version, spec: TaskSpec | HookSpec, files: list[Section]) -> dict[str, str]:
+    """Return the config values that have a normal form: a query, and a call of a function whose file can move."""
+    config = spec.config
+    if "QUERY" in config and version.plugin(spec).origin == SQL:
+        return {"QUERY": normalized_sql(config["QUERY"])}
+    if CALL in config and any(form.path == _JOBS_FILE for section in files for form in section.forms.values()):
+        function = step_kind(config).function
+        return {CALL: config[CALL].replace(json.dumps(function), function.partition(":")[2], 1)}
+    return {}
 
 
 def _values(values: Iterable[tuple[str, str]]) -> Section:

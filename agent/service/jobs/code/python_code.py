@@ -38,9 +38,12 @@ class PythonFiles:
 
     def of_function(self, function: str, imports: Imports) -> dict[str, list[Statement]]:
         """Return by file the statements that a function (`module:name`) needs. An installed package has none."""
-        module, _, name = function.partition(":")
-        path = next(self._paths(module, ""), None)
-        return {} if path is None else self._needed((path, name), imports)
+        path = self.path_of(function)
+        return {} if path is None else self._needed((path, function.partition(":")[2]), imports)
+
+    def path_of(self, function: str) -> str | None:
+        """Return the file that defines a function (`module:name`), or None if it is in an installed package."""
+        return next(self._paths(function.partition(":")[0], ""), None)
 
     def of_file(self, path: str) -> dict[str, list[Statement]]:
         """Return by file the statements of a file and of the modules that it imports."""

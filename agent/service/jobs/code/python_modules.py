@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 import symtable
 from collections.abc import Iterator
 from copy import copy
@@ -13,6 +14,9 @@ from agent.service.jobs.code import prints
 
 ANY: Final = "*"  # among the names that a statement sets: it may change any name
 _DEFINITIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+_OWN_LOCATION: Final = re.compile(
+    r"\b(?:__(?:file|package|spec|path|module)__|co_filename|inspect)\b|(?<!\.)(?<!getLogger\()\b__name__\b"
+)
 
 Import = ast.Import | ast.ImportFrom
 
@@ -55,6 +59,11 @@ class Statement:
         fillers = {node.value for node in self._nodes if isinstance(node, ast.Expr)}
         constants = (node for node in self._nodes if isinstance(node, ast.Constant) and node not in fillers)
         return frozenset(node.value for node in constants if isinstance(node.value, str))
+
+    @cached_property
+    def reads_own_location(self) -> bool:
+        """Whether it may behave differently after its file is moved. The name of a logger does not count."""
+        return _OWN_LOCATION.search(ast.unparse(self.node)) is not None
 
     @cached_property
     def digest(self) -> str:

@@ -10,6 +10,7 @@ from posixpath import basename, normpath
 from typing import Final, NamedTuple
 
 from agent.service.jobs.code import prints
+from agent.service.jobs.code.sql_layout import normalized_sql
 
 PARSED_BYTES_MAX: Final = 1024 * 1024  # of one file; a larger one counts with all its bytes (P12)
 PYTHON: Final = ".py"
@@ -54,6 +55,13 @@ class Source:
         if suffix == PYTHON:
             return prints.digest_of([prints.of_python(content, is_template=self.is_template)])
         return prints.digest_of([_LANGUAGES[suffix](self.text)])
+
+    @cached_property
+    def normalized_digest(self) -> str:
+        """Like `digest`, but it also ignores the whitespace between SQL tokens."""
+        if self.parsed_content is None or not self.path.lower().endswith(".sql"):
+            return self.digest
+        return prints.digest_of([normalized_sql(self.text)])
 
 
 class _DataIndex(NamedTuple):
