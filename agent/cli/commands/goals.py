@@ -112,7 +112,7 @@ def run(
             planned = ask(client, body, planned)
         if dry_run or not planned["plan"]["total"]:
             formatting.output(planned, lambda _: show_plan(planned["plan"], kind))
-            return Outcome(planned["plan"]) if dry_run else _without_runs(client, planned["plan"], wait=wait)
+            return Outcome(planned["plan"]) if dry_run else _without_runs(client, body, planned["plan"], wait=wait)
         shown = _confirmed(planned["plan"], kind)
     response = submit_once(lambda key: _start(client, with_reason(body, reason), key), request_id, kind)
     plan = response["plan"]
@@ -126,16 +126,16 @@ def run(
         response["repair"] = started = replay.until_ended(client, started)
     formatting.output(response, _show)
     if started is None:
-        return _without_runs(client, plan, wait=wait)
+        return _without_runs(client, body, plan, wait=wait)
     if not wait:
         return Outcome(plan)
-    others_succeed = _wait_for_others(client, plan)
+    others_succeed = _wait_for_others(client, body, plan)
     return Outcome(plan, has_failed=not others_succeed or started["state"] != "success")
 
 
-def _without_runs(client: api.Client, plan: api.RepairPlanView, *, wait: bool) -> Outcome:
+def _without_runs(client: api.Client, body: api.RepairBody, plan: api.RepairPlanView, *, wait: bool) -> Outcome:
     """Finish a command that has started nothing. A backfill fails if it lacks loads of which prime has no runs."""
-    if wait and not _wait_for_others(client, plan):
+    if wait and not _wait_for_others(client, body, plan):
         return Outcome(plan, has_failed=True)
     if plan.get("unloaded_total"):
         formatting.note("nothing was started, because prime does not know whether the input is there")
@@ -230,8 +230,11 @@ def _result(ended: api.RepairView | api.ReplayView) -> str:
     return f"{replay.kind_of(ended)} {ended['id']}  {state}  {outcome}; {completed(ended['why'])}"
 
 
-def _wait_for_others(client: api.Client, plan: api.RepairPlanView) -> bool:
-    """Wait for the repairs and replays that have ticks of a plan. Return whether all of them succeed."""
+def _wait_for_others(client: api.Client, body: api.RepairBody, plan: api.RepairPlanView) -> bool:
+    """Wait for the repairs and replays that have ticks of a plan. Return whether all of them succeed.
+
+    With `--all`, a failed one is accepted: its failure may be repaired by now, and the final problem list decides.
+    """
     results = []
     for other in plan["others"]:
         formatting.note(f"waiting for {other}, which runs some of these days")
@@ -240,4 +243,7 @@ def _wait_for_others(client: api.Client, plan: api.RepairPlanView) -> bool:
         results.append(ended["state"])
     if results and any(tick["reason"] == "below" for tick in all_left_out(plan)):
         formatting.note("the plan has left out days that wait for others; repair again to see if they can run now")
+    if body.get("all") and "failed" in results:
+        formatting.note("those failures affect the exit code only if `prime problems` still lists them")
+        results = [state for state in results if state != "failed"]
     return all(state == "success" for state in results)
