@@ -747,6 +747,7 @@ class JobCodesAnswer(TypedDict, closed=True):
     old: WrittenDays
     command: str
     models: OldModelsView | None
+    overridden: list[OverriddenDaysView]
     meta: MetaView
 
 class JobCodesView(TypedDict, closed=True):
@@ -1190,6 +1191,14 @@ class OutputsView(TypedDict, closed=True):
     note: str
     value: ValueView | None
 
+class OverriddenDaysView(TypedDict, closed=True):
+    ticks: int
+    unit: str
+    label: str
+    data: list[DataDays]
+    keys: list[str]
+    command: str
+
 class OverviewAnswer(TypedDict, closed=True):
     counts: dict[str, int]
     recently_failed: int
@@ -1611,6 +1620,7 @@ class ReplayAnswer(TypedDict, closed=True):
     events: list[EventView]
     events_forgotten: bool
     changed: list[str]
+    notes: list[str]
 
 class ReplayBody(TypedDict):
     project: str

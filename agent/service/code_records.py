@@ -27,6 +27,7 @@ from agent.service.jobs.code.fingerprints import Part, changed_parts
 from agent.service.jobs.code.old_bundles import bundle_of_code
 from agent.service.jobs.code.versions import Version
 from agent.service.jobs.models.applied import AppliedModels, OldModelsView, has_ledger
+from agent.service.replays.overridden_days import OverriddenDaysView, overridden_days
 from agent.service.run_diff import unified
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
@@ -125,6 +126,14 @@ class CodeRecords:
             raise Refusal("invalid", f"the ticks of {name} cannot be computed: {error}", 422) from error
         command = repair_command(table, key, kind, ranges)
         return JobCodesView(path_of(key), recorded=True, present=codes.present, codes=views, old=old, command=command)
+
+    async def overridden(self, project: str, name: str, reach: Reach) -> list[OverriddenDaysView]:
+        """Return the days of a recorded job that were written with overrides. Raises Refusal("invalid")."""
+        windows = await self._catalog.windows(project, name)
+        try:
+            return await overridden_days(self._context, (project, name), windows, reach)
+        except ValueError as error:
+            raise Refusal("invalid", f"the ticks of {name} cannot be computed: {error}", 422) from error
 
     async def with_old_code(self, project: str, reach: Reach) -> list[JobCodesView]:
         """Return a project's jobs that have ticks or dbt models of old code, by name. Raises Refusal, BlobError."""

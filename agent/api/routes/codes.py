@@ -13,6 +13,7 @@ from agent.api.server.auth import reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.code_records import CodeDiffView, JobCodesView
+from agent.service.replays.overridden_days import OverriddenDaysView
 
 
 class CodeDiffQuery(s.ReadQuery, frozen=True, kw_only=True):
@@ -24,6 +25,7 @@ class CodeDiffQuery(s.ReadQuery, frozen=True, kw_only=True):
 class JobCodesAnswer(JobCodesView, frozen=True, kw_only=True):
     __doc__ = JobCodesView.__doc__
 
+    overridden: list[OverriddenDaysView]
     meta: s.MetaView
 
 
@@ -44,7 +46,10 @@ async def _of_job(request: web.Request, _parameters: s.ReadQuery) -> JobCodesAns
     context = context_of(request)
     info = request.match_info
     found = await context.service.codes.of_job(info["project"], info["job"], reach(request))
-    return JobCodesAnswer(**msgspec.structs.asdict(found), meta=views.meta(context))
+    overridden = []
+    if found.recorded:
+        overridden = await context.service.codes.overridden(info["project"], info["job"], reach(request))
+    return JobCodesAnswer(**msgspec.structs.asdict(found), overridden=overridden, meta=views.meta(context))
 
 
 async def _of_project(request: web.Request, _parameters: s.ReadQuery) -> OldCodeAnswer:

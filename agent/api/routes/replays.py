@@ -179,7 +179,8 @@ async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.ReplayAnswe
     changed = list[str]()
     with suppress(Refusal):  # a resume reports why the jobs cannot be compared
         changed += await _replays(request).changed(row, reach(request))
-    return msgspec.structs.replace(await _detail(request, row), changed=changed)
+    notes = await _replays(request).notes_on_overrides(row, reach(request))
+    return msgspec.structs.replace(await _detail(request, row), changed=changed, notes=list(notes))
 
 
 async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.ReplayAnswer:

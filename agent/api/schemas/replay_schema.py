@@ -154,6 +154,7 @@ class ReplayAnswer(View, frozen=True):
 
     - `changed`: the jobs (`project/job`) that differ from the applied ones, also in the other replays of its repair.
       Only `showReplay` has them, and only if the replay has failed or was cancelled.
+    - `notes`: the config keys and params that the replay overrides, as text. Only `showReplay` has them.
     """
 
     replay: ReplayView
@@ -161,6 +162,7 @@ class ReplayAnswer(View, frozen=True):
     events: list[EventView]
     events_forgotten: bool
     changed: list[str] = msgspec.field(default_factory=list)
+    notes: list[str] = msgspec.field(default_factory=list)
 
 
 class ReplaysAnswer(View, frozen=True):

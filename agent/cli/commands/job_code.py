@@ -103,6 +103,9 @@ def _show_codes(found: api.JobCodesAnswer) -> None:
     if found["command"]:
         old = found["old"]
         formatting.note(f"to restate {count(old['ticks'], old['unit'])} of old code: {found['command']}")
+    for days in found.get("overridden", ()):  # agents before 0.27.0 lack the key
+        which = days["label"] or count(days["ticks"], days["unit"])
+        formatting.note(f"{which} ran with overridden {', '.join(days['keys'])}; to reload: {days['command']}")
 
 
 def _show_diff(found: api.CodeDiffAnswer) -> None:

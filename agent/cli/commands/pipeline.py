@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from agent.cli.commands.follow import WAIT_S, Follower, Screen, heads, leave
+from agent.cli.commands.follow import WAIT_S, Follower, Screen, heads, leave, warn_if_dropped
 from agent.cli.common import RUN_FAILED, USAGE, WENT_WELL, count, fail, listed
 from agent.cli.terminal import formatting
 from agent.util.ids import PIPELINE
@@ -54,6 +54,8 @@ def _show_ids(started: api.PipelineView) -> None:
 def end(final: api.PipelineView, *, shown: bool = False) -> None:
     """Print how a pipeline ended, and exit with code 1 if it failed. shown: its runs were followed."""
     formatting.output({"pipeline": final}, f"{final['id']} {final['state']}" if shown else lambda _: _show(final))
+    for run in final["runs"]:
+        warn_if_dropped(run)
     if final["state"] not in WENT_WELL:
         raise SystemExit(RUN_FAILED)
 

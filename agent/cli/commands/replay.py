@@ -278,6 +278,7 @@ def show(client: api.Client, replay_id: str) -> None:
     formatting.output(response, lambda _: _show(response["replay"]))
     if not formatting.wants_document():
         formatting.show_notifications(response)
+        show_applied(response)
 
 
 @replay.command("wait", epilog=IDS)

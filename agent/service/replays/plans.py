@@ -49,6 +49,7 @@ from agent.service.context import Context, RunRequest, naming_job
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import Scope
+from agent.service.replays.overridden_days import override_notes
 from agent.service.replays.request import ReplayRequest, past_period_of, period_of, text_of
 from agent.service.submit.gates import Replayed, Upstreams, replayed_link, upstreams_of
 from agent.service.submit.runs import Prepared, Runs, check_request
@@ -135,7 +136,7 @@ class ReplayPlans:
         prepared = await self._runs.prepare(request.project, row.namespace, blob, request.run, at, scope, again=True)
         _check_order(plan, prepared)
         gated = request.check_dependencies and (request.downstream or bool(prepared.bundle.dependencies))
-        notes = (*prepared.notes, *notes, *self._notes_on_past(prepared, at))
+        notes = (*prepared.notes, *notes, *self._notes_on_past(prepared, at), *override_notes(job, prepared.bundle))
         draft = ReplayDraft(replace(plan, gated=gated), (prepared,), notes)
         await self._check_gates(draft, at)
         if request.downstream:

@@ -27,6 +27,7 @@ from agent.service.context import STATUS, Context, new_id, one_line, refuse_larg
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.replays.latest import LatestJobs
+from agent.service.replays.overridden_days import override_notes
 from agent.service.replays.parts import ReplayParts
 from agent.service.replays.plans import DryRun, ReplayDraft, ReplayPlans, in_replay
 from agent.service.replays.request import ReplayRequest
@@ -202,6 +203,16 @@ class Replays:
             text = f"there is no backfill, repair or replay {replay_id!r}"
             raise Refusal("unknown_replay", f"{text}; see `prime backfill list` or `prime replay list`", 404)
         return next(iter(matches.values()))
+
+    async def notes_on_overrides(self, replay: Replay, reach: Reach) -> tuple[str, ...]:
+        """Return a note about the keys that a replay overrides. Only its first job can have any."""
+        if replay.plan.repair is not None or 0 not in self.parts.positions(replay, reach):
+            return ()
+        job = replay.plan.jobs[0]
+        try:
+            return override_notes(job, bundles.decode(await self._context.load(job.bundle)))
+        except BlobError as error:
+            return (f"this replay's overrides cannot be read: {error}",)
 
     def _row(self, replay_id: str) -> Replay:
         row = self._context.replica.table.rows.replays.get(replay_id)
