@@ -29,13 +29,13 @@ if TYPE_CHECKING:
 else:
 
     class Secret(str):
-        """The annotation of an argument that gets the secret with its name in capitals."""
+        """Annotates an argument that receives the secret of the same name, in uppercase."""
 
     class State(dict):
-        """The annotation of an argument that gets the job's state. Its changes are saved if the run succeeds."""
+        """Annotates an argument that receives the job's state. Changes are saved if the run succeeds."""
 
     class Ticks(list):
-        """The annotation of an argument that gets the value of each upstream tick in the run's window, oldest first."""
+        """Annotates an argument that receives each upstream tick's return value for the run's window, oldest first."""
 
 
 __all__ = [
@@ -61,8 +61,8 @@ class Run:
     """The run that a function is called for.
 
     Attributes:
-        scheduled_at: its tick, in UTC.
-        start, end: its window, in the job's time zone. The end is not included.
+        scheduled_at: the tick, in UTC.
+        start, end: the window, in the job's time zone. The end is exclusive.
         attempt: counts from 1.
     """
 
@@ -87,7 +87,7 @@ class Run:
 
     @classmethod
     def of(cls, day: str | date) -> Run:
-        """Return a run whose window is one day in UTC, for a call in a test."""
+        """Return a run whose window is one day in UTC, for unit tests."""
         start = datetime.combine(date.fromisoformat(day) if isinstance(day, str) else day, time(), timezone.utc)
         return cls(start + timedelta(1), start, start + timedelta(1))
 
@@ -96,7 +96,7 @@ class Run:
 
 
 class Job:
-    """The definition of a job, which `after` and `needs` accept. Calling it calls its function."""
+    """A job definition, accepted by `after` and `needs`. Calling it invokes the underlying function."""
 
     def __init__(self, function: Callable[..., Any] | None, keys: dict[str, Any]) -> None:
         self.function = function
@@ -181,35 +181,35 @@ if TYPE_CHECKING:
 
 
 def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
-    """Define a job that calls a function. A decorated function stays as it is.
+    """Define a job that calls a function. The decorator returns the function unchanged.
 
     In a loop, call `job(function, name=..., args=...)`, which returns a `Job`.
 
     Args:
-        name: default: that of the function.
-        cron, start: the schedule, and the day or the time at which it begins.
-        times: in place of `cron`, a list of the times at which the job runs.
-        timezone: that of the schedule and the window. Default: UTC.
-        window: the span of data of a run, such as "1d", or "incremental". Default: that of the job in `after`.
-        after: the job runs for each successful tick of this one. With a list, the first job starts this one, which also
-            waits for the others.
-        needs: further upstream jobs, as a list or by the names of arguments.
-        retries, retry_delay: how often a failed attempt is repeated, and after which time, such as "30s".
-        lookback: each new tick loads the ticks of this period before it again, such as "3d", for rows that come late.
+        name: defaults to the function name.
+        cron, start: the schedule and its start date or time.
+        times: explicit run times, instead of `cron`.
+        timezone: the time zone for the schedule and window. Default: UTC.
+        window: the period a run covers, such as "1d" or "incremental". Default: the `after` job's window.
+        after: run after each successful tick of this upstream job. Given a list, the first job triggers the run,
+            which also waits for the others.
+        needs: additional upstream jobs, as a list or keyed by argument name.
+        retries, retry_delay: the number of retries and the delay before each, such as "30s".
+        lookback: how far back each new tick reloads earlier ticks to pick up late-arriving rows, such as "3d".
             Here and in `retry_delay`, a number means seconds.
-        on_stale: if the input of a finished tick changes, it can "wait" for a repair, "run" again, or "ignore" that.
-        compare_data: True promises that the job writes only its value, and the tables that it gives to `wrote`. If a
-            day runs again with the same data, its readers then need no new run.
-        steps: functions that run before this one. An argument with the name of one gets its value.
-        for_each: the function is called for each of these values, with the argument `item`. It can also be a step or
-            an upstream job that returns the values.
-        args: constants for the function's arguments. A text can have variables, such as "{{ .proj.schema }}".
-        state: the keys that last between runs, with their first values. An argument of the type `State` gets them.
-        approval: the function starts only after a person approves. It has `text`, `by` and `within`, all optional.
-        store: the fsspec URL of a folder for values above 1 MiB. Default: the agents keep them.
-        reads, writes: the names of tables. A job waits for the jobs that write what it reads.
-        check_rows: False if a day with far fewer rows than usual is not to be reported as doubtful.
-        expect_gaps: True if the schedule is meant to leave time out, such as the weekends of a market.
+        on_stale: what to do when a finished tick's input changes: "wait" for a repair, "run" again, or "ignore" it.
+        compare_data: declares that the job's only outputs are its return value and the tables passed to `wrote`.
+            If a rerun produces the same data, downstream jobs do not need to rerun.
+        steps: functions that run before this one. An argument named after a step receives its return value.
+        for_each: call the function once per value, passed as `item`. Also accepts a step or an upstream job that
+            returns the values.
+        args: constant arguments for the function. Strings can contain variables, such as "{{ .proj.schema }}".
+        state: keys that persist between runs, with their initial values. A `State` argument receives them.
+        approval: require manual approval before the function starts. Accepts `text`, `by` and `within`, all optional.
+        store: the fsspec URL of a folder for return values over 1 MiB. By default, the agents store them.
+        reads, writes: table names. A job waits for the jobs that write what it reads.
+        check_rows: set to False to disable low-row-count warnings.
+        expect_gaps: set to True if the schedule deliberately skips periods, such as weekends.
         timeout: the time limit for each attempt, such as "30m". A step can set its own.
         pool: the pool from which each attempt takes a slot. A step can set its own.
         memory: the memory that each attempt reserves on its agent or requests for its pod, such as "4Gi".
@@ -264,12 +264,12 @@ if TYPE_CHECKING:
 
 
 def step(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
-    """Give keywords to a function that a job has in `steps`. The function stays as it is.
+    """Configure a function listed in a job's `steps`. Returns the function unchanged.
 
     Args:
         retries, retry_delay, for_each, args, approval: as for a job.
-        after: steps that run before it, besides those whose values it takes.
-        keys: any key of a step in a job.yaml, such as `timeout` or `pool`.
+        after: steps to wait for, in addition to those whose return values it uses.
+        keys: any job.yaml step key, such as `timeout` or `pool`.
     """
 
     def define(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -280,7 +280,7 @@ def step(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
 
 
 def spec(name: str, /, **keys: Any) -> Job:
-    """Define a job with any task. It takes the keywords of `job`, and `assets` as texts by their paths."""
+    """Define a job with any task. Accepts `job` keywords, plus `assets`, which maps paths to contents."""
     return Job(None, {**keys, "name": name})
 
 

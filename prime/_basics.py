@@ -20,19 +20,19 @@ REPORTS: list[DataReport] = []
 
 
 class Fail(Exception):
-    """A failure that a retry cannot mend. The task fails at once."""
+    """Raise this to fail the task immediately, without retries."""
 
     __module__ = "prime"
 
 
 class Skip(Exception):
-    """There is nothing to do. The task is skipped."""
+    """Raise this to skip the task."""
 
     __module__ = "prime"
 
 
 class File:
-    """A file or a folder that a function returns with its bytes. The `path` of each reader is its own copy."""
+    """A file or folder returned with its contents. Each consumer gets its own copy at `path`."""
 
     __module__ = "prime"
 

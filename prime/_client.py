@@ -31,7 +31,7 @@ _Json = dict[str, Any]
 
 
 class RequestFailed(Exception):
-    """An agent has refused a request, or none has responded. status: 0 without a response. code: of the API."""
+    """A request was rejected, or no agent responded (`status` is 0). `code` is the API error code."""
 
     def __init__(self, message: str, status: int = 0, code: str = "") -> None:
         super().__init__(message)
@@ -40,7 +40,7 @@ class RequestFailed(Exception):
 
 
 class RunFailed(Exception):
-    """A run has ended without a value. run: as the API shows it."""
+    """A run finished without a return value. `run` holds its API representation."""
 
     def __init__(self, message: str, run: dict[str, Any] | None = None) -> None:
         super().__init__(message)
@@ -48,16 +48,16 @@ class RunFailed(Exception):
 
 
 class Client:
-    """The runs of one project. If an agent fails, the client continues with the next one.
+    """A client for one project's runs, with automatic failover between agents.
 
-    In a task of a job with `api: true` it needs no arguments, and uses the API for tasks.
+    Inside a job with `api: true`, the client uses the task API and needs no arguments.
 
     Args:
-        project: default: that of the task.
-        hosts: the addresses of agents, as a list or with commas. Default: PRIME_HOST, else this machine.
-        token: default: PRIME_TOKEN, else the content of the file PRIME_TOKEN_FILE.
-        ca: the file with the agents' CA certificate. Default: PRIME_CA, else the system's CAs.
-        patience_s: how long a request is repeated while no agent can serve it.
+        project: defaults to the task's project.
+        hosts: agent addresses, as a list or comma-separated string. Default: PRIME_HOST, then this machine.
+        token: defaults to PRIME_TOKEN, then the contents of PRIME_TOKEN_FILE.
+        ca: the agents' CA certificate file. Default: PRIME_CA, then the system CAs.
+        patience_s: how long to retry a request while no agent can serve it.
     """
 
     def __init__(
@@ -98,7 +98,7 @@ class Client:
         """Start a run of an applied job, and return its id. Raises RequestFailed.
 
         Args:
-            at: the time that the run stands for, with its zone. Default: now.
+            at: the run's logical time, including a time zone. Default: now.
             key: names the request. The same key gives the same run, also in another process (P2).
         """
         body: dict[str, Any] = {"params": {name: _plain(value) for name, value in (params or {}).items()}}
@@ -108,15 +108,15 @@ class Client:
         return str(self.request(path, body, key=key or str(uuid.uuid4()))["run"]["id"])
 
     def result(self, run_id: str, *, timeout_s: float | None = None) -> Any:
-        """Wait for the end of a run, and return the value of its task: a list with `for_each`, None if it is skipped.
+        """Wait for a run and return its task's return value: a list with `for_each`, or None if skipped.
 
-        The value is JSON, with texts for other types. Raises RunFailed, RequestFailed, and TimeoutError, after which
-        the run continues.
+        The value is JSON, with other types converted to strings. Raises RunFailed, RequestFailed or TimeoutError.
+        A timeout does not stop the run.
         """
         return self._read(run_id, timeout_s, exact=False)
 
     def value(self, run_id: str, *, timeout_s: float | None = None) -> Any:
-        """Like `result`, but return the value with its types. Its files are copied to new temporary folders."""
+        """Like `result`, but preserve Python types. Returned files are copied to new temporary folders."""
         return self._read(run_id, timeout_s, exact=True)
 
     def _read(self, run_id: str, timeout_s: float | None, *, exact: bool) -> Any:
@@ -183,10 +183,10 @@ class Client:
         return run
 
     def request(self, path: str, body: Any = None, *, method: str = "", key: str = "") -> Any:
-        """Send a request to a path below /api/v1, and return the JSON of the response. Raises RequestFailed.
+        """Send a request to a path under /api/v1 and return the JSON response. Raises RequestFailed.
 
         Args:
-            method: default: POST if there is a body, else GET.
+            method: defaults to POST if there is a body, otherwise GET.
             key: the Idempotency-Key. Without one, a change that may have reached an agent is not sent again.
         """
         return self._request(path, body, method, key)

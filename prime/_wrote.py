@@ -26,15 +26,15 @@ def wrote(
     columns: Mapping[str, object] | None = None,
     version: str | None = None,
 ) -> None:
-    """Report what the function has written to a table in `writes` of its job. Outside a task it has no effect.
+    """Report what the function wrote to one of the job's `writes` tables. Has no effect outside a task.
 
-    The rows of several calls are added up. Raises TypeError.
+    Row counts from multiple calls are summed. Raises TypeError.
 
     Args:
-        frame: the data, as a frame of pandas or polars, a table of pyarrow, or a list of rows.
-        rows, columns: in place of those of a frame. columns: the type of each, by name. With more rows than the frame
-            has, `compare_data` takes the frame for a sample, and compares nothing.
-        version: for `compare_data` without a frame, a text that changes whenever the data does, such as an ETag.
+        frame: the data, as a pandas or Polars DataFrame, a PyArrow table, or a list of rows.
+        rows, columns: override the row count and the column types (by name). If `rows` exceeds the length of
+            `frame`, `compare_data` treats it as a sample and skips the comparison.
+        version: for `compare_data` without `frame`, a string that changes whenever the data does, such as an ETag.
     """
     name: object = table
     if not isinstance(name, str) or not hasattr(columns or {}, "items"):

@@ -46,18 +46,18 @@ _ANSWER_S: Final = (0.005, 0.025, 0.1, 0.25, 1, 2.5, 10, 30)  # only a few, beca
 GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
     "The agent": (
         Metric("prime_agent_info", "Always 1. The labels describe the agent.", ("agent", "version")),
-        Metric("prime_agent_ready", "1 while the agent accepts work. If it is 0, /readyz has the reason."),
+        Metric("prime_agent_ready", "1 while the agent accepts work. If it is 0, /readyz gives the reason."),
         Metric("prime_cluster_paused", "1 from `restore --paused` until `prime cluster resume`."),
-        Metric("prime_disk_free_bytes", "Free space on the disk of the data directory."),
-        Metric("prime_disk_size_bytes", "Size of the disk of the data directory."),
+        Metric("prime_disk_free_bytes", "Free space on the data disk."),
+        Metric("prime_disk_size_bytes", "Size of the data disk."),
         Metric(
             "prime_loop_delay_seconds",
-            "Delay of the agent's heartbeat timer. If the leader's exceeds 0.2 s, the others may elect a new leader.",
+            "Heartbeat timer delay. More than 0.2 s on the leader can trigger an election.",
             buckets=_LOOP_S,
         ),
         Metric(
             "prime_loop_longest_turn_seconds",
-            "Longest turn of the agent's event loop in the last one to two minutes. All requests wait for it.",
+            "Longest event loop iteration in the last one to two minutes. Long iterations block all requests.",
         ),
         Metric(
             "prime_clock_ahead_seconds",
@@ -66,11 +66,11 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         ),
         Metric(
             "prime_clock_jump_seconds",
-            "How far the voters' clocks have jumped ahead, while the cluster has not accepted that; else 0.",
+            "Size of a forward jump in the voters' clocks that the cluster has not accepted, otherwise 0.",
         ),
         Metric(
             "prime_table_time_ahead_seconds",
-            "How far the time of the run table is ahead of the cluster's; 0 up to 90 seconds.",
+            "How far the run table's clock is ahead of cluster time. Reported as 0 up to 90 seconds.",
         ),
     ),
     "Raft": (
@@ -79,7 +79,7 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         Metric("prime_raft_leader_heard", "1 while the agent is the leader or receives messages from it."),
         Metric("prime_raft_leader_changes_total", "Leader changes that the agent has seen."),
         Metric("prime_raft_voters", "Number of voters."),
-        Metric("prime_raft_voters_silent", "On the leader: voters that do not respond to it. 0 on the other agents."),
+        Metric("prime_raft_voters_silent", "Unresponsive voters, as seen by the leader. 0 on other agents."),
         Metric("prime_raft_last_index", "Index of the last entry in the agent's log."),
         Metric("prime_raft_committed_index", "Index of the last committed entry known to the agent."),
         Metric("prime_raft_applied_index", "Index of the last entry applied to the agent's run table."),
@@ -103,80 +103,77 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
     "Agents and gossip": (
         Metric("prime_agents", "Agents by their state in the run table: alive, draining, lost.", ("state",)),
         Metric("prime_agents_ephemeral", "Ephemeral agents in the run table."),
-        Metric(
-            "prime_gossip_members", "Other agents by their state in gossip: alive, suspect, dead, left.", ("state",)
-        ),
+        Metric("prime_gossip_members", "Other agents by gossip state: alive, suspect, dead, left.", ("state",)),
         Metric(
             "prime_gossip_changes_total",
-            "Changes of that state: joined, suspected, refuted (a suspicion), dead, left, updated.",
+            "Gossip state changes: joined, suspected, refuted (a suspicion), dead, left, updated.",
             ("change",),
         ),
         Metric(
             "prime_gossip_health",
-            "0 is healthy. Above 0 the agent considers itself slow and suspects others later.",
+            "0 is healthy. Higher values mean the agent considers itself slow and waits longer before suspecting "
+            "others.",
         ),
         Metric("prime_gossip_rumors", "Reports from workers that are not in the run table yet."),
-        Metric("prime_gossip_rumor_age_seconds", "Age of the oldest such report, 0 if there is none."),
+        Metric("prime_gossip_rumor_age_seconds", "Age of the oldest uncommitted worker report, or 0."),
     ),
     "Runs": (
         Metric("prime_runs_unfinished", "Unfinished runs: queued, running.", ("state",)),
         Metric("prime_runs_finished_total", "Finished runs.", ("state", "reason")),
         Metric(
             "prime_runs_waiting",
-            "Queued runs by what they wait for: the limit of active runs of their job, or their dependencies (gates).",
+            "Queued runs by reason: the job's concurrency limit, or dependencies (gates).",
             ("reason",),
         ),
         Metric(
             "prime_runs_late",
-            "Scheduled runs that could have started 5 minutes ago. They wait for a slot, a pool or an earlier run.",
+            "Scheduled runs delayed at least 5 minutes by a slot, a pool or an earlier run.",
         ),
         Metric("prime_instances", "Tasks and hooks of unfinished runs, except those waiting for approval.", ("state",)),
         Metric("prime_approvals_open", "Instances that are waiting for approval."),
         Metric(
             "prime_instances_blocked",
-            "Instances whose last attempt could not start, because something that it needs is missing.",
+            "Instances whose last attempt could not start because of a missing prerequisite.",
         ),
         Metric(
             "prime_instances_ready",
-            "Instances that are ready to start, by what they wait for: a slot on an agent, a slot of a pool, a slot "
-            "for replays, free memory, an agent that fits them, or the policy of their namespace.",
+            "Ready instances by what they are waiting for: an agent slot, a pool slot, a replay slot, free memory, "
+            "a matching agent, or their namespace policy.",
             ("reason",),
         ),
-        Metric("prime_instances_ready_ephemeral", "Ready instances that further ephemeral agents would start now."),
-        Metric("prime_instances_running_ephemeral", "Used slots of the ephemeral agents that do not drain."),
+        Metric("prime_instances_ready_ephemeral", "Ready instances that could start now with more ephemeral agents."),
+        Metric("prime_instances_running_ephemeral", "Slots in use on ephemeral agents that are not draining."),
         Metric(
             "prime_instances_ready_age_seconds", "How long the oldest ready instance has waited, 0 if there is none."
         ),
         Metric(
             "prime_schedule_delay_seconds",
-            "On the agent that starts a run: time since the run was due. A scheduled run is due at its tick, any other "
-            "run when it is accepted.",
+            "Delay before a run starts, reported by the agent that starts it. Measured from the tick for scheduled "
+            "runs, otherwise from acceptance.",
             ("origin",),
             _DELAY_S,
         ),
         Metric(
-            "prime_pool_slots", "Slots of each pool. If there are many pools, some are added up.", ("project", "pool")
+            "prime_pool_slots", "Slots per pool. If there are many pools, some are aggregated.", ("project", "pool")
         ),
-        Metric("prime_pool_slots_taken", "Used slots of each pool.", ("project", "pool")),
-        Metric("prime_namespace_slots", "The `slots` in the policy of a namespace.", ("scope",)),
+        Metric("prime_pool_slots_taken", "Slots in use per pool.", ("project", "pool")),
+        Metric("prime_namespace_slots", "The namespace policy's `slots` limit.", ("scope",)),
         Metric(
             "prime_namespace_slots_taken",
-            "Running attempts by `project/namespace`, if there is a policy. `*` adds up those that it does not name.",
+            "Running attempts by `project/namespace`, if there is a policy. `*` aggregates unlisted namespaces.",
             ("scope",),
         ),
-        Metric("prime_namespace_instances_ready", "Ready instances of each namespace.", ("scope",)),
-        Metric("prime_namespace_runs_unfinished", "Unfinished runs of each namespace.", ("scope",)),
-        Metric("prime_namespace_runs_limit", "The `unfinished_runs` in the policy of a namespace.", ("scope",)),
+        Metric("prime_namespace_instances_ready", "Ready instances per namespace.", ("scope",)),
+        Metric("prime_namespace_runs_unfinished", "Unfinished runs per namespace.", ("scope",)),
+        Metric("prime_namespace_runs_limit", "The namespace policy's `unfinished_runs` limit.", ("scope",)),
         Metric("prime_replays_unfinished", "Unfinished replays."),
-        Metric("prime_replay_slots", "Slots of the cluster that replays may use."),
-        Metric("prime_replay_slots_taken", "Slots that replays use now."),
+        Metric("prime_replay_slots", "Cluster slots available to replays."),
+        Metric("prime_replay_slots_taken", "Slots in use by replays."),
         Metric("prime_table_bytes", "Size of the run table."),
-        Metric(
-            "prime_table_limit_bytes", "Maximum size of the run table. Beyond it requests are refused with HTTP 429."
-        ),
+        Metric("prime_table_limit_bytes", "Run table size above which requests are rejected with HTTP 429."),
         Metric(
             "prime_table_rows",
-            "Rows of each limited kind: runs, finished, requests, agents, removed; held: the longest queue of a job.",
+            "Rows by kind: runs, finished, requests, agents, removed, held (the longest queue of any job).",
             ("kind",),
         ),
         Metric("prime_table_rows_limit", "Maximum number of rows of each kind.", ("kind",)),
@@ -185,16 +182,16 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         Metric(
             "prime_schedules",
             "Schedules of applied jobs: enabled; catching_up (enabled, and several ticks are due); disabled; "
-            "not_taken_over (another scheduler runs the job); invalid (no run can be made of the job).",
+            "not_taken_over (another scheduler runs the job); invalid (runs cannot be created).",
             ("state",),
         ),
         Metric(
             "prime_schedule_lag_seconds",
-            "For how long the oldest due tick has waited for its run, 0 if there is none. Schedules that catch up do "
-            "not count.",
+            "How long the oldest due tick has waited for a run, or 0. Excludes schedules that are catching up.",
         ),
         Metric(
-            "prime_schedule_next_tick_timestamp_seconds", "Time of the next tick of any schedule. Missing without one."
+            "prime_schedule_next_tick_timestamp_seconds",
+            "Time of the next tick across all schedules. Absent if there is none.",
         ),
         Metric(
             "prime_ticks_open",
@@ -202,7 +199,7 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
             "repairing.",
             ("kind",),
         ),
-        Metric("prime_ticks_stale", "Successful ticks whose input has changed since."),
+        Metric("prime_ticks_stale", "Successful ticks whose input has since changed."),
         Metric(
             "prime_problems",
             "The other entries of `prime problems`: outdated_models, uncovered (gaps), doubtful, failed_events, "
@@ -223,9 +220,9 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         ),
     ),
     "Attempts and executors": (
-        Metric("prime_slots", "Attempts that can run at a time on the agent."),
+        Metric("prime_slots", "The agent's maximum concurrent attempts."),
         Metric("prime_task_memory_bytes", "Memory that tasks may reserve on the agent, 0 without `task-memory`."),
-        Metric("prime_task_memory_reserved_bytes", "Memory that the agent's process and Docker tasks have requested."),
+        Metric("prime_task_memory_reserved_bytes", "Memory requested by the agent's process and Docker tasks."),
         Metric(
             "prime_attempts",
             "Attempts on the agent: starting, running, stopping; ended, but not in the run table yet.",
@@ -234,21 +231,23 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         Metric("prime_attempts_started_total", "Attempts started by the agent."),
         Metric(
             "prime_attempts_ended_total",
-            "Attempts that ended on the agent. The reason `approval` is no failure.",
+            "Attempts that finished on the agent. The `approval` reason is not a failure.",
             ("executor", "reason"),
         ),
-        Metric("prime_attempts_unproven", "Attempts whose end the agent cannot prove. It keeps trying to stop them."),
-        Metric("prime_disk_free_inodes", "Free inodes on the disk of the data directory."),
-        Metric("prime_disk_inodes", "All inodes of the data disk; 0 if its file system does not count them."),
-        Metric("prime_attempt_log_bytes", "Disk space that the output of attempts takes, measured twice a minute."),
+        Metric(
+            "prime_attempts_unproven", "Attempts not confirmed to have stopped. The agent keeps trying to stop them."
+        ),
+        Metric("prime_disk_free_inodes", "Free inodes on the data disk."),
+        Metric("prime_disk_inodes", "Total inodes on the data disk; 0 if its file system does not count them."),
+        Metric("prime_attempt_log_bytes", "Disk space used by task logs, measured twice a minute."),
         Metric(
             "prime_executor_ready",
-            "1 while the agent gets work for the executor: its engine has responded, and does not refuse the agent.",
+            "1 while the executor can receive work: its engine has responded and accepts the agent's requests.",
             ("executor",),
         ),
         Metric(
             "prime_executor_start_duration_seconds",
-            "Time that the engine needs to start an attempt.",
+            "Time the engine takes to start an attempt.",
             ("executor",),
             _START_S,
         ),
@@ -259,29 +258,29 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         ),
     ),
     "With --tls-cert": (
-        Metric("prime_certificate_left_seconds", "Time until the certificate expires. Below 0, clients refuse it."),
+        Metric("prime_certificate_left_seconds", "Time until the certificate expires. Below 0, clients reject it."),
     ),
     "With --log-archive": (
-        Metric("prime_log_archive_backlog", "Outputs of ended attempts that are not archived yet."),
-        Metric("prime_log_archived_bytes_total", "Bytes of output archived."),
-        Metric("prime_log_archive_failures_total", "Failed attempts to archive an output."),
+        Metric("prime_log_archive_backlog", "Logs of finished attempts waiting to be archived."),
+        Metric("prime_log_archived_bytes_total", "Log bytes archived."),
+        Metric("prime_log_archive_failures_total", "Failed attempts to archive a log."),
     ),
     "With --backup-to, unless the cluster is paused": (
         Metric(
             "prime_backup_age_seconds",
-            "Age of the last backup that was read back. If none is known, the time since the agent's start.",
+            "Age of the last verified backup, or the agent's uptime if none is known.",
         ),
-        Metric("prime_backup_interval_seconds", "The setting `backup-every`."),
+        Metric("prime_backup_interval_seconds", "The `backup-every` setting."),
         Metric(
             "prime_backup_failing",
-            "1 for the cause of the last try's failure: store_full, store_unavailable, damaged, snapshot, cleanup, "
+            "1 for the reason the last backup failed: store_full, store_unavailable, damaged, snapshot, cleanup, "
             "settings.",
             ("cause",),
         ),
     ),
     "With --database": (
         Metric("prime_mirror_up", "1 if the last access to the database succeeded."),
-        Metric("prime_mirror_lag_runs", "Finished runs missing in the database. 10,000 means that many or more."),
+        Metric("prime_mirror_lag_runs", "Finished runs missing from the database. 10,000 means that many or more."),
     ),
     "Notifications": (
         Metric("prime_events_waiting", "Notifications waiting for delivery."),
@@ -294,13 +293,13 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         Metric("prime_http_request_duration_seconds", "Response time.", ("route",), _ANSWER_S),
         Metric(
             "prime_http_turned_away_total",
-            "Requests refused by access control: missing, unknown or insufficient token, or too many requests.",
+            "Requests rejected by access control: missing, unknown or insufficient token, or too many requests.",
             ("code",),
         ),
         Metric(
             "prime_http_limited_total",
-            "Requests refused because one client or all clients reached a limit: rate, tries (wrong tokens), "
-            "uploads, streams, waits, connections.",
+            "Requests rejected by a per-client or global limit: rate, tries (invalid tokens), uploads, streams, "
+            "waits, connections.",
             ("limit",),
         ),
     ),

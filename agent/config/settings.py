@@ -125,18 +125,18 @@ class AgentConfig:
     http: str = _setting(
         DEFAULT_HTTP,
         kinds.ADDRESS,
-        "Address of the HTTP API. On any address but loopback, clients need a token: docs/access.md.",
+        "HTTP API address. Clients need a token unless this is a loopback address: docs/access.md.",
     )
     tls_cert: str = _setting(
         "",
         kinds.FILE,
-        "Certificate of the HTTP API with its chain (PEM). Renewed files are used at once.",
+        "Certificate chain for the HTTP API (PEM). Renewals take effect immediately.",
         example="/etc/prime/tls.crt",
     )
-    tls_key: str = _setting("", kinds.FILE, "Private key of the certificate (PEM).", example="/etc/prime/tls.key")
+    tls_key: str = _setting("", kinds.FILE, "The certificate's private key (PEM).", example="/etc/prime/tls.key")
     http_connections: int = _setting(4096, kinds.NUMBER, "Maximum number of open HTTP connections.")
     http_rate: int = _setting(
-        500, kinds.NUMBER, "Maximum requests per second for each token, or for each address without one. 0: no limit."
+        500, kinds.NUMBER, "Maximum requests per second per token, or per address for anonymous clients. 0: no limit."
     )
     bind: str = _setting(DEFAULT_BIND, kinds.ADDRESS, "Address for connections from other agents.")
     advertise: str = _setting(
@@ -148,7 +148,7 @@ class AgentConfig:
     join: tuple[str, ...] = _setting(
         (),
         kinds.ADDRESSES,
-        "Advertised addresses of all agents of the cluster, this one included. Empty: a cluster of one agent.",
+        "Advertised addresses of all agents, including this one. Leave empty for a single-agent cluster.",
         example="10.0.0.1:9101,10.0.0.2:9101,10.0.0.3:9101",
     )
     bootstrap_expect: int = _setting(
@@ -157,33 +157,33 @@ class AgentConfig:
     ephemeral: bool = _setting(
         False,
         kinds.YES,
-        "Never vote, keep no data, and leave the cluster on SIGTERM, for autoscalers: docs/cluster.md.",
+        "Autoscaling mode: never vote, keep no data, and leave the cluster on SIGTERM: docs/cluster.md.",
     )
     drain_time_s: float = _setting(
         300.0,
         kinds.TIME,
-        "How long an ephemeral agent waits for its attempts after SIGTERM. Unfinished ones then move.",
+        "How long an ephemeral agent lets attempts finish after SIGTERM before they are reassigned.",
     )
     cluster_key: str = _setting(
         "",
         kinds.FILE,
-        "Key with which agents authenticate each other, the same on all agents: `prime cluster key new`.",
+        "Shared key that agents use to authenticate each other. Create it with `prime cluster key new`.",
         example="/etc/prime/cluster.key",
     )
     lease_ttl_s: float = _setting(
         120.0,
         kinds.TIME,
-        "Length of leases in a new cluster, the same on all founders. Later, use `prime cluster leases`.",
+        "Lease duration for a new cluster. Must match on all founding agents. Change it with `prime cluster leases`.",
     )
     election_time_s: float = _setting(
         election_time.DEFAULT_S,
         kinds.TIME,
-        "How long the leader can be silent before an election, the same on all agents: docs/cluster.md.",
+        "Raft election timeout. Must match on all agents: docs/cluster.md.",
     )
     labels: tuple[tuple[str, str], ...] = _setting(
-        (), kinds.PAIRS, "Labels of this agent. Jobs can require them.", example="gpu=yes,zone=eu"
+        (), kinds.PAIRS, "Agent labels that jobs can require.", example="gpu=yes,zone=eu"
     )
-    slots: int = _setting(0, kinds.NUMBER, "Maximum number of attempts that run at a time. 0: four per core.")
+    slots: int = _setting(0, kinds.NUMBER, "Maximum concurrent attempts. 0: four per core.")
     task_memory_bytes: int = _setting(
         0,
         kinds.SIZE_OR_ZERO,
@@ -192,10 +192,10 @@ class AgentConfig:
     executors: tuple[str, ...] = _setting(
         ("process", "docker"),
         kinds.LIST,
-        "Executors to use. If the engine of one does not respond, the agent keeps trying.",
+        "Executors to enable. The agent keeps retrying any that are unavailable.",
     )
     tests: bool = _setting(
-        False, kinds.YES, "Run the tests of `prime test`: docs/testing.md. They take at most a quarter of all slots."
+        False, kinds.YES, "Accept `prime test` runs, which use at most a quarter of all slots: docs/testing.md."
     )
     run_as: str = _setting(
         "",
@@ -206,25 +206,23 @@ class AgentConfig:
     task_environment: tuple[str, ...] = _setting(
         (),
         kinds.LIST,
-        "Variables of the agent's environment that local processes get. Names may contain *.",
+        "Environment variables that local processes inherit from the agent. Names may contain *.",
         example="PATH,SSL_CERT_FILE,UV_*",
     )
-    task_nice: int = _setting(
-        10, kinds.NUMBER, "How much lower the CPU priority of local processes is than the agent's, from 0 to 19."
-    )
+    task_nice: int = _setting(10, kinds.NUMBER, "Niceness of local processes relative to the agent, from 0 to 19.")
     warm_starts: bool = _setting(
-        True, kinds.YES, "Start local functions, SQL and DAG tasks as copies of a process that has their libraries."
+        True, kinds.YES, "Fork local Python, SQL and DAG tasks from a process with their libraries preloaded."
     )
     python_cache: str = _setting(
         "",
         kinds.TEXT,
-        "Directory for packages of Python tasks: docs/scripts.md. Default: python-cache in the data directory.",
+        "Package cache for Python tasks: docs/scripts.md. Default: python-cache in the data directory.",
         example="/var/cache/prime-python",
     )
     python_cache_max_bytes: int = _setting(
         5 * 1024**3,
         kinds.SIZE,
-        "Maximum size of the Python cache. Beyond it the least recently used environments are deleted.",
+        "Maximum Python cache size. The least recently used environments are evicted first.",
     )
     keep_dir: str = _setting(
         "",
@@ -235,24 +233,24 @@ class AgentConfig:
     docker_network: str = _setting("", kinds.TEXT, "Network that containers join.", example="jobs")
     pull: str = _setting("missing", kinds.one_of(*PULL_POLICIES), "When to pull images.")
     kubernetes_context: str = _setting(
-        "", kinds.TEXT, "Context of the kubeconfig. Default: its current context.", example="production"
+        "", kinds.TEXT, "The kubeconfig context. Default: the current context.", example="production"
     )
     kubernetes_namespace: str = _setting(
         "default",
         kinds.TEXT,
-        "Namespaces for pods, separated by commas, the same on all agents. Jobs that name none use the first.",
+        "Comma-separated pod namespaces; the first is the default. Must match on all agents.",
     )
     kubernetes_callback_host: str = _setting(
         "",
         kinds.TEXT,
-        "Address of this host that pods can reach. Default: the one that it uses to reach the API server.",
+        "Address that pods use to reach this host. Default: the local address used to reach the API server.",
         example="10.0.0.1",
     )
     kubernetes_task_address: str = _setting(
         "",
         kinds.ADDRESS,
-        "Service at which pods reach any agent, the same on all agents. Each listens on that port, "
-        "on the host of --bind. Default: a pod calls its own agent, on any port.",
+        "Service through which pods reach any agent. Must match on all agents, which listen on that port at "
+        "their --bind host. Default: each pod calls its own agent, on any port.",
         example="prime-tasks.prime.svc:9102",
     )
     kubernetes_fetch_image: str = _setting(
@@ -267,99 +265,93 @@ class AgentConfig:
     kubernetes_pod_templates: tuple[tuple[str, str], ...] = _setting(
         (),
         kinds.PAIRS,
-        "Further pod manifests by name. A job chooses one, for example for its volumes: docs/kubernetes.md.",
+        "Named pod manifests that jobs can select, for example to mount volumes: docs/kubernetes.md.",
         example="scratch=/etc/prime/scratch.yaml",
     )
     database: str = _setting(
         "",
         kinds.URL,
-        "Database that receives the final states of runs, the same on all agents: docs/reference/storage.md.",
+        "SQL mirror for finished runs. Must match on all agents: docs/reference/storage.md.",
         example=DATABASE_EXAMPLE,
     )
     secret_key: str = _setting(
         "",
         kinds.FILE,
-        "Key that encrypts secrets, created at the first start. Default: secret.key in the data directory.",
+        "Key that encrypts secrets, created on first start. Default: secret.key in the data directory.",
         example="/etc/prime/secret.key",
     )
     secret_sources: str = _setting(
         "",
         kinds.FILE,
-        "File (TOML) with files, variables and commands that secrets come from, on all agents: docs/secrets.md.",
+        "TOML file listing the files, variables and commands that supply secrets. Set on all agents: docs/secrets.md.",
         example="/etc/prime/secrets.toml",
     )
     bootstrap_token: str = _setting(
         "",
         kinds.FILE,
-        "File with a token that is valid until an admin token is created: `prime token bootstrap`.",
+        "File containing a token that is valid until an admin token is created: `prime token bootstrap`.",
         example="/etc/prime/bootstrap.token",
     )
     metrics_open: bool = _setting(False, kinds.YES, "Serve /metrics without a token.")
-    log_level: str = _setting("info", kinds.one_of(*logging.LEVELS), "Lowest level of events to log.")
-    log_format: str = _setting(
-        "human", kinds.one_of(*logging.FORMATS), "Format of log lines, for people or for programs."
-    )
+    log_level: str = _setting("info", kinds.one_of(*logging.LEVELS), "Minimum log level.")
+    log_format: str = _setting("human", kinds.one_of(*logging.FORMATS), "Log format: human-readable or structured.")
     log_archive: str = _setting(
-        "", kinds.URL, "Archive for the output of attempts, the same on all agents.", example="s3://bucket/prime"
+        "", kinds.URL, "Where to archive task logs. Must match on all agents.", example="s3://bucket/prime"
     )
     log_limit_bytes: int = _setting(
-        256 * 1024**2, kinds.SIZE, "Maximum output kept per attempt. Beyond it the middle is dropped."
+        256 * 1024**2, kinds.SIZE, "Maximum log size per attempt. Longer logs are truncated in the middle."
     )
     log_keep_s: float = _setting(
-        15 * 86400.0, kinds.TIME, "How long output is kept, unless the job or the project sets a time."
+        15 * 86400.0, kinds.TIME, "How long task logs are kept, unless the job or project overrides it."
     )
     log_max_bytes: int = _setting(
-        20 * 1024**3, kinds.SIZE, "Disk space for output on this agent. Beyond it the oldest is deleted."
+        20 * 1024**3, kinds.SIZE, "Disk quota for this agent's task logs. The oldest are deleted first."
     )
-    values_keep_s: float = _setting(45 * 86400.0, kinds.TIME, "How long large values of Python functions are kept.")
+    values_keep_s: float = _setting(45 * 86400.0, kinds.TIME, "How long large Python return values are kept.")
     values_max_bytes: int = _setting(
         10 * 1024**3,
         kinds.SIZE,
-        "Disk space for large values of Python functions. Beyond it the largest namespace loses its oldest.",
+        "Disk quota for large Python return values. The largest namespace's oldest values are deleted first.",
     )
     history_keep_s: float = _setting(365 * 86400.0, kinds.TIME, "How long finished runs are kept.")
     history_max_bytes: int = _setting(
         6 * 1024**3,
         kinds.SIZE,
-        "Disk space for finished runs and their rendered files. Beyond it the oldest are deleted.",
+        "Disk quota for finished runs and their rendered files. The oldest are deleted first.",
     )
     keep_ended_s: float = _setting(
-        60.0, kinds.TIME, "How long the directory or container of an ended attempt is kept for inspection."
+        60.0, kinds.TIME, "How long a finished attempt's directory or container is kept for inspection."
     )
     snapshot_every_bytes: int = _setting(
-        64 * 1024**2, kinds.SIZE, "Growth of the log between two snapshots. There is also one after 10,000 entries."
+        64 * 1024**2, kinds.SIZE, "Take a snapshot when the Raft log grows by this much, or by 10,000 entries."
     )
     backup_to: str = _setting(
         "",
         kinds.STORE,
-        "Folder or object store to which the leader saves snapshots, the same on all agents: docs/backup.md.",
+        "Folder or object store where the leader saves snapshots. Must match on all agents: docs/backup.md.",
         example=BACKUP_EXAMPLE,
     )
-    backup_every_s: float = _setting(6 * 3600.0, kinds.TIME, "Time between two backups.")
+    backup_every_s: float = _setting(6 * 3600.0, kinds.TIME, "Interval between backups.")
     backup_keep: int = _setting(28, kinds.NUMBER, "Number of backups to keep. Older ones are deleted.")
     backup_history: bool = _setting(True, kinds.YES, "Include finished runs and their files in backups.")
     public_url: str = _setting(
         "",
         kinds.URL,
-        "Address at which users open the console, the same on all agents. Notifications link to it.",
+        "The web UI's public URL, used for links in notifications. Must match on all agents.",
         example=PUBLIC_URL_EXAMPLE,
     )
-    slack_url: str = _setting(
-        SLACK_URL, kinds.URL, "Slack Web API that receives the notifications for slack:// whose secret is a token."
-    )
-    pagerduty_url: str = _setting(
-        PAGERDUTY_URL, kinds.URL, "PagerDuty Events API that receives the notifications for pagerduty://."
-    )
+    slack_url: str = _setting(SLACK_URL, kinds.URL, "Slack Web API URL, for slack:// channels whose secret is a token.")
+    pagerduty_url: str = _setting(PAGERDUTY_URL, kinds.URL, "PagerDuty Events API URL, for pagerduty:// channels.")
     proxy: str = _setting(
         "",
         kinds.URL,
-        "HTTP proxy for notifications, HTTP dependencies and sign-on, the same on all agents. Mail does not use it.",
+        "HTTP proxy for notifications (except email), HTTP dependencies and SSO. Must match on all agents.",
         example="http://proxy.example.com:3128",
     )
     no_proxy: tuple[str, ...] = _setting(
         (),
         kinds.LIST,
-        "Hosts, domains and networks, with or without a port, that are reached without the proxy. Loopback always is.",
+        "Hosts, domains and networks that bypass the proxy, with optional ports. Loopback always bypasses it.",
         example="example.internal,10.0.0.0/8",
     )
     fallback: tuple[tuple[str, str], ...] = _setting(

@@ -86,9 +86,9 @@ def commands(_now: str) -> str:
     blocks = [
         ", ".join(f"[`{word}`](#prime-{word})" for word in sorted(chapters)),
         "## Common options",
-        "These are the options of `prime` itself. Those that select a cluster work with every command that needs one.",
+        "These options belong to `prime` itself. The connection options work with every command that uses a cluster.",
         _table(root.options),
-        "The commands that take the following options link to this table.",
+        "Several commands share the following options.",
         _table(common),
     ]
     for chapter in chapters.values():

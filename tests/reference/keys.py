@@ -30,14 +30,14 @@ def job_tables(_now: str) -> str:
     sections: dict[str, list[str]] = defaultdict(list)
     for path in JOB:
         block, dot, _rest = path.partition(".")
-        sections[block if dot else "At the top"].append(path)
+        sections[block if dot else "Top-level keys"].append(path)
 
     blocks: list[str] = []
     for title, paths in sections.items():
         blocks += [f"## {title}", *_effective("job", paths)]
     rules = _TRIGGER_RULES.replace(" ", ", ")
     blocks += ["## Trigger rules", f"A [`trigger_rule`](tasks.md#what-runs-when) is one of {rules}."]
-    blocks += ["## Keys without effect", *_ineffective("job")]
+    blocks += ["## Ignored keys", *_ineffective("job")]
     return "\n\n".join(blocks)
 
 
@@ -62,10 +62,10 @@ def _effective(kind: str, paths: Iterable[str]) -> Iterator[str]:
     if rows:
         yield "\n".join([_HEAD, *rows])
     for (block, other_block), names in shared.items():
-        place = f"in `{other_block}`" if other_block else "at the top"
+        place = f"in `{other_block}`" if other_block else "at the top level"
         distinct = list(dict.fromkeys(names))
         subject = "this key works" if len(distinct) == 1 else "these keys work"
-        yield f"In `{block}`, {subject} as {place}: {', '.join(distinct)}."
+        yield f"In `{block}`, {subject} the same as {place}: {', '.join(distinct)}."
 
 
 def _shared_key(path: str, other_path: str) -> tuple[str, str, str]:
@@ -109,4 +109,4 @@ def _ineffective(kind: str) -> Iterator[str]:
             by_reason[text.removeprefix(_NO_EFFECT)].append(f"`{path}`")
     if by_reason:
         rows = [f"| {', '.join(paths)} | {reason} |" for reason, paths in by_reason.items()]
-        yield "\n".join(["| key without effect | note |", "|---|---|", *rows])
+        yield "\n".join(["| ignored key | note |", "|---|---|", *rows])

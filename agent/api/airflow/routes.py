@@ -225,7 +225,7 @@ _DAGS: Final = Route(
     method="GET",
     path="/dags",
     name="listDags",
-    summary="The DAGs of a project",
+    summary="List a project's DAGs",
     role=Role.VIEWER,
     scope=Within.IN_PROJECT,
     handler=_list_dags,
@@ -243,14 +243,22 @@ def _of_version(version: int) -> tuple[Route, ...]:
     start = replace(runs, method="POST", role=Role.OPERATOR, body_optional=True)
     routes = (
         replace(_DAGS, path=f"{api}/dags"),
-        replace(dag, name="showDag", summary="A DAG", handler=_show_dag),
-        replace(pause, name="pauseDag", summary="Pause a DAG, or end its pause", handler=_pause),
+        replace(dag, name="showDag", summary="Get a DAG", handler=_show_dag),
+        replace(pause, name="pauseDag", summary="Pause or unpause a DAG", handler=_pause),
         replace(start, name="submitDagRun", summary="Start a run", handler=_trigger),
-        replace(runs, name="listDagRuns", summary="The runs of a DAG", handler=_list_runs),
-        replace(dag, path=run, name="showDagRun", summary="A run, by its id in Airflow", handler=_show_run),
-        replace(dag, path=f"{run}/taskInstances", name="listTasks", summary="Its tasks", handler=_list_task_instances),
-        replace(_PUBLIC, path=f"{api}/version", name="airflowVersion", summary="The version", handler=_show_version),
-        replace(_PUBLIC, path=health, name="airflowHealth", summary="Whether the agent is ready", handler=_health),
+        replace(runs, name="listDagRuns", summary="List a DAG's runs", handler=_list_runs),
+        replace(dag, path=run, name="showDagRun", summary="Get a run by its Airflow ID", handler=_show_run),
+        replace(
+            dag,
+            path=f"{run}/taskInstances",
+            name="listTasks",
+            summary="List a run's tasks",
+            handler=_list_task_instances,
+        ),
+        replace(
+            _PUBLIC, path=f"{api}/version", name="airflowVersion", summary="Get the version", handler=_show_version
+        ),
+        replace(_PUBLIC, path=health, name="airflowHealth", summary="Check agent readiness", handler=_health),
     )
     return tuple(replace(route, name=f"{route.name}V{version}") for route in routes)
 
@@ -258,12 +266,12 @@ def _of_version(version: int) -> tuple[Route, ...]:
 ROUTES: Final = (
     *_of_version(1),
     *_of_version(2),
-    replace(_PUBLIC, path=f"{_ROOT}/health", name="airflowHealth", summary="As in version 1", handler=_health),
+    replace(_PUBLIC, path=f"{_ROOT}/health", name="airflowHealth", summary="Check agent readiness", handler=_health),
     Route(
         method="POST",
         path=f"{_ROOT}/auth/token",
         name="airflowLogin",
-        summary="Check a password, which is a token, and return it",
+        summary="Validate a token sent as a password, and return it",
         role=None,
         scope=Within.PUBLIC,
         handler=_login,
