@@ -1012,6 +1012,7 @@ class MarkBody(TypedDict):
     instance: NotRequired[str | None]
     assume_stopped: NotRequired[bool]
     reason: NotRequired[str]
+    discard_steps: NotRequired[bool]
 
 class MetaView(TypedDict, closed=True):
     agent: str

@@ -337,6 +337,7 @@ class HookSpec:
 
     instance: the name of its instance; "" = that of the plugin.
     after: the instances of hooks of the same type that run before it.
+    discards_steps: whether this teardown hook removes the output of the steps; UNSET = the job does not say.
     """
 
     name: str
@@ -353,6 +354,7 @@ class HookSpec:
     latest_only: bool = False
     alert: AlertSpec = field(default_factory=AlertSpec)
     retry: HookRetrySpec | UnsetType = UNSET
+    discards_steps: bool | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

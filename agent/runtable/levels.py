@@ -26,3 +26,4 @@ COMPARE_DATA: Final = 22  # runs have hashes, and stale ticks can be cleared
 MEMORY: Final = 23  # agents declare their memory, and instances reserve it
 EXCLUDED_TICKS: Final = 23  # tick records say which ticks `backfill --except` left out
 STALE_ALERTS: Final = 23  # the notification event `stale`
+DISCARDED_STEPS: Final = 23  # a mark can discard the finished steps of a run that has not succeeded

@@ -21,6 +21,7 @@ from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import RUN_FAILED, RUN_FINAL, RUN_SUCCESSFUL, Origin, Run, RunState
+from agent.service.actions.kept_steps import retry_warnings
 from agent.service.actions.retry_selection import for_retry, nothing_to_retry
 from agent.service.actions.run_again import as_named_now, refuse_unfinished, run_again
 from agent.service.auth.caller import Caller
@@ -367,7 +368,7 @@ class Pipelines:
             (one.project, one.job) for one in whole.runs if one.id not in own and again.intersection(_awaited(one))
         ]
         done = await self._retry(current.id, selected, caller, only_failed=only_failed)
-        return replace(done, notes=stopped_at(self._context.replica.table, others))
+        return replace(done, notes=(*done.notes, *stopped_at(self._context.replica.table, others)))
 
     async def _retry(
         self, pipeline: str, runs: Sequence[Run], caller: Caller, *, only_failed: bool
@@ -381,7 +382,7 @@ class Pipelines:
         if not chosen:
             raise nothing_to_retry(f"pipeline {pipeline} that has ended")
         index = await run_again(self._context, self._queries, chosen, caller)
-        return AcceptedPipeline(index, await self._accepted(pipeline, caller))
+        return AcceptedPipeline(index, await self._accepted(pipeline, caller), notes=retry_warnings(chosen))
 
 
 def _require_operator(caller: Caller, scopes: Sequence[tuple[str, str]]) -> None:

@@ -12,7 +12,7 @@ import pytest
 from agent.jobspec import intervals
 from agent.jobspec.checks.lookback_checks import is_rolling, lookback_problems
 from agent.jobspec.coverage import advice, gaps
-from agent.jobspec.coverage.gaps import Coverage, GapCause, Gaps
+from agent.jobspec.coverage.gaps import Coverage, GapCause, Gaps, data_days
 from agent.jobspec.coverage.missing_ticks import missing_ticks
 from agent.jobspec.coverage.present_windows import ALL_TICKS, corrected_spans, for_new_runs
 from agent.jobspec.coverage.seams import WEEK_MS, cover_of, pattern_of
@@ -38,6 +38,7 @@ from tests.jobspec.changed_jobs import (
 )
 from tests.jobspec.windows import DAY_MS, at, windows
 
+THREE_DAYS = WindowRule(3, WindowSpec(size="3d"))
 TODAY = WindowRule(3, WindowSpec(size="1d", shift_by="1d"))
 SINCE = WindowRule(3, WindowSpec())
 WAITS = {"wait_for_window": True}
@@ -147,23 +148,38 @@ def test_each_gap_has_the_first_cause_that_applies() -> None:
 
 
 @pytest.mark.parametrize(
-    ("shift", "last_day", "start", "skipped"),
+    ("old", "new", "moves"),
     [
-        ("-3d", 10, "2026-03-01", ((march(7), march(9)),)),
-        ("-3d", 11, "2026-03-01", ((march(8), march(9)),)),
-        ("-3d", 12, "2026-03-01", ()),  # three ticks have loaded the three days
-        ("-3d", 10, "2026-03-08", ((march(8), march(9)),)),  # the present schedule never had the 7th
-        ("-1d", 10, "2026-03-01", ()),
-        ("1d", 10, "2026-03-01", ()),
+        ("0 2 * * *", "0 3 * * *", True),
+        ("0 2 * * MON-FRI", "0 2 * * TUE-SAT", True),
+        ("0 2 1 * *", "0 2 3 * *", True),
+        ("0 2 * * *", "0 * * * *", False),
+        ("0 9,17 * * *", "0 */12 * * *", False),
+        ("@once", "@daily", False),
     ],
 )
-def test_a_correction_can_skip_time_before_the_first_window(shift, last_day, start, skipped) -> None:
-    timeline = Timeline.of(schedule(DAILY, start=start))
-    former = Era(march(9, 2), march(last_day, 2), WindowRule(3, WindowSpec(size="1d", shift_by=shift)))
-    coverage = Coverage(timeline, timeline, DAY, replaced=(former,))
-    assert coverage.skipped_before(march(10, 2), march(9)) == skipped
-    assert coverage.skipped_before(march(20, 2), march(19)) == ()  # as when the record has forgotten older ticks
-    assert Coverage(timeline, timeline, DAY).skipped_before(march(10, 2), march(9)) == ()
+def test_only_a_reload_corrects_the_windows_of_a_shifted_schedule(old, new, moves) -> None:
+    timeline = changed(schedule(old, start="2026-01-01"), THREE_DAYS, schedule(new))
+    assert corrected_spans(timeline, DAY, ALL_TICKS, ()) == ()
+    assert bool(corrected_spans(timeline, DAY, ALL_TICKS, ALL_TICKS)) == moves
+
+
+def test_a_shifted_schedule_keeps_a_window_that_shares_no_time_with_the_new_one() -> None:
+    timeline = changed(schedule("59 23 * * *"), TODAY, schedule(DAILY))
+    assert corrected_spans(timeline, DAY, ALL_TICKS, ALL_TICKS) == ()
+
+
+def test_a_job_is_judged_from_the_start_of_its_oldest_replaced_window() -> None:
+    timeline = Timeline.of(schedule(DAILY))
+    coverage = Coverage(timeline, timeline, DAY, replaced=(Era(march(9, 2), march(11, 2), THREE_DAYS),))
+    assert coverage.between(march(10, 2), march(25, 2)) == (march(7), march(24))
+    assert coverage.between(march(20, 2), march(25, 2)) == (march(19), march(24))  # older ticks are not judged
+
+
+def test_a_gap_that_a_rerun_has_vacated_gets_its_own_explanation() -> None:
+    days = data_days(date(2026, 3, 7), date(2026, 3, 8))
+    gaps = Gaps(GapCause.EARLIER, ((march(7), march(9)),), days, ZoneInfo("UTC"))
+    assert replace(gaps, is_vacated=True).why != gaps.why
 
 
 def test_a_job_without_a_schedule_has_nothing_to_load_its_gaps_with() -> None:

@@ -158,3 +158,10 @@ dependencies:
     found = {(problem.key, str(problem.severity)) for problem in check_job(job, {}, "job.yaml")}
     keys = ["task.config.DB", *(f"dependencies[0].http.{key}" for key in ("url", "headers.Key", "params.day"))]
     assert found == {(key, "warning") for key in keys}
+
+
+@pytest.mark.parametrize(("hooktype", "keys"), [("teardown", []), ("post", ["hooks[0].discards_steps"])])
+def test_only_a_teardown_hook_can_discard_steps(hooktype, keys):
+    hook = f"hooks:\n  - {{name: shell, hooktype: {hooktype}, discards_steps: true}}\n"
+    parsed = parse_job(EXECUTORS.partition("hooks:")[0] + hook, "job.yaml")
+    assert [problem.key for problem in parsed.problems] == keys

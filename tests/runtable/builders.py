@@ -167,6 +167,8 @@ class Driver:
             old = before.get(run.id)
             if old is not None:
                 cleared = command.instances if isinstance(command, c.ClearRun) else ()
+                if isinstance(command, c.MarkInstance) and command.discard_steps and command.run_id == run.id:
+                    cleared = tuple(one.plan.name for one in run.instances if one.reason is Reason.MARKED)
                 invariants.check_step({i.plan.name: i.state for i in old.instances}, run, cleared)
                 invariants.check_attempts(old, run)
         for replay_id, replay in self.table.rows.replays.items():

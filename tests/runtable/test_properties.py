@@ -571,12 +571,18 @@ class RunTableMachine(RuleBasedStateMachine):
     def mark(self, run_id: str, name: str, state: InstanceState, assume: bool) -> None:
         self.driver.mark(name, state, run_id, assume_stopped=assume)
 
-    @rule(run_id=runs, failed=st.booleans())
-    def mark_an_ended_run(self, run_id: str, failed: bool) -> None:
+    @rule(run_id=runs)
+    def discard_steps(self, run_id: str) -> None:
+        driver = self.driver
+        driver.say(c.MarkInstance(driver.now_ms, run_id, "", InstanceState.FAILED, "me", "a1", discard_steps=True))
+
+    @rule(run_id=runs, failed=st.booleans(), discard=st.booleans())
+    def mark_an_ended_run(self, run_id: str, failed: bool, discard: bool) -> None:
         driver = self.driver
         record = next((f.record for f in reversed(driver.finished) if f.run.id == run_id), b"")
         row = driver.table.rows.finished.get(run_id)
-        driver.say(c.MarkRun(driver.now_ms, run_id, record, row.index if row else 0, "why", "me", "a1", failed=failed))
+        ended = record, row.index if row else 0
+        driver.say(c.MarkRun(driver.now_ms, run_id, *ended, "why", "me", "a1", failed=failed, discard_steps=discard))
 
     @rule(pick=PICK, dismissed=st.booleans())
     def a_tick_is_doubted(self, pick: int, dismissed: bool) -> None:

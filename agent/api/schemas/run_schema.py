@@ -189,12 +189,14 @@ class MarkBody(Request, frozen=True):
     - `instance`: the name of an unfinished instance. Default: all unfinished instances.
     - `assume_stopped`: as in `CancelBody`.
     - `reason`: why, for the audit. With it, a run that has ended can be marked as `success`.
+    - `discard_steps`: with `failed`, also fail the steps that have finished, so that a repair or retry reruns them.
     """
 
     state: Literal["success", "failed"]
     instance: Annotated[str, msgspec.Meta(min_length=1)] | None = None
     assume_stopped: bool = False
     reason: Words = ""
+    discard_steps: bool = False
 
 
 class NoteBody(Request, frozen=True):

@@ -472,6 +472,7 @@ def _show_period(response: api.PeriodClearAnswer) -> None:
 @run_argument
 @click.argument("state", type=click.Choice(MARKED_STATES))
 @click.option("--instance", shell_complete=instances, help="Only this instance. Default: all unfinished ones.")
+@click.option("--discard-steps", is_flag=True, help="With failed: make a repair or retry rerun the finished steps too.")
 @click.option("--reason", default="", help="Why. An ended run can only be marked with it.", metavar="TEXT")
 @assume_stopped_option
 @format_option
@@ -481,6 +482,7 @@ def mark(
     run_id: str,
     state: Any,
     instance: str | None,
+    discard_steps: bool,  # noqa: FBT001
     reason: str,
     assume_stopped: bool,  # noqa: FBT001  click gives flags so
 ) -> None:
@@ -488,9 +490,12 @@ def mark(
 
     A run that has ended without success can be marked as success with --reason, and what waits for it goes on.
     A successful run with bad data can be marked as failed with --reason, and the days of its readers become stale.
+    If a run with bad data is still active, or has failed or been cancelled, add --discard-steps.
     """
     pipelines.only_runs(run_id, "mark")
     body: api.MarkBody = {"instance": instance, "state": state, "assume_stopped": assume_stopped}
+    if discard_steps:  # older agents reject the key
+        body["discard_steps"] = True
     response = client.post(("runs", run_id, "mark"), with_reason(body, reason))
     _after(response, f"has {instance} marked {state}" if instance else f"is marked {state}")
 

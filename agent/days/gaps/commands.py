@@ -22,6 +22,13 @@ def load_command(table: Table, path: str, gaps: Gaps) -> str:
     return f"{command} --upstream" if needs_upstream(table, path) else command
 
 
+def schedule_advice(path: str, gaps: Gaps) -> str:
+    """Return what to do about gaps that the schedule leaves out."""
+    if gaps.is_vacated:
+        return f"{gaps.note}; to accept the old rows instead: `{dismiss_command(path, gaps)}`"
+    return gaps.note
+
+
 def dismiss_command(path: str, gaps: Gaps) -> str:
     """Return the command that accepts some gaps."""
     return f"prime problems dismiss {path} --uncovered {period_option(gaps.data.first, gaps.data.last)} --reason TEXT"

@@ -4,21 +4,19 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date
 from functools import lru_cache
 from itertools import groupby
 from operator import attrgetter
 from typing import Final
 
-from agent.jobspec.coverage.advice import note_of
+from agent.jobspec.coverage.advice import cure_of, note_of
 from agent.jobspec.coverage.gaps import Coverage, GapCause, Gaps, Uncovered, data_days, days_of
 from agent.jobspec.timeline import Timeline
 from agent.util.time_sets import Periods, union, without
 
 log: Final = logging.getLogger("agent.service.gaps.entries")
-
-_CAUSES: Final = tuple(GapCause)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,12 +60,7 @@ def _uncovered(job: JudgedJob, seams_from_ms: int, until_ms: int = 0) -> tuple[U
     first_ms, newest_ms = job.ticks
     coverage = job.coverage
     judged = coverage.between(first_ms, max(newest_ms, until_ms))
-    found = coverage.uncovered(judged, seams_from_ms)
-    skipped = coverage.skipped_before(first_ms, judged[0])
-    if not skipped:
-        return found
-    before = Uncovered(GapCause.CHANGED, coverage.zone_of(coverage.present), skipped)
-    return tuple(sorted((before, *found), key=lambda part: _CAUSES.index(part.cause)))
+    return coverage.uncovered(judged, seams_from_ms)
 
 
 @lru_cache(maxsize=1024)
@@ -88,10 +81,18 @@ def _entry(job: JudgedJob, cause: GapCause, parts: list[Uncovered]) -> Gaps:
     periods = union(*(part.periods for part in parts))
     days = [day for part in parts for day in _days(job, part)]
     newest = max(parts, key=lambda part: part.periods[-1])
-    note = ""
-    if job.coverage is not None and cause is GapCause.SCHEDULE:
-        note = note_of(job.coverage.schedule, job.coverage.present, periods[-1])
-    return Gaps(cause, periods, data_days(min(days), max(days)), newest.zone, note, by_tick=job.coverage is None)
+    coverage = job.coverage
+    gaps = Gaps(cause, periods, data_days(min(days), max(days)), newest.zone, by_tick=coverage is None)
+    if coverage is None:
+        return gaps
+    if coverage.replaced:
+        first_window_ms, _newest_ms = replace(coverage, replaced=()).between(*job.ticks)
+        gaps = replace(gaps, is_vacated=periods[-1][1] <= first_window_ms)
+    if cause is not GapCause.SCHEDULE:
+        return gaps
+    if gaps.is_vacated:  # it does not recur, so it needs no `expect_gaps`
+        return replace(gaps, note=f"{cure_of(coverage.schedule, coverage.present, periods[-1])}, and then backfill")
+    return replace(gaps, note=note_of(coverage.schedule, coverage.present, periods[-1]))
 
 
 def _days(job: JudgedJob, part: Uncovered) -> tuple[date, date]:

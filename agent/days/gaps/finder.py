@@ -11,7 +11,7 @@ from weakref import ref
 from agent.days.gaps import batches
 from agent.days.gaps.declarations import Declaration, Declarations
 from agent.days.gaps.entries import JudgedJob, entries_of
-from agent.days.gaps.recorded_cover import coverage_of, idle_ticks, judged_ticks, marked
+from agent.days.gaps.recorded_cover import coverage_of, idle_ticks, judged_after_ms, judged_ticks, marked
 from agent.jobspec.coverage.gaps import Gaps
 from agent.jobspec.coverage.seams import DAY_MS, SEARCHED_MS
 from agent.leader.schedules.timelines import timeline_of
@@ -154,7 +154,10 @@ def _judged(table: Table, path: str, declarations: Mapping[str, Declaration]) ->
         ticks = judged_ticks(table, path, timeline)
         if ticks is None or not timeline.parts:
             return None
-        idle = idle_ticks(table, path, *ticks, is_incremental=declared.window.is_incremental)
+        first_ms, newest_ms = ticks
+        # A replaced window can reach back into the time of ticks before the first success.
+        after_ms = judged_after_ms(table, path) if record.replaced_windows else first_ms
+        idle = idle_ticks(table, path, after_ms, newest_ms, is_incremental=declared.window.is_incremental)
         coverage = coverage_of(table, path, timeline, declared.window, idle)
     except ValueError as error:  # such as a former time zone that this host does not know
         log.warning("the gaps of a job cannot be computed", extra={"job": path, "error": str(error)})

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date
 
 from agent.days.gaps.recorded_cover import coverage_of, idle_ticks, judged_after_ms
 from agent.jobspec.coverage.advice import cure_of
-from agent.jobspec.coverage.gaps import Coverage, GapCause, has_window, period_words
+from agent.jobspec.coverage.gaps import Coverage, GapCause, has_window, is_judged, period_words
 from agent.jobspec.coverage.missing_ticks import missing_ticks
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.intervals import rule_of
-from agent.jobspec.timeline import AddedTick
+from agent.jobspec.timeline import AddedTick, Timeline
 from agent.leader.schedules.timelines import timeline_of
 from agent.runtable.rows.model import NEVER
 from agent.runtable.table import Table
@@ -26,13 +26,11 @@ class GapDays:
     Attributes:
         known: the time from the job's first window that is known to its next one, or to the end of its schedule.
         days: the period of the days.
-        first_ms: the time from which the windows of its ticks are known.
     """
 
     coverage: Coverage
     known: Period
     days: Period
-    first_ms: int
 
     @staticmethod
     def of(table: Table, windows: DataWindows, first: date, last: date, now_ms: int) -> GapDays | None:
@@ -44,20 +42,23 @@ class GapDays:
             return None
         rule = rule_of(bundle)
         idle = idle_ticks(table, path, NEVER, now_ms, is_incremental=rule.is_incremental)
-        coverage = coverage_of(table, path, timeline, rule, idle)
+        coverage = coverage_of(table, path, timeline, rule, idle, finds_gaps=is_judged(bundle))
         first_ms = judged_after_ms(table, path) + 1
         start_ms, end_ms = coverage.between(first_ms, timeline.next_ms(now_ms) or now_ms)
         known = start_ms, max(end_ms, coverage.loadable_until_ms(now_ms))
         if not start_ms:  # none of its ticks has a known window
             return None
-        return GapDays(coverage, known, windows.period(first, last), first_ms)
+        return GapDays(coverage, known, windows.period(first, last))
+
+    def after_reload(self, reloaded: Timeline) -> GapDays:
+        """Return the gaps that these days have once the ticks get the windows of another timeline."""
+        timeline = replace(self.coverage.timeline, windows=reloaded.windows)
+        return replace(self, coverage=replace(self.coverage, timeline=timeline, for_new_runs=timeline))
 
     def periods(self, *causes: GapCause, within: Period | None = None) -> Periods:
         """Return the gaps with some causes, within the days or within another period."""
         asked = (within or self.days,)
         found = []
-        if GapCause.CHANGED in causes:
-            found.append(common(self.coverage.skipped_before(self.first_ms, self.known[0]), asked))
         for period in common(union((self.known,)), asked):
             found += [part.periods for part in self.coverage.uncovered(period, NEVER) if part.cause in causes]
         return union(*found)

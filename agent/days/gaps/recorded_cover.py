@@ -23,9 +23,11 @@ Idle = tuple[tuple[GapCause, Periods], ...]
 _SKIPS: Final = frozenset({TickState.OVERLAP_SKIPPED, TickState.FOLLOWED_SKIPPED, TickState.SKIPPED})
 
 
-def coverage_of(table: Table, path: str, timeline: Timeline, present: WindowRule, idle: Idle) -> Coverage:
+def coverage_of(
+    table: Table, path: str, timeline: Timeline, present: WindowRule, idle: Idle, *, finds_gaps: bool = True
+) -> Coverage:
     """Return all that decides about the gaps of a job with a window. Raises ValueError."""
-    for_new_runs = timeline_for_new_runs(table, path, timeline, present, again=False)
+    for_new_runs = timeline_for_new_runs(table, path, timeline, present, again=False, finds_gaps=finds_gaps)
     return Coverage(timeline, for_new_runs, present, idle, replaced_eras(table.rows.records[path]))
 
 

@@ -25,6 +25,7 @@ from agent.runtable.rows.audit import EVENT_REPEATED
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
 from agent.runtable.runs import state_hooks
+from agent.service.actions.kept_steps import retry_warnings
 from agent.service.actions.retry_selection import NAMES_SHOWN, for_clear, for_retry, held_up_by, to_clear
 from agent.service.actions.run_actions import RunActions, later_note
 from agent.service.actions.run_again import (
@@ -254,6 +255,7 @@ class Retries:
         command = await command_for(context, self._queries, [chosen], caller)
         rules = Rules(retried=_tick_of(run), stale=not only_failed)
         applied, notes = await self._repairs.after_retry(command, rules, caller)
+        notes += retry_warnings([chosen])
         return Accepted(applied.index, await self._queries.accepted(run.id), names=chosen.names, notes=notes)
 
     def _refuse_downstream(self, run: Run) -> None:

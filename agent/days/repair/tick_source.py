@@ -69,7 +69,7 @@ class RepairTickSource:
         if not has_new_input(table, run, above, own_past):
             kept = await self._earlier.kept(run, bundle, plans)
         workspace = run.workspace if kept else None
-        repeats_successful_task = repeats_task(table, key, tick_ms, run, kept)
+        repeats_successful_task = repeats_task(table, key, tick_ms, run, kept, plans)
         kept_code = await self._earlier.kept_code(run, template, bundle, kept)
         kept += await self._continued_dbt_task(run, NewRun(bundle, plans, kept, above, own_past))
         return Inheritance(run_id, ended_index, kept, repeats_successful_task, notified_failures, workspace, kept_code)

@@ -16,7 +16,7 @@ from agent.jobspec.coverage.seams import cover_of, pattern_of, window_of
 from agent.jobspec.data_windows import DataDays
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, OnStale, ScheduleSpec
 from agent.jobspec.python_calls import is_dag
-from agent.jobspec.timeline import BEGINNING_MS, END_MS, Era, Part, Timeline, WindowRule
+from agent.jobspec.timeline import BEGINNING_MS, END_MS, Era, Timeline, WindowRule
 from agent.jobspec.timing.cron import load_location
 from agent.util.time_sets import Period, Periods, common, union, without
 from agent.util.timestamps import moment
@@ -53,6 +53,7 @@ class Gaps:
         zone: on whose clock the days of the newest one begin.
         note: how to correct the schedule; "" unless the cause is `schedule`.
         by_tick: the job has no window, so the periods are the spans of its ticks, and the days are those of the ticks.
+        is_vacated: reruns with a new window have moved the job's oldest ticks away from this time.
     """
 
     cause: GapCause
@@ -61,10 +62,13 @@ class Gaps:
     zone: ZoneInfo
     note: str = ""
     by_tick: bool = False
+    is_vacated: bool = False
 
     @property
     def why(self) -> str:
         """The cause in words."""
+        if self.is_vacated:
+            return "reruns with its new window left out this time, which may still contain old rows"
         if self.cause is GapCause.SCHEDULE and len(self.periods) == 1:
             return "its schedule leaves it out"
         return _WHY[self.cause]
@@ -131,6 +135,7 @@ class Coverage:
     def between(self, first_ms: int, newest_ms: int) -> Period:
         """Return the time from the first window to the start of the newest, among the ticks between two times.
 
+        Replaced windows count too, because time that was once loaded must stay covered.
         It ends no later than the second time, even if the windows lie ahead of their ticks.
         """
         regular = self.timeline.regular
@@ -138,7 +143,8 @@ class Coverage:
         for era in regular.eras(self.present):
             bounds = regular.bounds(max(first_ms - 1, era.after_ms), min(newest_ms, era.through_ms))
             starts += (window_of(regular, era.rule, tick_ms)[0] for tick_ms in bounds or ())
-        return min(starts, default=0), min(max(starts, default=0), newest_ms)
+        start_ms = min((*starts, *self._replaced_starts(first_ms)), default=0)
+        return start_ms, min(max(starts, default=0), newest_ms)
 
     def loadable_until_ms(self, now_ms: int) -> int:
         """Return the end of the newest window that the present schedule would have had by now, or 0."""
@@ -150,28 +156,12 @@ class Coverage:
         """Return the gaps within a period, in the order of their causes. Seams count only from a time on."""
         return _uncovered(self, period, max(period[0], seams_from_ms))
 
-    def skipped_before(self, first_ms: int, start_ms: int) -> Periods:
-        """Return the time that a correction has left out between the first loaded data and the first window.
-
-        A job's only tick has loaded 21 March, and loads 23 March after a correction. The result is then the 22nd,
-        unless the present schedule and window begin later.
-
-        Args:
-            first_ms: the time from which ticks are judged.
-            start_ms: where the first of their windows begins.
-        """
-        if not self.replaced or self.schedule is None:
-            return ()
-        has_unjudged_ticks = self.timeline.bounds(self.replaced[0].after_ms, first_ms - 1) is not None
-        if has_unjudged_ticks:  # these may have loaded the time
-            return ()
-        loaded = union(*(_cover_in(self.timeline.parts, era, (BEGINNING_MS, start_ms)) for era in self.replaced))
-        if not loaded or loaded[0][0] >= start_ms:
-            return ()
-        before = loaded[0][0], start_ms
-        all_ticks = Era(BEGINNING_MS, start_ms + _AHEAD_MS, self.present)
-        loadable = _cover_in(Timeline.of(self.schedule).parts, all_ticks, before)
-        return common(without((before,), loaded), loadable)
+    def _replaced_starts(self, first_ms: int) -> Iterator[int]:
+        """Yield where the replaced windows of the ticks from a time on began. Their rows are still in the table."""
+        for era in self.replaced:
+            bounds = self.timeline.regular.bounds(era.after_ms, era.through_ms)
+            if bounds is not None and bounds[0] >= first_ms:
+                yield window_of(self.timeline, era.rule, bounds[0])[0]
 
 
 @lru_cache(maxsize=4096)
@@ -202,13 +192,6 @@ def _uncovered(coverage: Coverage, period: Period, seams_from_ms: int) -> tuple[
             found.append(claim._replace(periods=own))
             rest = without(rest, own)
     return tuple(found)
-
-
-def _cover_in(parts: tuple[Part, ...], era: Era, seams_within: Period) -> Periods:
-    """Return what the ticks of some timetables cover in one era."""
-    timeline = Timeline(parts)
-    search = _Search(Coverage(timeline, timeline, era.rule), seams_within)
-    return union(*(periods for _rule, periods in search.covers(timeline, ((era.after_ms, era.through_ms),))))
 
 
 def _of_added(timeline: Timeline, spans: Periods) -> Periods:

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from functools import lru_cache
+from itertools import islice, pairwise
+from typing import Final
 
 from agent.jobspec import intervals
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.timeline import BEGINNING_MS, END_MS, FormerWindow, Timeline, WindowRule
+from agent.jobspec.coverage.seams import window_of
+from agent.jobspec.timeline import BEGINNING_MS, END_MS, FormerWindow, Part, Timeline, WindowRule
+from agent.jobspec.timing import cron
 from agent.util.time_sets import Period, Periods, common, union, without
 
 ALL_TICKS: Periods = ((BEGINNING_MS, END_MS),)
+_SAMPLE_START: Final = datetime(2001, 1, 5, tzinfo=UTC)  # a Friday, so an hourly sample includes a weekend
+_SAMPLE_TICKS: Final = 64
 
 
 def with_past(bundle: Bundle, timeline: Timeline) -> Bundle:
@@ -19,22 +27,57 @@ def with_past(bundle: Bundle, timeline: Timeline) -> Bundle:
     return bundle.with_ticks(timeline)
 
 
-def corrected_spans(timeline: Timeline, present: WindowRule, in_other_zones: Periods) -> Periods:
+def corrected_spans(
+    timeline: Timeline, present: WindowRule, in_other_zones: Periods, at_other_times: Periods = ()
+) -> Periods:
     """Return the spans (after, through) of the ticks that a new run moves from a former window to the present one.
 
-    These are the ticks of the present interval and time zone. If only the zone differs, the tick keeps its day unless
-    it is within `in_other_zones`. A tick of another interval always keeps its window.
+    Ticks of the present interval and time zone always move. Ticks of another frequency never do, because the present
+    window would not fit them.
+
+    Args:
+        in_other_zones: the ticks that may move if only the schedule's time zone has changed.
+        at_other_times: the ticks that may move if the schedule has shifted to another hour or weekday.
     """
     if not timeline.windows or timeline.through_ms < END_MS:  # without a schedule, no interval is the present one
         return ()
     schedule = timeline.parts[-1].spec
     spans: list[Period] = []
-    for part in timeline.parts:
-        if part.spec.interval == schedule.interval:
+    for era in timeline.eras(present):
+        if era.rule == present:
+            continue
+        for part in timeline.cut(era.after_ms, era.through_ms):
             whole = ((part.after_ms, part.through_ms),)
-            spans += whole if part.spec.location == schedule.location else common(whole, in_other_zones)
-    former = union((era.after_ms, era.through_ms) for era in timeline.eras(present) if era.rule != present)
-    return common(former, union(spans))
+            if part.spec.interval == schedule.interval:
+                spans += whole if part.spec.location == schedule.location else common(whole, in_other_zones)
+            elif (wanted := common(whole, at_other_times)) and _fits(timeline, part, era.rule, present):
+                spans += wanted
+    return union(spans)
+
+
+def _fits(timeline: Timeline, part: Part, former: WindowRule, present: WindowRule) -> bool:
+    """Return whether the present window suits the ticks of a former schedule: same frequency, and overlapping data.
+
+    A job that moves from "today at 23:59" to "yesterday at 02:00" loads the same days as before. The new window would
+    make its tick of 24 March load 23 March instead, so it does not fit.
+    """
+    tick_ms = part.last_ms(part.through_ms)
+    if tick_ms is None or _frequency(part.spec.interval) != _frequency(timeline.parts[-1].spec.interval):
+        return False
+    return bool(common((window_of(timeline, former, tick_ms),), (window_of(timeline, present, tick_ms),)))
+
+
+@lru_cache(maxsize=1024)
+def _frequency(interval: str) -> frozenset[timedelta] | str:
+    """Return the distances between consecutive ticks, such as one day for both `0 2 * * *` and `0 3 * * *`.
+
+    A schedule that ends, such as `@once`, has no frequency, so the result is its text.
+    """
+    try:
+        ticks = list(islice(cron.parse(interval).iter(_SAMPLE_START), _SAMPLE_TICKS))
+    except ValueError:
+        return interval
+    return frozenset(later - earlier for earlier, later in pairwise(ticks))
 
 
 def for_new_runs(timeline: Timeline, present: WindowRule, corrected: Periods) -> Timeline:

@@ -6,6 +6,8 @@ import re
 from dataclasses import replace
 from typing import Any, Final
 
+from msgspec import UNSET
+
 from agent.jobspec.files.approval import read_approval
 from agent.jobspec.files.item_lists import listed
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
@@ -74,7 +76,10 @@ def read_hook(reader: Reader) -> HookSpec:
         latest_only=reader.boolean("latest_only", False),
         alert=_alert(reader),
         retry=read_hook_retry(reader),
+        discards_steps=reader.boolean("discards_steps", False) if reader.has("discards_steps") else UNSET,
     )
+    if hook.discards_steps and hook.hooktype is not HookType.TEARDOWN:
+        reader.problem("discards_steps", "only applies to teardown hooks; set `hooktype: teardown`, or remove the key")
     reader.find("type")
     reader.close()
     return hook

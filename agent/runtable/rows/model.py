@@ -241,6 +241,7 @@ class InstancePlan(FrozenRow, frozen=True):
         active_max: of a task or an item: it starts only while fewer of these are unfinished and not pending; 0 = any.
         upstream_failed_exit_code: the exit code that ends the instance as upstream_failed.
         memory_bytes: the memory that each attempt reserves on its agent.
+        discards_steps: whether a teardown hook removes the output of the steps; None = its job does not say.
     """
 
     name: str
@@ -267,6 +268,7 @@ class InstancePlan(FrozenRow, frozen=True):
     active_max: Count = 0
     upstream_failed_exit_code: Count | None = None
     memory_bytes: Count = 0
+    discards_steps: bool | None = None
 
     @property
     def in_job(self) -> str:
@@ -520,7 +522,7 @@ class Run(Row):
         previous_ms: as in `SubmitRun`.
         changes_data: its task has succeeded, or was rejected, since the run last ended (`stale_ticks.py`).
         changed_index: the log index of its last end that changed the data of its tick; 0 = none.
-        rejected: it had succeeded, an operator has marked it as failed, and its task has not run since.
+        rejected: an operator has marked all its work as failed, and its task has not run since.
         claimed: the replay of a repair that will replace it. Until then it does not begin; "" = none.
         last_end_index: of a run of a tick: the log index of its last end; 0 = none.
         input_changed: only set by earlier releases: an awaited tick has changed since it began.

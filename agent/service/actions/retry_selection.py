@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from agent.errors import Refusal
@@ -13,6 +13,7 @@ from agent.runtable.rows.model import (
     FinishedRow,
     Instance,
     InstanceKind,
+    InstancePlan,
     InstanceState,
     Past,
     Run,
@@ -39,7 +40,9 @@ class Chosen(NamedTuple):
 
 
 def choose(run: Run, selected: Collection[str]) -> Chosen:
-    """Return these instances with their companions, none if none is selected."""
+    """Return these instances with their companions, none if none is selected. Discarded steps are companions too."""
+    if needs_discarded_output(run, selected):
+        selected = [instance.plan.name for instance in _current(run) if instance.final]
     return Chosen(run, with_companions(run, selected) if selected else ())
 
 
@@ -62,6 +65,27 @@ def for_clear(context: Context, run: Run, names: Collection[str], *, downstream:
         text = f"the workspace of run {run.id} is gone, so {listed(repeated, NAMES_SHOWN)} would have to run again too"
         raise Refusal("workspace_lost", f"{text}; clear the whole run, or use `prime repair` for missing ticks", 409)
     return chosen
+
+
+def teardowns_run(run: Run, applied: Sequence[InstancePlan] = ()) -> list[InstancePlan]:
+    """Return the teardown hooks that started in a run. Even a failed one may have removed files.
+
+    applied: the instances of the applied job, so that a `discards_steps` that was added after the run counts too.
+    """
+    declared = {plan.name: plan for plan in applied if plan.discards_steps is not None}
+    started = (one.plan for one in run.instances if one.plan.kind is InstanceKind.TEARDOWN and one.current)
+    return [plan if plan.discards_steps else declared.get(plan.name, plan) for plan in started]
+
+
+def needs_output(run: Run, selected: Collection[str]) -> bool:
+    """Return whether any of these instances may read the output of an earlier step."""
+    readers = (one.plan for one in run.instances if one.plan.needs_files and one.plan.kind is not InstanceKind.SETUP)
+    return any(plan.name in selected for plan in readers)
+
+
+def needs_discarded_output(run: Run, selected: Collection[str], applied: Sequence[InstancePlan] = ()) -> bool:
+    """Return whether all steps must rerun with these instances, because a `discards_steps` hook has run."""
+    return any(hook.discards_steps for hook in teardowns_run(run, applied)) and needs_output(run, selected)
 
 
 def lacks_workspace(context: Context, run: Run) -> bool:

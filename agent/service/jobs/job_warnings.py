@@ -15,8 +15,10 @@ from typing import Final
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.render.compile import spec_file
+from agent.lineage.job_keys import record_of
 from agent.lineage.lost_writers import abandoned_tables, dropped_tables
 from agent.runtable.rows.catalog_rows import JobResources
+from agent.runtable.rows.window_rows import WindowUntil
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
@@ -37,17 +39,19 @@ from agent.util.pacing import paced
 
 @dataclass(frozen=True, slots=True)
 class Replaced:
-    """The schedules and resources that some jobs had before a deployment, by job name."""
+    """The schedules, resources and former windows that some jobs had before a deployment, by job name."""
 
     schedules: Before
     resources: Mapping[str, JobResources]
+    windows: Mapping[str, tuple[WindowUntil, ...]]
 
     @classmethod
     def of(cls, table: Table, project: str, names: Collection[str]) -> Replaced:
         """Read the rows from a table that does not contain the new versions yet."""
         stored = table.rows.resources.get(project, {})
         resources = {name: stored[name] for name in names if name in stored}
-        return cls(schedules_before(table, project, list(names)), resources)
+        windows = {name: record_of(table, (project, name)).windows for name in names}
+        return cls(schedules_before(table, project, list(names)), resources, windows)
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +181,17 @@ async def _revisions_without_effect(deployment: Deployment) -> Iterable[Problem]
     return revision_warnings(deployment.table, deployment.project, deployment.replaced.schedules, deployment.blobs)
 
 
+async def _changed_time_zones(deployment: Deployment) -> Iterable[Problem]:
+    project = deployment.project
+    before = deployment.replaced.windows
+    edited = [name for name in before if before[name] != record_of(deployment.table, (project, name)).windows]
+    found: list[Problem] = []
+    for name, text in (await deployment.catalog.zone_warnings(project, edited)).items():
+        if blob := deployment.blobs.get(name):
+            found += placed([Problem(spec_file(blob.job), 1, 1, "schedule.location", text, Severity.WARNING)], blob)
+    return found
+
+
 # These read only the resulting jobs, so an apply that takes several requests can repeat them after the last one.
 CROSS_JOB_CHECKS: Final[tuple[Check, ...]] = (
     _missing_upstreams,
@@ -187,4 +202,4 @@ CROSS_JOB_CHECKS: Final[tuple[Check, ...]] = (
     _followers_without_ticks,
     _follower_windows,
 )
-EDIT_CHECKS: Final[tuple[Check, ...]] = (_lost_writers, _former_builds, _revisions_without_effect)
+EDIT_CHECKS: Final[tuple[Check, ...]] = (_lost_writers, _former_builds, _revisions_without_effect, _changed_time_zones)

@@ -240,7 +240,7 @@ def _by_days(job: str, ticks: TicksToReplayView, windows: DataWindows | None) ->
     if windows is None or windows.latest:
         return ticks
     rule = rule_of(windows.bundle)  # these ticks have never run, so a backfill corrects their windows
-    of_backfill = for_new_runs(windows.timeline, rule, corrected_spans(windows.timeline, rule, ALL_TICKS))
+    of_backfill = for_new_runs(windows.timeline, rule, corrected_spans(windows.timeline, rule, ALL_TICKS, ALL_TICKS))
     days = days_option(
         DataWindows.of(with_past(windows.bundle, of_backfill)), milliseconds(ticks.first), milliseconds(ticks.last)
     )

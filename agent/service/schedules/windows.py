@@ -14,7 +14,7 @@ from agent.jobspec.timeline import Timeline, WindowRule
 from agent.leader.schedules.timelines import own_windows
 from agent.runtable import levels
 from agent.runtable.rows.model import NEVER
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.rows.window_rows import WindowTerms
 from agent.runtable.table import Table
 from agent.util.time_sets import Periods, union, without
@@ -41,24 +41,38 @@ def window_terms(job: JobSpec, presets: Presets) -> WindowTerms | None:
     return terms_of_rule(rule_of(bundle)) if has_window(bundle) else None
 
 
-def timeline_for_new_runs(table: Table, path: str, timeline: Timeline, present: WindowRule, *, again: bool) -> Timeline:
-    """Return a job's timeline with the windows that its ticks get in a new run. Raises ValueError.
-
-    again: the user asks to repeat successful ticks, so those of another time zone get the present window too.
-    """
+def timeline_for_new_runs(
+    table: Table, path: str, timeline: Timeline, present: WindowRule, *, again: bool, finds_gaps: bool
+) -> Timeline:
+    """Return a job's timeline with the windows that its ticks get in a new run. See `corrected_ticks`."""
     if not timeline.windows:
         return timeline
-    in_other_zones = ALL_TICKS if again else _corrected_in_other_zones(table, path, timeline)
-    return for_new_runs(timeline, present, corrected_spans(timeline, present, in_other_zones))
+    corrected = corrected_ticks(table, path, timeline, present, again=again, finds_gaps=finds_gaps)
+    return for_new_runs(timeline, present, corrected)
 
 
-def _corrected_in_other_zones(table: Table, path: str, timeline: Timeline) -> Periods:
-    """Return the spans of the ticks without data to keep: they never ran, or a later revision has outdated them."""
+def corrected_ticks(
+    table: Table, path: str, timeline: Timeline, present: WindowRule, *, again: bool, finds_gaps: bool
+) -> Periods:
+    """Return the spans of the past ticks that get the present window in a new run. Raises ValueError.
+
+    Args:
+        again: the user asks to repeat successful ticks, so those of another hour or zone move too.
+        finds_gaps: the job has gap detection. Without it, ticks that ran at another hour keep their windows, because
+            nothing would report the time that a new window leaves out.
+    """
     record = table.rows.records[path]
     before_schedule = record.states.within(NEVER, table.rows.schedules[path].since_ms)
-    spans = [(span.after_ms, span.through_ms) for span in before_schedule if span.state is TickState.NONE]
+    never_run = union((span.after_ms, span.through_ms) for span in before_schedule if span.state is TickState.NONE)
+    reloaded = ALL_TICKS if again else union(never_run, _revised(record, timeline))
+    return corrected_spans(timeline, present, reloaded, reloaded if finds_gaps else never_run)
+
+
+def _revised(record: TickRecord, timeline: Timeline) -> Periods:
+    """Return the spans of the ticks of former schedules that a later revision has outdated."""
+    spans = []
     for revision in record.revisions:
-        # A revision from before the zone was changed asks for the days as they were then.
+        # A revision from before the schedule was shifted asks for the days as they were then.
         ends = [part.through_ms for part in timeline.parts if part.through_ms <= revision.until_ms]
         spans.append((kept_through_ms(timeline, revision.since), max(ends, default=NEVER)))
     return union(spans)

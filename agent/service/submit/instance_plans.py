@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from msgspec import UNSET
+
 from agent.jobspec.bundle import Bundle, Planned, SensorSpec, spec_of
 from agent.jobspec.files.pools import labels_of, of_step, pool_of
 from agent.jobspec.jobspec import (
@@ -82,6 +84,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
         decides=planned.decides,
         active_max=bundle.job.behavior.max_active_steps or 0,
         upstream_failed_exit_code=spec.upstream_failed_exit_code if isinstance(spec, StepSpec) else None,
+        discards_steps=spec.discards_steps if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET else None,
         memory_bytes=reserved_bytes(bundle.job, scope.executor_of(planned)) if level >= levels.MEMORY else 0,
     )
 

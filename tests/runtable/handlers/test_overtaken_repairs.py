@@ -160,7 +160,8 @@ def test_a_repair_takes_as_many_bytes_as_on_an_agent_that_lacks_the_newer_terms(
     assert driver.table.sizes["replay/r-1"] == len("replay/r-1") + len(encode(older))
     new_tick(driver)
     run = driver.run("new")
-    instances = [astuple(replace(one, plan=astuple(one.plan)[:-2]))[:16] for one in run.instances]
+    plan_fields = run.instances[0].plan.__struct_fields__.index("active_max")
+    instances = [astuple(replace(one, plan=astuple(one.plan)[:plan_fields]))[:16] for one in run.instances]
     counted = astuple(replace(run, instances=instances))[: run.__struct_fields__.index("pile_max")]
     assert driver.table.sizes["run/new"] == len("run/new") + len(encode(counted))
     assert driver.table.sizes["record/p/a"] == len("record/p/a") + len(encode(astuple(driver.record("a"))[:8]))

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from agent.days.gaps.commands import dismiss_command, load_command
+from agent.days.gaps.commands import dismiss_command, load_command, schedule_advice
 from agent.days.gaps.finder import GapFinder
 from agent.days.gaps.readers import GapReaders
 from agent.days.problems.problem_views import GapView, UncoveredView
@@ -103,7 +103,7 @@ class GapEntries:
             data=gaps.data,
             readers=await self._readers_of(entry, reach),
             command=load_command(table, path, gaps),
-            advice=[gaps.note] if gaps.note else [],
+            advice=[schedule_advice(path, gaps)] if gaps.note else [],
             dismiss_command=dismiss_command(path, gaps),
         )
         if reach.has_job(table, path):

@@ -6,18 +6,22 @@ from collections.abc import Iterator
 from typing import Final
 
 from agent.days.problems.census.open_ticks import OpenTickFinder
-from agent.days.repair.planning.plan import LEFT_TO_OTHER_WORK, Including, LeftOut, PlannedJob, RepairPlan
+from agent.days.repair.planning.plan import LEFT_TO_OTHER_WORK, Including, LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.days.repair.planning.planning import Planning
-from agent.jobspec.intervals import rule_at, rule_of
+from agent.days.repair.planning.window_notes import notes_on_windows
+from agent.days.repair.selection.cursors import is_stopped_by_operator, needs_first_load
 from agent.jobspec.needed_ticks import PastKind, followed_input
-from agent.jobspec.timeline import WindowRule
+from agent.lineage import job_links
+from agent.lineage.job_keys import path_of
 from agent.runtable.rows.model import InstanceKind, Overlap
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_data import has_newer_data
 from agent.runtable.views.tick_names import replay_command
+from agent.service.actions.kept_steps import RUNS_SHOWN
 from agent.service.auth.reach import stopped_at
+from agent.service.day_options import days_option, period_option
 from agent.util.text import listed
 
 FREQUENT_MS: Final = 3_600_000  # between two ticks
@@ -31,9 +35,11 @@ def notes_on(planning: Planning) -> Iterator[str]:
     if need_older:
         cure = "write `needs_ticks: all` under `behavior`, and its older days are no longer left out"
         yield f"{listed(need_older)}: if each run writes only its own day, {cure}"
+    yield from _notes_on_kept_steps(plan)
     yield from _notes_on_older_batches(planning)
-    yield from _notes_on_former_windows(plan)
+    yield from notes_on_windows(planning.table, plan)
     yield from _notes_on_unloaded_sources(planning)
+    yield from _notes_on_disabled_first_loads(planning)
     yield from _notes_on_new_ticks(plan, planning.finder)
     ignoring = sorted(key[1] for key in plan.not_repeated if planning.caller_may_run(key))
     if ignoring:
@@ -60,7 +66,28 @@ def notes_on_retry(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[s
     left = [plan.name_of(tick) for tick in plan.left_out if tick.why_left_out not in _RUN_ELSEWHERE_OR_SUPERSEDED]
     if left:
         yield f"these do not follow it: {listed(left)}; `prime repair --dry-run` shows why"
+    yield from _notes_on_kept_steps(plan)
     yield from stopped_at(table, plan.jobs_of_other_teams)
+
+
+def _notes_on_kept_steps(plan: RepairPlan) -> Iterator[str]:
+    """Warn about ticks that keep steps whose output may be gone or wrong."""
+    for job in plan.jobs.values():
+        ticks = [tick for tick in job.ticks_to_run if tick.risks_of_keeping]
+        for tick in ticks[:RUNS_SHOWN]:
+            for risk in tick.risks_of_keeping:
+                yield f"warning: {plan.name_of(tick)} {risk}; to rerun all steps: `{_full_retry(job, tick)}`"
+        if others := [plan.name_of(tick) for tick in ticks[RUNS_SHOWN:]]:
+            yield f"similar warnings apply to {listed(others)}"
+
+
+def _full_retry(job: PlannedJob, tick: PlannedTick) -> str:
+    """Return the command that reruns a whole tick. Unlike a run id, a day still works after the repair."""
+    run = tick.run_id
+    if job.windows is not None and days_option(job.windows, tick.tick_ms, tick.tick_ms):
+        first_day, _last_day = job.windows.days(tick.tick_ms)
+        run = f"{job.path} --day {first_day}"
+    return f"prime run retry {run} --all --latest"
 
 
 def _notes_on_older_batches(planning: Planning) -> Iterator[str]:
@@ -90,24 +117,6 @@ def _takes_batches(planning: Planning, job: PlannedJob) -> bool:
     return False
 
 
-def _notes_on_former_windows(plan: RepairPlan) -> Iterator[str]:
-    """Warn of the jobs in which a run gets a window of another size than the job has now."""
-    for job in plan.jobs.values():
-        if job.windows is None or not job.windows.bundle.former_windows:
-            continue
-        bundle = job.windows.bundle
-        present = _size_of(rule_of(bundle))
-        sizes = {_size_of(rule_at(bundle, tick.tick_ms)) for tick in job.ticks_to_run} - {present}
-        if sizes:
-            former = f"past ticks keep their window of {listed(sorted(sizes))}, although the job now has {present}"
-            yield f"{job.name}: {former}; check that its code does not assume that size"
-
-
-def _size_of(rule: WindowRule) -> str:
-    """Return the size of a window as written. Only version 1 has a length without a size."""
-    return "the time since the previous tick" if rule.is_incremental else rule.spec.size or "24h"
-
-
 def _notes_on_unloaded_sources(planning: Planning) -> Iterator[str]:
     """Name the command that runs a job although its sources have no runs. Only a replay can ignore them."""
     for job in planning.plan.jobs.values():
@@ -119,6 +128,26 @@ def _notes_on_unloaded_sources(planning: Planning) -> Iterator[str]:
             command += " --reprocess failed"
         names = listed(sorted(set(sources.values())))
         yield f"prime has not run {names} for these days; if that data is there, `{command}` runs {job.name} anyway"
+
+
+def _notes_on_disabled_first_loads(planning: Planning) -> Iterator[str]:
+    """Warn if a backfill runs the downstream jobs of a disabled job with state that has never loaded anything."""
+    days = planning.rules.backfill
+    if days is None:
+        return
+    table = planning.table
+    running = {job.key: job.name for job in planning.plan.jobs.values() if job.ticks_to_run}
+    upstreams = {upstream for key in running for upstream in job_links.upstreams(table, key)}
+    for load in sorted(upstreams - running.keys()):
+        if not needs_first_load(table, load) or not is_stopped_by_operator(table, load):
+            continue
+        if table.replaying.of_jobs.get(load):  # another backfill runs it, and this one waits
+            continue
+        names = listed([running[key] for key in job_links.downstreams(table, load) if key in running])
+        command = f"prime backfill {path_of(load)} {period_option(days.first, days.last)} --again --downstream"
+        command += "".join(f" --except {path_of(key)}" for key in sorted(planning.selection.excepted - {load}))
+        risk = f"{names} may read nothing, because {load[1]} is disabled and has never loaded any data"
+        yield f"warning: {risk}; to include its first load: `{command}`"
 
 
 def _notes_on_new_ticks(plan: RepairPlan, finder: OpenTickFinder) -> Iterator[str]:

@@ -16,7 +16,7 @@ from agent.days.repair.planning.plan import LeftOut, PlannedJob, PlannedTick, Re
 from agent.days.repair.planning.planning import Candidate, Planning
 from agent.days.repair.planning.tick_search import FoundTicks
 from agent.days.repair.reuse.inheritance import EarlierRuns
-from agent.days.repair.reuse.kept_work import ONCE_SUCCESSFUL, repeats_task
+from agent.days.repair.reuse.kept_work import ONCE_SUCCESSFUL, is_discarded, repeats_task
 from agent.days.repair.reuse.new_input import has_new_input
 from agent.days.repair.reuse.partial_builds import NewRun, PartialBuilds
 from agent.days.repair.reuse.tick_inputs import inputs_at
@@ -33,6 +33,7 @@ from agent.runtable.rows.tick_rows import UNDER_WAY, StaleCause, TickState
 from agent.runtable.runs import past
 from agent.runtable.ticks.tick_data import awaited, is_stale, last_run
 from agent.runtable.ticks.tick_record import state_of
+from agent.service.actions.kept_steps import risks_of_keeping
 from agent.service.jobs.dependencies import relative_name
 from agent.service.submit.gates import Upstreams
 from agent.store.errors import BlobError
@@ -231,7 +232,8 @@ class TickPlanner:
         tick.only_for_models = stays_fresh and bool(job.why_models_need_run)
         tick.job_changed = await self._has_job_changed(case)
         kept = await self._kept(case)
-        repeats_success = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept)
+        assert job.prepared is not None
+        repeats_success = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept, job.prepared.plans)
         self._exclusions.decide(case, repeats_success=repeats_success)
         edits = await self._words_on_edited_steps(case)
         if tick.runs:
@@ -347,12 +349,25 @@ class TickPlanner:
             tick.covers_all_days = True
         elif case.job.is_build and tick.state is TickState.STALE:  # new input of any day has outdated it
             tick.covers_all_days = True
+        self._describe_kept_steps(case, kept)
         tick.why += await self._words_on_models(case, kept)
         if tick.ends_stale:
             tick.why += "; it will be stale, because it reads stale data"
         tick.relies_on = self._input_left_to_other_work(case)
         if tick.relies_on is not None:
             tick.why += f"; it waits for a run of {relative_name(tick.project, tick.relies_on)} outside this plan"
+
+    def _describe_kept_steps(self, case: Candidate, kept: Sequence[KeptInstance]) -> None:
+        """Record that a teardown hook has discarded the steps of a tick's run, or else the risks of keeping them."""
+        if case.run is None or case.job.prepared is None:
+            return
+        plans = case.job.prepared.plans
+        if is_discarded(case.run, plans):
+            case.tick.why += "; all steps run again, because of `discards_steps`"
+        elif kept:
+            finished = {one.name for one in kept if one.state is not InstanceState.PENDING}
+            repeated = {one.plan.name for one in case.run.instances} - finished
+            case.tick.risks_of_keeping = tuple(risks_of_keeping(case.run, repeated, plans))
 
     def _input_left_to_other_work(self, case: Candidate) -> JobKey | None:
         """Return the job of a tick's first input that another run, replay or schedule has yet to deliver."""

@@ -11,6 +11,7 @@ from agent.days.repair.reuse.job_edits import changed_steps
 from agent.days.repair.reuse.kept_work import (
     BEFORE_TASK,
     has_worked,
+    is_discarded,
     kept_instances,
     not_cleared,
     tasks_in,
@@ -37,7 +38,7 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.runs import workspaces
 from agent.runtable.ticks import revisions
-from agent.service.actions.retry_selection import lacks_workspace
+from agent.service.actions.retry_selection import lacks_workspace, needs_discarded_output
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.code.comparison import CodeComparison
@@ -84,12 +85,12 @@ class EarlierRuns:
     async def kept(self, run: Run, bundle: Bundle, plans: Sequence[InstancePlan]) -> tuple[KeptInstance, ...]:
         """Return what a new run with this bundle and the instances `plans` keeps of an earlier run of its tick.
 
-        It keeps nothing if no instance has succeeded, a new revision has outdated the work, or the workspace is
-        unusable. Nor does it if a remaining instance would lack the outputs of a kept one.
+        It keeps nothing if no instance has succeeded, a new revision has outdated the work, a teardown has discarded
+        it, or the workspace is unusable. Nor does it if a remaining instance would lack the outputs of a kept one.
         """
         if not any(instance.state is InstanceState.SUCCESS for instance in run.instances):
             return ()
-        if self._is_skip_to_repeat(run):
+        if self._is_skip_to_repeat(run) or is_discarded(run, plans):
             return ()
         if self._is_outdated(run, bundle) or not self._finds_workspace(run, bundle, plans):
             return ()
@@ -127,6 +128,8 @@ class EarlierRuns:
 
         cleared: with all instances after them. Raises Refusal("workspace_lost", "outdated").
         """
+        if needs_discarded_output(run, cleared, plans):
+            return ()
         others = not_cleared(run, plans, cleared)
         # A step runs again if its returned value is needed and gone.
         with_values = await without_gone(self._context, run, bundle, plans, others)

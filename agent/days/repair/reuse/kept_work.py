@@ -24,7 +24,12 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import approvals, state_hooks
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_record import state_of
-from agent.service.actions.retry_selection import choose, replaced_steps, to_retry
+from agent.service.actions.retry_selection import (
+    choose,
+    needs_discarded_output,
+    replaced_steps,
+    to_retry,
+)
 from agent.service.jobs.code.work import Edits, as_upgraded, has_same_spec
 
 ONCE_SUCCESSFUL: Final = frozenset({TickState.SUCCESS, TickState.MARKED_FAILED})  # of such a tick, all runs again
@@ -32,15 +37,32 @@ BEFORE_TASK: Final = frozenset({InstanceKind.SETUP, InstanceKind.PRE})
 ONLY_WAIT: Final = frozenset({InstanceKind.SENSOR, InstanceKind.APPROVAL})
 
 
-def repeats_task(table: Table, job: JobKey, tick_ms: int, run: Run | None, kept: Sequence[KeptInstance]) -> bool:
-    """Return whether a task or an item that has succeeded would run again. run: None = the history lacks it."""
+def repeats_task(
+    table: Table,
+    job: JobKey,
+    tick_ms: int,
+    run: Run | None,
+    kept: Sequence[KeptInstance],
+    plans: Sequence[InstancePlan] = (),
+) -> bool:
+    """Return whether a task or an item that has succeeded would run again, although its output still exists.
+
+    run: None = the history lacks it. plans: the instances of the new run.
+    """
     state = state_of(table, *job, tick_ms)
     if state in ONCE_SUCCESSFUL:  # it has succeeded, even if it was marked as failed since
         return True
     if run is None:
         return has_data(table, job, tick_ms, state)
+    if is_discarded(run, plans):
+        return False
     kept_names = {instance.name for instance in kept if instance.state is InstanceState.SUCCESS}
     return any(has_worked(task) and task.plan.name not in kept_names for task in tasks_in(run))
+
+
+def is_discarded(run: Run, plans: Sequence[InstancePlan]) -> bool:
+    """Return whether a teardown hook has removed output that a repair with the instances `plans` would need."""
+    return needs_discarded_output(run, to_retry(run), plans)
 
 
 def kept_instances(

@@ -11,7 +11,7 @@ import msgspec
 from agent.days.reconciler.goal_ticks import TickInputs
 from agent.days.repair.reuse.dbt_nodes import nodes_to_run
 from agent.days.repair.reuse.job_edits import has_same_work
-from agent.days.repair.reuse.kept_work import ONLY_WAIT, tasks_in, with_later
+from agent.days.repair.reuse.kept_work import ONLY_WAIT, is_discarded, tasks_in, with_later
 from agent.days.repair.reuse.new_input import has_new_input
 from agent.days.tables.listings import Listings
 from agent.days.tables.model_results import Outcome, Outcomes
@@ -119,6 +119,8 @@ class PartialBuilds:
             raise _MustBuildAll("several steps or items run dbt")
         if failed.reason is Reason.MARKED:
             raise _MustBuildAll("its run was marked")
+        if is_discarded(run, new.plans):
+            raise _MustBuildAll("a teardown hook has discarded its work")
         if has_new_input(table, run, new.above, new.own_past, failed_start_index=failed.read_index):
             raise _MustBuildAll("an input has changed")
         if old.job.revision != job.revision:

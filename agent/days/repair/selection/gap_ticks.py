@@ -175,6 +175,8 @@ class GapTicks:
 
     async def _for_own_gaps(self, job: _Job, gaps: GapDays) -> list[AddedTick]:
         """Return the newest ticks for the `changed` gaps of a job, and note the gaps that get none."""
+        if self._days.again:  # a day must be reloaded even if its tick moves to a neighbouring day
+            gaps = gaps.after_reload(job.windows.timeline)
         changed, left_out = await asyncio.to_thread(_without_ticks, gaps)
         bundle = job.windows.bundle
         is_expected = bundle.job.behavior.expect_gaps and self._selection.periods[job.key]
@@ -191,7 +193,7 @@ class GapTicks:
         if wanted != changed:
             self._note(job.key, _DISMISSED)
         wanted = await self._without_gaps_of_followed(job, wanted)
-        missing = (tick for tick in gaps.missing_ticks(wanted, self._now_ms) if not self._runs_anyway(job, tick))
+        missing = gaps.missing_ticks(wanted, self._now_ms)
         return await asyncio.to_thread(lambda: list(islice(missing, ADDED_MAX + 1)))
 
     async def _without_gaps_of_followed(self, job: _Job, periods: Periods) -> Periods:
@@ -206,14 +208,6 @@ class GapTicks:
                 self._note(job.key, f"{key[1]} has no tick for some of these days either; backfill it too")
             return without(periods, without(lacking, added))
         return periods
-
-    def _runs_anyway(self, job: _Job, tick: AddedTick) -> bool:
-        """Return whether `--again` gives the very window of a missing tick to an existing one."""
-        if not self._days.again:
-            return False
-        spans = job.windows.spans_overlapping(tick.start_ms, tick.end_ms, self._now_ms)
-        ticks = (at_ms for first_ms, last_ms in spans for at_ms in job.windows.timeline.within(first_ms - 1, last_ms))
-        return any(job.windows.at(at_ms) == (tick.start_ms, tick.end_ms) for at_ms in ticks)
 
     def _at_free_times(self, job: _Job, ticks: Iterable[AddedTick]) -> Iterator[AddedTick]:
         """Yield some ticks, each at its time or at the nearest earlier second without a tick or a known run."""

@@ -7,7 +7,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final, NamedTuple
 
-from agent.days.gaps.commands import dismiss_command, load_command, needs_upstream
+from agent.days.gaps.commands import dismiss_command, load_command, needs_upstream, schedule_advice
 from agent.days.gaps.finder import GapFinder
 from agent.days.problems.report.gap_entries import within_days
 from agent.days.problems.tick_ranges import Timelines
@@ -66,11 +66,12 @@ async def add_gaps(
 def _why_not_loaded(table: Table, path: str, gaps: Gaps) -> str:
     """Return why some gaps need the operator's own decision, with what to do. "" = a repair loads them."""
     if gaps.cause is GapCause.SCHEDULE:
-        return f"its schedule leaves them out; {gaps.note}"
+        return f"its schedule leaves them out; {schedule_advice(path, gaps)}"
     if ignores_changes(table, job_of(path)):
         return f"it has `on_stale: ignore`; to accept them: `{dismiss_command(path, gaps)}`"
     if gaps.cause is GapCause.EARLIER:
-        return f"they are from before its schedule began; to load them: `{load_command(table, path, gaps)}`"
+        why = gaps.why if gaps.is_vacated else "they are from before its schedule began"
+        return f"{why}; to load them: `{load_command(table, path, gaps)}`"
     return ""
 
 
