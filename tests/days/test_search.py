@@ -70,6 +70,27 @@ OF_MUTANTS = {
     ),
     "a backfill adds no tick for a gap": (ADVICE, GapStory("daily", "daily", (Event(46, "timetable", "incremental"),))),
     "first data leaves an earlier reader fresh": (FALSE_GREEN, GapStory("weekly", "daily", ())),
+    "a narrower window keeps old rows": (
+        FALSE_GREEN,
+        GapStory("three days", "daily", (Event(46, "timetable", "daily", revises=True),)),
+    ),
+    "a new time zone gives no warning": (
+        FALSE_GREEN,
+        GapStory("daily", "daily", (Event(46, "zone", "America/New_York"),), daily_files=True),
+    ),
+    "a repair keeps steps that a teardown has removed": (
+        FALSE_GREEN,
+        Story(
+            (Job("load", "load", 2, shape="steps", stages=True),), (Action(72, "fail", "load", hours=8, how="store"),)
+        ),
+    ),
+    "a mark keeps the steps of an active run": (
+        FALSE_GREEN,
+        Story(
+            (Job("load", "load", 2, shape="steps"),),
+            (Action(72, "slow", "load", hours=3, how="store"), Action(75, "mark", "load", 2)),
+        ),
+    ),
     "a run after a failure can be unchanged": (
         FALSE_GREEN,
         Story(
@@ -85,6 +106,9 @@ OF_MUTANTS = {
     ),
 }
 FOUND = {
+    "a window that overlaps two old ones needs five rounds": GapStory(
+        "a day later", "after", (Event(35, "slow", how="load", hours=30), Event(41, "timetable", how="24 hours"))
+    ),
     "repair --all names a dismissed day that had waited for its own input": Story(
         (
             LOAD,

@@ -58,7 +58,8 @@ def _load(luck: random.Random, name: str, at: float) -> Job:
     lookback = luck.choice((0, 0, 1, 2, 2))
     compares = luck.random() < 0.4
     deletes = compares or luck.random() < 0.5
-    return Job(name, "load", at, shape=shape, lookback=lookback, deletes=deletes, compares=compares)
+    stages = shape == "steps" and luck.random() < 0.4
+    return Job(name, "load", at, shape=shape, lookback=lookback, deletes=deletes, compares=compares, stages=stages)
 
 
 def _report(luck: random.Random, name: str, above: Job, others: tuple[str, ...]) -> Job:
@@ -116,6 +117,7 @@ class _Plots:
             self._slow_run: 4,
             self._revisions: 4,
             self._correction: 3,
+            self._mark_of_a_partial_run: 2,
             self._repair: 3,
             self._failover: 2,
             self._edits: 3,
@@ -229,6 +231,16 @@ class _Plots:
                 day,
                 how=luck.choice(("", "--downstream")),
             )
+
+    def _mark_of_a_partial_run(self, _job: Job, midnight: int) -> Iterator[Action]:
+        """Yield a mark on a load whose last step or item is still running, or has failed."""
+        if not self._loads:
+            return
+        load = self._luck.choice(self._loads)
+        day = self._luck.choice((midnight // DAY - 1, max(0, midnight // DAY - 1 - load.lookback)))
+        last = {"steps": "store", "items": ITEMS[-1]}.get(load.shape, "")
+        yield Action(midnight, self._luck.choice(("slow", "slow", "fail")), load.name, day, hours=3, how=last)
+        yield Action(midnight + load.at + 0.5, "mark", load.name, day)
 
     def _repair(self, job: Job, midnight: int) -> Iterator[Action]:
         luck = self._luck

@@ -9,6 +9,8 @@ from tests.days.data import (
     Period,
     Rows,
     Table,
+    derived,
+    loaded,
     source_times,
 )
 from tests.days.search.stories import FALSE_ALARM, FALSE_GREEN, Broken, date_of
@@ -26,9 +28,12 @@ class Tables:
         self._windows: dict[str, list[Period]] = {"load": [], "report": []}  # of successful runs
         self._complete: dict[str, dict[float, Period]] = {"load": {}, "report": {}}  # by when they were due
 
-    def replace(self, name: str, window: Period, rows: Rows, due: float) -> None:
-        """Replace the rows of a window, in a run that was due at a time."""
-        self.tables[name].overwrite(rows, window)
+    def replace(self, name: str, window: Period, rows: Rows, due: float, file: str = "") -> None:
+        """Replace the rows of a window, or else a whole file, in a run that was due at a time."""
+        if file:
+            self.tables[name].overwrite(rows, partition=file)
+        else:
+            self.tables[name].overwrite(rows, window)
         self._windows[name].append(window)
         self._complete[name].pop(due, None)  # a run with a corrected window declares the earlier one wrong
         if window.end <= due:
@@ -49,6 +54,15 @@ class Tables:
                 raise Broken(FALSE_GREEN, f"{name} lacks {rows}, which are not listed")
             for gap in gaps.get(name, ()):
                 self._check_gap(name, gap)
+
+    def check_versions(self, gaps: Mapping[str, Sequence[Period]], revision: int) -> None:
+        """Raise Broken if a row outside the listed gaps is duplicated, or comes from an older revision of the load."""
+        listed = [gap for of_job in gaps.values() for gap in of_job]
+        current = loaded("load", revision)
+        for name, expected in (("load", current), ("report", derived("report", 1, [current]))):
+            for time, version in self.tables[name].read().items():
+                if version != expected and not any(gap.has(time) for gap in listed):
+                    raise Broken(FALSE_GREEN, f"{name} has {version} at {_text(time)}, not {expected}")
 
     def _check_gap(self, name: str, gap: Period) -> None:
         rows = source_times(*gap)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from tests.days.data import (
     DAY,
@@ -22,6 +23,8 @@ from tests.days.search.stories import ADVICE, MINUTE, Broken, date_of
 from tests.days.warehouse.tasks import Attempt
 from tests.days.warehouse.timetables import HOUR
 
+_ZONE_WARNING: Final = re.compile(r"between the two midnights.*`(prime backfill shop/load [^`]*)`.*`(--except .*)`")
+
 
 class GapPlayer:
     """One story at play. Each event is a method."""
@@ -36,6 +39,8 @@ class GapPlayer:
         self._revision = 1
         self._failing = ""  # a job
         self._slow: dict[str, float] = {}  # the hours of a job's next task
+        self._dismissed: dict[str, list[Period]] = {}  # gaps, by job
+        self._lines_read = 0  # of the transcript, in search of warnings
 
     def play(self) -> None:
         """Play the story, and follow prime's advice. Raises Broken."""
@@ -44,7 +49,8 @@ class GapPlayer:
             self._apply()
             for event in self._story.events:
                 self._wait(event.after)
-                simulation.note(f"{event.what} {event.how}")
+                simulation.note(f"{event.what} {event.how}{' with a new revision' if event.revises else ''}")
+                self._revision += event.revises
                 getattr(self, event.what)(event)
             self._slow.clear()
             self._wait(WEEK + DAY if self._story.has_weeks else 2 * DAY)
@@ -52,14 +58,37 @@ class GapPlayer:
             self._end()
 
     def _end(self) -> None:
-        for _round in range(ROUNDS):
-            self.simulation.until_rest()
+        rounds = ROUNDS + self._story.extra_rounds
+        self.simulation.until_rest()
+        self._heed_zone_warning()
+        for _round in range(rounds):
             if self._is_well():
                 return
-            self.simulation.follow_advice(repairs_all=self._story.repairs_all)
+            self._follow_advice()
+            self._heed_zone_warning()
         if not self._is_well() and not self._waits_for_a_decision():
             self.simulation.printed_commands()
-            raise Broken(ADVICE, f"problems are left after {ROUNDS} rounds of printed commands")
+            raise Broken(ADVICE, f"problems are left after {rounds} rounds of printed commands")
+
+    def _follow_advice(self) -> None:
+        """Type the printed commands, and remember the gaps that they dismiss."""
+        entries = self.simulation.problems()["uncovered"]
+        commands = self.simulation.follow_advice(repairs_all=self._story.repairs_all)
+        for entry in entries:
+            if entry["dismiss_command"] in commands:
+                self._dismissed.setdefault(entry["job"], []).extend(_gaps_in(entry))
+        self.simulation.until_rest()
+
+    def _heed_zone_warning(self) -> None:
+        """Run the reload from the latest time zone warning. Only a user whose load writes daily files needs it."""
+        transcript = self.simulation.transcript
+        commands = _ZONE_WARNING.findall("\n".join(transcript[self._lines_read :]))
+        self._lines_read = len(transcript)
+        if commands and self._story.daily_files:
+            reload, only_downstream = commands[-1]
+            for command in (reload, f"{reload} {only_downstream}"):
+                self.simulation.confirm(command)
+                self.simulation.until_rest()
 
     def _waits_for_a_decision(self) -> bool:
         """Return whether only ticks are missing that were skipped with a part of their input, which no repair mends."""
@@ -73,13 +102,14 @@ class GapPlayer:
         if found["open_ticks"] or found["stale_ticks"]:
             return False
         entries = found.get("uncovered", ())
-        gaps: dict[str, list[Period]] = {}
+        if self._story.daily_files and entries:  # the plans for these gaps may still warn about time zones
+            return False
+        gaps = {name: list(periods) for name, periods in self._dismissed.items()}
         for entry in entries:
-            gaps.setdefault(entry["job"], []).extend(
-                Period(hours(one["start"]), hours(one["end"])) for one in entry["gaps"]
-            )
+            gaps.setdefault(entry["job"], []).extend(_gaps_in(entry))
         if self._story.reader != "batches":
             self._rows.check_windows(gaps, self.simulation.now)
+            self._rows.check_versions(gaps, self._revision)
         elif not gaps:
             self._rows.check_batches()
         return all(entry["cause"] == "schedule" for entry in entries)
@@ -148,7 +178,8 @@ class GapPlayer:
             if exit_code == 0 and self._story.reader == "batches":
                 self._rows.tables[name].upsert(rows)
             elif exit_code == 0:
-                self._rows.replace(name, window, rows, hours(tick))
+                file = environment["DSTART"][:10] if self._story.daily_files and name == "load" else ""
+                self._rows.replace(name, window, rows, hours(tick), file)
 
         return Attempt(round(self._slow.pop(name, MINUTE) * HOUR), int(name == self._failing), outputs, ended)
 
@@ -215,3 +246,7 @@ class GapPlayer:
         """The user loads two days from the week before the project began."""
         first = int(BEGIN // DAY) - 6
         self.simulation.type(f"prime backfill shop/load --from {date_of(first)} --to {date_of(first + 1)} --yes")
+
+
+def _gaps_in(entry: Any) -> list[Period]:
+    return [Period(hours(gap["start"]), hours(gap["end"])) for gap in entry["gaps"]]

@@ -41,10 +41,12 @@ FITTING: Final = {  # whose windows leave no time out
 ODD: Final = {
     "weekdays": Timetable("0 2 * * MON-FRI", _ONE_DAY, "1d"),
     "today": Timetable("0 */12 * * *", _ONE_DAY | {"shift_by": "1d"}, "12h"),
+    "tonight": Timetable("59 23 * * *", _ONE_DAY | {"shift_by": "1d"}),
     "every other day": Timetable("0 3 */2 * *", _ONE_DAY),
     "office hours": Timetable("0 9,17 * * *", {"size": "8h"}),
 }
 TIMETABLES: Final = FITTING | ODD
+_ONE_RUN_PER_DAY: Final = ("daily", "mornings")
 
 
 @dataclass(frozen=True, repr=False)
@@ -54,12 +56,14 @@ class Event(Plain):
     Attributes:
         how: a job, a timetable or a zone.
         hours: how long it lasts.
+        revises: the edit of a timetable or zone also raises the load's revision.
     """
 
     after: float
     what: str
     how: str = ""
     hours: float = 0
+    revises: bool = False
 
 
 @dataclass(frozen=True, repr=False)
@@ -70,6 +74,7 @@ class GapStory(Plain):
         reader: the report is `daily` or `weekly`, runs `after` the load, or takes the `batches` of a cursor.
         lookback: the load has one whenever its timetable allows that, and the report has `on_stale: run`.
         repairs_all: as in `Story`.
+        daily_files: the load overwrites one file per `run.day`, instead of the rows in its window.
     """
 
     timetable: str
@@ -78,11 +83,18 @@ class GapStory(Plain):
     zone: str = "UTC"
     lookback: bool = False
     repairs_all: bool = False
+    daily_files: bool = False
 
     @property
     def has_weeks(self) -> bool:
         """Whether any job is weekly at some time."""
         return "weekly" in (self.timetable, self.reader, *(event.how for event in self.events))
+
+    @property
+    def extra_rounds(self) -> int:
+        """How many more rounds of advice it may need. A window that starts at another hour uncovers its neighbour."""
+        timetables = {self.timetable, *(event.how for event in self.events if event.what == "timetable")}
+        return 2 if "24 hours" in timetables and len(timetables) > 1 else 0
 
     def smaller(self) -> Iterator[GapStory]:
         """Yield the stories that lack one part of this one."""
@@ -93,7 +105,7 @@ class GapStory(Plain):
             yield replace(self, events=(*self.events[:position], *later, *self.events[position + 2 :]))
             if later:
                 yield replace(self, events=without(self.events, event))
-        yield from self.with_defaults("zone", "lookback", "repairs_all")
+        yield from self.with_defaults("zone", "lookback", "repairs_all", "daily_files")
         if self.timetable != "daily":
             yield replace(self, timetable="daily")
         if self.reader == "weekly":
@@ -103,11 +115,26 @@ class GapStory(Plain):
 def gap_story_of(seed: int) -> GapStory:
     """Return the story of a seed."""
     luck = random.Random(seed)
+    if luck.random() < 0.15:
+        return _story_with_daily_files(luck)
     timetable = luck.choice([*ODD] if luck.random() < 0.15 else ["daily", "weekly", *FITTING])
     reader = luck.choice(("weekly", "daily", "daily", "after", "after", "batches"))
     events = tuple(_event(luck, reader) for _ in range(luck.choice((1, 2, 2, 3))))
     zone = luck.choice(("UTC", *ZONES))
     return GapStory(timetable, reader, events, zone, lookback=luck.random() < 0.3, repairs_all=luck.random() < 0.4)
+
+
+def _story_with_daily_files(luck: random.Random) -> GapStory:
+    """Return a story in which the load's time zone changes once. Its window always spans one day."""
+    zone, new_zone = luck.sample(ZONES, 2)
+    events = [
+        Event(luck.randrange(18, 54), "zone", new_zone, revises=luck.random() < 0.3),
+        Event(luck.randrange(1, 30), "timetable", luck.choice(_ONE_RUN_PER_DAY)),
+        Event(luck.randrange(18, 54), luck.choice(("fail", "disable", "slow")), "load", 30),
+    ][: luck.choice((1, 2, 3, 3))]
+    luck.shuffle(events)
+    timetable, reader = luck.choice(_ONE_RUN_PER_DAY), luck.choice(("daily", "after"))
+    return GapStory(timetable, reader, tuple(events), zone, repairs_all=luck.random() < 0.4, daily_files=True)
 
 
 def _event(luck: random.Random, reader: str) -> Event:
@@ -121,5 +148,6 @@ def _event(luck: random.Random, reader: str) -> Event:
         return Event(after, what, luck.choice(jobs), luck.choice((30, 30, 54)))
     if what in ("end", "start_later", "delete", "outage"):
         return Event(after, what, hours=luck.choice((30, 30, 54)))
+    can_revise = what in ("timetable", "zone") and reader != "batches"
     choices = {"timetable": ("daily", *FITTING), "zone": ZONES}.get(what, ("",))
-    return Event(after, what, luck.choice(choices))
+    return Event(after, what, luck.choice(choices), revises=can_revise and luck.random() < 0.4)

@@ -10,15 +10,20 @@ from agent.days.repair.reuse import new_input
 from agent.days.repair.selection.gap_ticks import GapTicks
 from agent.days.stale.inherited_marks import InheritedMarks
 from agent.jobspec import reads
+from agent.jobspec.coverage.gaps import Coverage
 from agent.lineage import builds
+from agent.runtable.handlers import operator_commands
 from agent.runtable.rows.model import FinishedRow, Run
 from agent.runtable.rows.tick_rows import TickRecord
 from agent.runtable.table import Table
 from agent.runtable.ticks import followers, former_windows, repeated_ticks, stale_ticks, tick_record, unchanged_runs
 from agent.runtable.ticks.tick_data import Reading
+from agent.service.actions import retry_selection
+from agent.service.schedules import mixed_zones
 from tests.chaos.mutants import Patch, patched
 from tests.days.search.seeds import Outcome, outcome_of
 
+_DISCARD_STEPS: Final = operator_commands._discard_steps
 _NOTE: Final = repeated_ticks.note
 _OTHER_RUNS: Final = unchanged_runs._other_runs_of_tick
 
@@ -63,6 +68,11 @@ def _other_runs_with_a_hash(table: Table, run: Run) -> list[Run | FinishedRow]:
     return [row for row in _OTHER_RUNS(table, run) if isinstance(row, Run) or row.data_hash]
 
 
+def _discard_steps_of_ended_runs(table: Table, run: Run) -> None:
+    if run.final:
+        _DISCARD_STEPS(table, run)
+
+
 async def _nothing(*_arguments: object) -> list[object]:
     return []
 
@@ -83,6 +93,12 @@ MUTANTS: Final = {
     "a past tick gets the present window": Mutant([(former_windows, "ended", _returning(None))], "gaps"),
     "a backfill adds no tick for a gap": Mutant([(GapTicks, "change_selection", _nothing)], "gaps"),
     "first data leaves an earlier reader fresh": Mutant([(reads, "_late_windows", _returning(None))], "gaps"),
+    "a narrower window keeps old rows": Mutant([(Coverage, "_replaced_starts", _returning(()))], "gaps"),
+    "a new time zone gives no warning": Mutant([(mixed_zones, "_mixed_zones", _returning(None))], "gaps"),
+    "a repair keeps steps that a teardown has removed": Mutant([(retry_selection, "teardowns_run", _returning([]))]),
+    "a mark keeps the steps of an active run": Mutant(
+        [(operator_commands, "_discard_steps", _discard_steps_of_ended_runs)]
+    ),
     "a run after a failure can be unchanged": Mutant(
         [
             (unchanged_runs, "_other_runs_of_tick", _other_runs_with_a_hash),

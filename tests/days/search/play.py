@@ -223,20 +223,14 @@ class Player:
             if "not ended yet" not in output:  # else prime has warned that a new result lists the tick again
                 self._alarms.dismissed(job, tick)
 
-    def _has_unfinished_run(self, job: Job, tick: float) -> bool:
-        runs = self.simulation.cluster.table.rows.runs.values()
-        return any(run.job == job.name and run.scheduled_at_ms == round(FIRST_MS + tick * HOUR) for run in runs)
-
     def mark(self, action: Action) -> None:
-        """The source of a load is corrected for a day, and the user marks that day as failed."""
+        """The source of a load is corrected for a day, and the user marks its run as failed, even if it is active."""
         assert action.day is not None
         job = self._warehouse.jobs[action.job]
         day = date_of(action.day)
-        is_loaded = job.tick_of(action.day) in self._warehouse.succeeded[job.name]
-        if not is_loaded or self._has_unfinished_run(job, job.tick_of(action.day)):
-            return
         self._disturb()
-        code, _output = self.simulation.type(f"prime run mark shop/{job.name} failed --day {day} --reason wrong")
+        command = f"prime run mark shop/{job.name} failed --day {day} --discard-steps --reason wrong"
+        code, _output = self.simulation.type(command)
         self._arrive(job.name, action.day, is_reported=code == 0)
         self._alarms.decided_anew(job, [job.tick_of(action.day)], self.simulation.now)
 

@@ -125,7 +125,8 @@ class Simulation:
         """Apply the files of each namespace."""
         self.call("putProject", {"namespaces": {namespace: {} for namespace in files}})
         for namespace, specs in files.items():
-            self.call("applyJobs", {"specs": specs}, namespace=namespace)
+            for warning in self.call("applyJobs", {"specs": specs}, namespace=namespace)["warnings"]:
+                self.note(f"warning: {warning['message']}")
 
     def document(self, command: str) -> Any:
         """Return what a command line prints with `-o json`."""

@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from tests.days.search.oracle import Code, Warehouse
-from tests.days.search.stories import ITEMS, Job, Story, date_of
+from tests.days.search.stories import HOOKS, ITEMS, Job, Story, date_of
 
 
 def files_of(story: Story, warehouse: Warehouse) -> dict[str, list[dict[str, str]]]:
@@ -73,7 +73,11 @@ def _work(job: Job, code: Code) -> dict[str, Any]:
             "store", FETCHED="{{ .tasks.fetch.outputs.rows }}", FETCHED_BY="{{ .tasks.fetch.outputs.code }}"
         )
         steps = {"fetch": container("fetch"), "store": store | {"after": ["fetch"]}}
-        return {"steps": {name: {"task": "container", **step} for name, step in steps.items()}, **window}
+        work: dict[str, Any] = {"steps": {name: {"task": "container", **step} for name, step in steps.items()}}
+        if job.stages:
+            setup, teardown = ({"name": "container", "instance": kind, "hooktype": kind} for kind in HOOKS)
+            work["hooks"] = [setup | container("setup"), teardown | container("teardown") | {"discards_steps": True}]
+        return work | window
     task = container("task")
     if job.shape == "items":
         task = container("{{ .item }}") | {"for_each": {"values": ITEMS}}

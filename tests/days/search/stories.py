@@ -15,6 +15,7 @@ from tests.days.data import DAY
 MINUTE: Final = 1 / 60
 FALSE_GREEN, FALSE_ALARM, ADVICE = "false green", "false alarm", "useless advice"
 ITEMS: Final = ("de", "fr")
+HOOKS: Final = ("setup", "teardown")
 
 
 class Broken(AssertionError):
@@ -65,6 +66,7 @@ class Job(Plain):
         lookback: in days.
         deletes: it deletes its day when it starts, so other tasks can find that day half written.
         compares: it has `compare_data`, and reports its rows.
+        stages: its steps pass their rows through a folder that a setup hook creates and a teardown hook removes.
     """
 
     name: str
@@ -80,6 +82,7 @@ class Job(Plain):
     deletes: bool = False
     namespace: str = "main"
     compares: bool = False
+    stages: bool = False
 
     @property
     def has_days(self) -> bool:
@@ -151,7 +154,8 @@ class Story(Plain):
             yield replace(self, actions=without(self.actions, action))
         yield from self.with_defaults("alerts", "spares_mail", "repairs_all")
         for job in self.jobs:
-            for plainer in job.with_defaults("shape", "lookback", "on_stale", "deletes", "namespace", "compares"):
+            keys = ("stages", "shape", "lookback", "on_stale", "deletes", "namespace", "compares")
+            for plainer in job.with_defaults(*keys):
                 yield replace(self, jobs=tuple(plainer if one is job else one for one in self.jobs))
 
 

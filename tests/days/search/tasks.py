@@ -19,7 +19,7 @@ from tests.days.project import hours
 from tests.days.search.alarms import Alarms
 from tests.days.search.oracle import Code, Warehouse
 from tests.days.search.simulation import Simulation
-from tests.days.search.stories import ITEMS, MINUTE, Action, Broken, Job, date_of
+from tests.days.search.stories import HOOKS, ITEMS, MINUTE, Action, Broken, Job, date_of
 from tests.days.warehouse.tasks import Attempt
 from tests.days.warehouse.timetables import HOUR
 
@@ -42,6 +42,7 @@ class Tasks:
         self.failures: list[Action] = []
         self.delays: list[Action] = []
         self._done_items: dict[tuple[str, float], set[str]] = {}
+        self._staged: set[tuple[str, float]] = set()  # the jobs and ticks whose staging folder contains rows
 
     def begin(self, environment: Mapping[str, str]) -> Attempt:
         """Start an attempt, which knows only its environment."""
@@ -50,6 +51,8 @@ class Tasks:
         job = self._warehouse.jobs[name]
         tick = hours(environment["SCHEDULED_AT"])
         now = self.simulation.now
+        if role in HOOKS:
+            return self._hook(job, tick, role)
         rows = self._read(job, tick, code, environment)
         fails = any(now < one.at + one.hours and self._matches(one, job, tick, role) for one in self.failures)
         takes = self._duration(job, tick, role)
@@ -68,7 +71,9 @@ class Tasks:
                 self.simulation.note(f"{subject} {'is lost' if exit_code is None else 'fails'}")
                 self._alarms.trouble(now, self.simulation.now)
                 self._judge(lambda: self._alarms.failed(job, tick, now))
-            elif role != "fetch":
+            elif role == "fetch":
+                self._staged.add((name, tick))
+            else:
                 self.simulation.note(f"{subject} writes {', '.join(rows.values())}")
                 self._write(job, tick, _item(role), rows, code)
 
@@ -79,6 +84,13 @@ class Tasks:
             outputs["_state"] = {"last": max(_days(rows), default=int(environment["LAST"]))}
         attempt = Attempt(round(takes * HOUR), int(fails), outputs, ended)
         return replace(attempt, data_report=report_of(f"w.{name}", rows)) if job.compares else attempt
+
+    def _hook(self, job: Job, tick: float, role: str) -> Attempt:
+        """Start a setup or teardown hook. A teardown removes the staged rows immediately."""
+        if role == "teardown":
+            self._staged.discard((job.name, tick))
+        self.simulation.note(f"{job.name} {date_of(int(tick // DAY) - 1)} runs its {role} hook")
+        return Attempt(1000, 0, {}, lambda _exit_code: None)
 
     def _changes_rows(self, job: Job, item: str, rows: Rows) -> bool:
         """Return whether a task replaces some rows by other ones."""
@@ -113,7 +125,8 @@ class Tasks:
     def _read(self, job: Job, tick: float, code: Code, environment: Mapping[str, str]) -> Rows:
         """Return the rows that a task is going to write."""
         if "FETCHED" in environment:
-            return _decoded(environment["FETCHED"])
+            is_removed = job.stages and (job.name, tick) not in self._staged
+            return {} if is_removed else _decoded(environment["FETCHED"])
         above = [self._warehouse.tables[name] for name in job.above]
         if job.values:
             above = [_table_of(json.loads(environment["INPUTS"])[name]) for name in job.above]
