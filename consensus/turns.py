@@ -16,14 +16,16 @@ class Pacing:
     """Limits on the work that a leader does for learners.
 
     Attributes:
-        per_heartbeat: learners served with each heartbeat. Up to this many are never delayed.
-        heartbeats_max: the longest wait between two turns of a learner. It takes precedence over `per_heartbeat`.
+        per_heartbeat: the most learners served with one heartbeat. Up to this many are never delayed.
+        heartbeats_max: the longest wait between two turns of a learner. It overrides the other limits.
         snapshots_max: a delayed learner waits for its snapshot while this many transfers are in progress.
+        heartbeats_min: the shortest wait between two turns, so that a mid-sized cluster also saves most messages.
     """
 
     per_heartbeat: int = 5
     heartbeats_max: int = 10
     snapshots_max: int = 4
+    heartbeats_min: int = 5
 
     def __post_init__(self) -> None:
         if min(self.per_heartbeat, self.heartbeats_max, self.snapshots_max) < 1:
@@ -44,7 +46,8 @@ class Turns:
         self.heartbeats = 1
         if pacing is not None and len(config.learners) > pacing.per_heartbeat:
             self.delayed = config.learners
-            self.heartbeats = min(math.ceil(len(self.delayed) / pacing.per_heartbeat), pacing.heartbeats_max)
+            groups = math.ceil(len(self.delayed) / pacing.per_heartbeat)
+            self.heartbeats = min(max(groups, pacing.heartbeats_min), pacing.heartbeats_max)
         self._order = sorted(self.delayed)
         self._group = 0
 

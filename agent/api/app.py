@@ -75,7 +75,6 @@ LARGE: Final = web.AppKey("large", Shares)
 LOOKED_UP: Final = frozenset({"unknown_run", "unknown_pipeline"})  # errors that already follow a linearizable read
 SUBMIT: Final = "submit"  # prefix of the names of routes that create runs; a run records its requester itself
 METRICS: Final = "/metrics"
-API_PREFIXES: Final = ("/api/", auth.AIRFLOW)  # excludes health checks, metrics and the files of the web UI
 CLUSTER: Final = "Prime-Cluster"  # header: the id of the cluster
 AGENTS: Final = "Prime-Agents"  # header: HTTP addresses of other agents
 STALE: Final = "Prime-Stale"  # header of a response without contact to a leader: its maximum age in milliseconds
@@ -227,7 +226,7 @@ async def _guard(request: web.Request, handler: problems.Handler) -> web.StreamR
         return asked
     context = request.app[CONTEXT]
     replica = context.service.context.replica
-    if problems.route_of(request).startswith(API_PREFIXES):
+    if _needs_fresh_table(problems.route_of(request)):
         await replica.catch_up_if_delayed()  # before authentication, so that a revoked token is refused (P8)
     await auth.admit(request)
     auth.enforce_rate_limit(request)
@@ -247,6 +246,11 @@ async def _guard(request: web.Request, handler: problems.Handler) -> web.StreamR
     await catch_up(replica)  # another agent may have created it a moment ago (P6)
     await auth.admit(request)
     return await handler(request)
+
+
+def _needs_fresh_table(route: str) -> bool:
+    """Return False for health checks, metrics and the files of the web UI, which must not add load to the leader."""
+    return route.startswith(("/api/", auth.AIRFLOW)) and not route.endswith("/health")
 
 
 async def _check_again(request: web.Request) -> None:

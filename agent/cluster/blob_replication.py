@@ -35,6 +35,7 @@ SPREAD_S: Final = 10.0  # for each request
 LOOK_S: Final = 1.0
 HELD_S: Final = 60.0  # how long a majority's confirmation is reused; retention deletes no blob that is so young
 HELD_MAX: Final = 10_000
+AVOID_S: Final = 300.0  # how long an agent is asked last after it let a request time out
 
 
 Roots = Callable[[], Iterable[tuple[str, str]]]
@@ -79,6 +80,7 @@ class BlobReplication:
         self._references_in = named_in
         self._fetching: dict[str, asyncio.Task[None]] = {}
         self._held: dict[str, tuple[float, frozenset[int]]] = {}  # when which nodes confirmed a blob; the oldest first
+        self._avoided: dict[int, float] = {}  # until when, by node
         self.missing_count = 1  # number of referenced blobs that are missing here; 1 until the first count
         self._counted_index = 0  # index of the table at the last count
         self._counted = Notify()
@@ -207,6 +209,8 @@ class BlobReplication:
                     raise
                 if isinstance(error, BlobDamaged) or (isinstance(error, Refusal) and error.code == "blob_missing"):
                     lacking.add(node)
+                elif isinstance(error, Refusal) and error.code == "no_answer":
+                    self._avoided[node] = loop_time() + AVOID_S
                 log.debug("an agent does not have the blob", extra={"node": node, "blob": digest, "error": str(error)})
         if is_majority(me.config, lacking) and all(row.node in lacking or row.lost for row in rows):
             raise BlobLost(f"blob {digest} is on no agent")
@@ -216,15 +220,18 @@ class BlobReplication:
         """Return the other agents in the order in which to ask them for a blob.
 
         The leader is the last of the agents that keep every blob. Ephemeral agents only have those of their own tasks.
+        A request to a disconnected agent fails at once, but a hung agent costs a timeout, so it moves to the end.
         """
         me = self._replica.driver.node
         rows = self._replica.table.rows.agents.values()
         others = (me.config.members | {row.node for row in rows}) - {me.id}
         ephemeral = {row.node for row in rows if row.ephemeral}
+        self._avoided = {node: until_s for node, until_s in self._avoided.items() if until_s > loop_time()}
 
-        def rank(node: int) -> tuple[bool, bool, bool, int]:
+        def rank(node: int) -> tuple[int, ...]:
             tie_breaker = hash((me.id, node))  # spreads the agents' requests over the followers
-            return (node in ephemeral, node == me.leader, node not in me.config.voters, tie_breaker)
+            is_learner = node not in me.config.voters
+            return (node in self._avoided, node in ephemeral, node == me.leader, is_learner, tie_breaker)
 
         return sorted(others, key=rank)
 

@@ -324,3 +324,18 @@ async def test_a_blob_is_lost_only_if_every_live_agent_reports_that_it_lacks_it(
         with pytest.raises(BlobMissing) as raised:
             await blobs.fetch(digest_of(b"a"))
         assert raised.type is BlobMissing
+
+
+@in_virtual_time
+async def test_a_follower_is_asked_before_the_leader_until_it_lets_a_request_time_out(tmp_path: Path) -> None:
+    async with three(tmp_path) as (_one, ((_leader, holder), (hung, _blobs), (_third, fetcher))):
+        asked = []
+
+        async def hang(_sender, request):
+            asked.append(request.digest)
+            await asyncio.Event().wait()
+
+        hung.calls.serve(GetBlob, hang)
+        for data in (b"first", b"second"):
+            assert await fetcher.get(holder.store.put(data)) == data
+        assert asked == [digest_of(b"first")]

@@ -257,22 +257,37 @@ async def test_fifty_agents_join_with_one_snapshot_and_few_transfers_at_a_time_p
         assert (replica.snapshots - snapshots, replica.term, most) == (1, term, driver.PACING.snapshots_max)
 
 
+def start_gossip(agents):
+    services = {member: GossipService(member.replica, member.peers, Metadata("", "", "0", {})) for member in agents.up}
+    for member, service in services.items():
+        member.go(service.run_forever())
+    return services
+
+
+async def report_of_a_task(leader, worker):
+    await assign(leader, worker)
+    row = leader.replica.table.rows.agents[f"a{worker.node}"]
+    return c.InstanceStarted(START_MS, row.id, "bq2bq", 1, row.id, row.epoch, 1, START_MS, None, {})
+
+
 @in_virtual_time
-async def test_a_large_cluster_gossips_only_about_reports_that_the_log_lacks(tmp_path, slow_turns):
-    async with fleet(tmp_path, 2) as (agents, leader, learners):
-        gossip = {one: GossipService(one.replica, one.peers, Metadata("", "", "0", {})) for one in agents.up}
-        reports = []
-        for learner in learners:
-            await assign(leader, learner)
-            row = leader.replica.table.rows.agents[f"a{learner.node}"]
-            attempt = (row.id, "bq2bq", 1, row.id, row.epoch)
-            reports.append(c.InstanceEnded(START_MS, *attempt, 1, None, 0, "", START_MS, START_MS, None, {}))
-        for member, service in gossip.items():
-            member.go(service.run_forever())
-        for learner, report in zip(learners, reports, strict=True):
-            gossip[learner].broadcast(report)
+async def test_a_large_cluster_gossips_about_a_report_only_if_the_log_is_slow_to_accept_it(tmp_path, slow_turns):
+    async with fleet(tmp_path, 2) as (agents, leader, (learner, _other)):
+        gossip = start_gossip(agents)
+        report = await report_of_a_task(leader, learner)
+        gossip[learner].broadcast(report)
+        await asyncio.sleep(HOLD_S - MOMENT_S)
         assert not any(service.count for service in gossip.values())
-        committed = await leader.replica.propose(reports[0])
-        await leader.until(lambda: not leader.replica.table.rows.runs)
-        await asyncio.sleep(2 * HOLD_S)
-        assert leader.replica.applied_index == committed.index + 1
+        await leader.until(lambda: leader.replica.run(report.run_id).instances[0].last.seq == report.seq)
+
+
+@in_virtual_time
+async def test_the_leader_does_not_propose_a_rumor_that_its_table_already_has(tmp_path):
+    async with fleet(tmp_path, 1) as (agents, leader, (learner,)):
+        gossip = start_gossip(agents)
+        learner.peers.received = tuple  # it receives gossip, but no more entries
+        report = await report_of_a_task(leader, learner)
+        committed = await leader.replica.propose(report)
+        gossip[learner].broadcast(report)
+        await asyncio.sleep(5)
+        assert leader.replica.applied_index == committed.index

@@ -24,7 +24,7 @@ COPIED_FILES: Final = ("tests/__init__.py", "tests/framework/linearizability.py"
 CORE: Final = (
     *("test_configuration", "test_progress", "test_log", "test_raft_paper_safety", "test_raft_paper"),
     *("test_node_rules", "test_election_rules", "test_replication_rules", "test_scenarios"),
-    *("test_configuration_at_apply", "test_refused_votes"),
+    *("test_configuration_at_apply", "test_refused_votes", "test_turns"),
 )
 DISK: Final = (
     *("disk/test_durable_rules", "disk/test_vote_file", "disk/test_durable_snapshots"),
@@ -33,7 +33,7 @@ DISK: Final = (
 WAL: Final = ("disk/test_wal_verify", "disk/test_wal")
 CORE_MODULES: Final = (
     *("node", "raft", "leader", "follower", "log"),
-    *("progress", "quorum", "configuration", "read_index", "snapshot_chunks"),
+    *("progress", "quorum", "configuration", "read_index", "snapshot_chunks", "turns"),
 )
 TESTS: Final = {
     **dict.fromkeys(CORE_MODULES, CORE),
