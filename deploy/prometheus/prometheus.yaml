@@ -6,7 +6,12 @@ global:
   evaluation_interval: 15s
 
 rule_files:
-  - alerts.yaml
+  - "*alerts.yaml" # alerts.yaml, and problem-alerts.yaml if you install it
+
+alerting:
+  alertmanagers:
+    - static_configs:
+        - targets: [localhost:9093]
 
 scrape_configs:
   - job_name: prime # alerts and the dashboard use this name

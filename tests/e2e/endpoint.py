@@ -23,6 +23,7 @@ class Endpoint(ThreadingHTTPServer):
         self.taken: Counter[tuple[str, str]] = Counter()
         self.runs: dict[tuple[str, str], str] = {}
         self.bodies: dict[str, Any] = {}  # of the path /one, by key
+        self.received: list[Any] = []
         self.lock = threading.Lock()
 
     @property
@@ -43,7 +44,8 @@ class Handler(BaseHTTPRequestHandler):
         self.server.opened.wait()
         with self.server.lock:
             self.server.taken[key] += 1
-            self.server.runs[key] = body["run"]
+            self.server.runs[key] = body.get("run")
+            self.server.received.append(body)
             if self.path == "/one":
                 self.server.bodies = {**self.server.bodies, key[1]: body}
         self.send_response(204)

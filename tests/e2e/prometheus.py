@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -53,11 +54,19 @@ class Prometheus:
 
 
 @contextmanager
-def prometheus(tools: Path, directory: Path, agents: Sequence[str], token: str) -> Iterator[Prometheus]:
-    """Scrapes agents at these URLs, all with a certificate or none. token: of a viewer."""
+def prometheus(
+    tools: Path, directory: Path, agents: Sequence[str], token: str, *, alertmanager: str = "", has_delays: bool = True
+) -> Iterator[Prometheus]:
+    """Scrapes agents at these URLs, all with a certificate or none. token: of a viewer.
+
+    It sends alerts only if it gets the address of an `alertmanager`. Without `has_delays`, they fire at once.
+    """
     config = yaml.safe_load((CONFIGS / "prometheus.yaml").read_text())
     config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
-    config["rule_files"] = [str(CONFIGS / one) for one in config["rule_files"]]
+    for file in CONFIGS.glob("*alerts.yaml"):
+        rules = file.read_text()
+        (directory / file.name).write_text(rules if has_delays else re.sub(r"(?m)^ +for: .*$", "", rules))
+    config["alerting"]["alertmanagers"][0]["static_configs"][0]["targets"] = [alertmanager] if alertmanager else []
     (job,) = config["scrape_configs"]
     job["authorization"]["credentials_file"] = str(directory / "token")
     urls = [urlsplit(one) for one in agents]

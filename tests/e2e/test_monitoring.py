@@ -22,7 +22,11 @@ from tests.e2e.prometheus import CONFIGS, ROOT, Prometheus, programs, prometheus
 from tests.framework import certificates
 from tests.framework.waiting import until
 
-RULES: Final = yaml.safe_load((CONFIGS / "alerts.yaml").read_text())["groups"][0]["rules"]
+RULES_BY_FILE: Final = {
+    name: yaml.safe_load((CONFIGS / f"{name}.yaml").read_text())["groups"][0]["rules"]
+    for name in ("alerts", "problem-alerts")
+}
+RULES: Final = [rule for rules in RULES_BY_FILE.values() for rule in rules]
 DASHBOARD: Final = json.loads((ROOT / "deploy" / "grafana" / "prime.json").read_text())
 QUERIES: Final = [one["expr"] for panel in DASHBOARD["panels"] for one in panel.get("targets", ())]
 WITH_TABLE: Final = """\
@@ -80,14 +84,15 @@ def promtool(tools: Path, *arguments: str, given: str = "") -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_each_alert_fires_when_it_should_and_only_then(tools: Path) -> None:
-    promtool(tools, "check", "rules", "alerts.yaml")
-    promtool(tools, "test", "rules", "alerts_test.yaml")
+@pytest.mark.parametrize("name", RULES_BY_FILE)
+def test_each_alert_fires_when_it_should_and_only_then(tools: Path, name: str) -> None:
+    promtool(tools, "check", "rules", f"{name}.yaml")
+    promtool(tools, "test", "rules", f"{name}_test.yaml")
     promtool(tools, "check", "config", "--syntax-only", "prometheus.yaml")
-    cases, *_outages = yaml.safe_load((CONFIGS / "alerts_test.yaml").read_text())["tests"]
+    cases, *_outages = yaml.safe_load((CONFIGS / f"{name}_test.yaml").read_text())["tests"]
     (fired,) = cases["promql_expr_test"]
     named = {re.findall('"(.*?)"', one["labels"])[0] for one in fired["exp_samples"]}
-    assert named == {rule["alert"] for rule in RULES}
+    assert named == {rule["alert"] for rule in RULES_BY_FILE[name]}
 
 
 def test_what_is_scraped_is_what_is_documented(watched: Watched) -> None:
@@ -119,10 +124,15 @@ def test_all_targets_are_up_and_every_query_of_the_dashboard_and_the_alerts_has_
     until(has_data, f"data for {empty}")
     # A scrape fails after a second, and a rule has no health before its first evaluation.
     until(lambda: [one["health"] for one in server.get("targets")["activeTargets"]] == ["up"] * 3, "all are up")
-    until(lambda: all(one["health"] != "unknown" for one in server.get("rules")["groups"][0]["rules"]), "evaluated")
-    (group,) = server.get("rules")["groups"]
-    assert [one["lastError"] for one in group["rules"] if one["health"] != "ok"] == []
-    assert [one["name"] for one in group["rules"] if one["state"] == "firing"] == []
+    until(lambda: all(one["health"] != "unknown" for one in rules_of(server)), "evaluated")
+    rules = rules_of(server)
+    assert len(rules) == len(RULES)
+    assert [one["lastError"] for one in rules if one["health"] != "ok"] == []
+    assert [one["name"] for one in rules if one["state"] == "firing"] == []
+
+
+def rules_of(server: Prometheus) -> list[dict[str, Any]]:
+    return [rule for group in server.get("rules")["groups"] for rule in group["rules"]]
 
 
 def lines(member: Member) -> list[dict[str, Any]]:

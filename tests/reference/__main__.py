@@ -8,4 +8,5 @@ for document in DOCUMENTS:
 client_types.write()
 messages.FILE.write_text(messages.written())
 (ROOT / "deploy" / "prime.toml").write_text("\n".join([*sources.sample(), ""]))
-(ROOT / "deploy/helm/prime/files/alerts.yaml").write_text(monitoring.ALERTS.read_text())  # a chart has only its folder
+for rules in monitoring.RULE_FILES:
+    (ROOT / "deploy/helm/prime/files" / rules.name).write_text(rules.read_text())  # a chart has only its folder

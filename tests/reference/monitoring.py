@@ -11,12 +11,13 @@ import yaml
 from agent.api import metric_definitions
 
 ALERTS: Final = Path(__file__).parents[2] / "deploy" / "prometheus" / "alerts.yaml"
+RULE_FILES: Final = (ALERTS, ALERTS.with_name("problem-alerts.yaml"))
 
 
 def alerts(_now: str) -> str:
     """Return a row for each alert. Its expression and its remedy stay in the file."""
-    (group,) = yaml.safe_load(ALERTS.read_text())["groups"]
-    rows = [_alert(rule) for rule in group["rules"]]
+    groups = [group for file in RULE_FILES for group in yaml.safe_load(file.read_text())["groups"]]
+    rows = [_alert(rule) for group in groups for rule in group["rules"]]
     return "\n".join(["| alert | summary |", "|---|---|", *rows])
 
 

@@ -290,6 +290,14 @@ def test_the_chart_installs_the_alerts_of_the_manual() -> None:
     assert rule["spec"] == yaml.safe_load((ROOT / "deploy/prometheus/alerts.yaml").read_text()), "run `make reference`"
 
 
+def test_the_chart_adds_the_problem_alerts_on_request() -> None:
+    values = {"prometheusRule": {"enabled": True, "problems": True}}
+    _usual, *added = rendered(values)["PrometheusRule", "prime"]["spec"]["groups"]
+    assert added == yaml.safe_load((ROOT / "deploy/prometheus/problem-alerts.yaml").read_text())["groups"]
+    _usual, own = rendered(values | {"serviceMonitor": MONITOR})["PrometheusRule", "prime"]["spec"]["groups"]
+    assert all("and on (cluster)" in rule["expr"] for rule in own["rules"])
+
+
 def test_with_its_service_monitor_a_release_watches_only_itself_and_notices_that_it_has_no_pods(tmp_path: Path) -> None:
     files = []
     for release in ("gone", "leaderless", "well"):

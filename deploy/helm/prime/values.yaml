@@ -95,6 +95,7 @@ serviceMonitor:
 prometheusRule:
   enabled: false
   labels: {}  # by which your Prometheus selects PrometheusRules
+  problems: false  # also warn about stale days, gaps, out-of-date models and the rest of `prime problems`
 
 # Allows connections between agents, HTTP requests from pods of this namespace, and `taskPort` from `taskNamespaces`.
 networkPolicy:

@@ -11,6 +11,7 @@ import pytest
 
 from tests.e2e.documents.machine import Machine, Start, hosts
 from tests.e2e.documents.reader import Shell, above, chapter, document, follow, section
+from tests.framework.packages import need
 from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.timeout(1200)]
@@ -83,6 +84,7 @@ def test_a_cluster_is_saved_restored_recovered_and_founded_by_hand(start_machine
 def test_users_are_known_by_tokens_prometheus_too_and_agents_by_certificates(
     start_machine: Start, open_terminal: Open
 ) -> None:
+    need("prometheus-alertmanager", "prometheus-alertmanager")
     first, *others = hosts(3, start_machine)
     shells = [open_terminal(one) for one in (first, *others)]
     follow(section(document("docs/cluster.md"), "Three agents"), *shells)

@@ -9,7 +9,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind
 from agent.runtable.rows.model import InstanceState, Origin, Overlap, Reason, RunState
 from agent.runtable.views.run_progress import Progress, progress_of
-from tests.runtable.builders import sensor, task
+from tests.runtable.builders import HOUR_MS, sensor, task
 from tests.runtable.hourly import HOURLY, at, on
 from tests.runtable.repairing import Repairing, repaired
 
@@ -106,3 +106,20 @@ def test_a_build_with_start_within_does_not_risk_being_late():
     driver.table.size_later(run)
     driver.go("file", run_id=run.id)
     assert not waits(run)
+
+
+def test_a_build_does_not_wait_for_the_first_load_of_another_tick():
+    driver = reloading()
+    driver.work()
+    driver.earlier = c.Inheritance()
+    assert driver.say(driver.command([repaired("load", 2, 3, at_once=1)], name="s-")).ok
+    assert driver.lead() == ["load2"]
+    assert not waits(build(driver))
+
+
+def test_the_wait_begins_when_the_gates_open():
+    driver = reloading()
+    run = driver.run(driver.accept("build", 12, on("load", 12), origin=Origin.SCHEDULE))
+    driver.pass_time(2 * HOUR_MS)
+    driver.ran("load", 12)
+    assert (run.begun, waits(run)) == (True, True)

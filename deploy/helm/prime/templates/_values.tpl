@@ -15,7 +15,7 @@ sections:
   recovery: [enabled]
   ingress: [enabled, host, className, annotations, tlsSecret, controllerNamespace]
   serviceMonitor: [enabled, tokenSecret, interval, labels, prometheusNamespace, tlsConfig]
-  prometheusRule: [enabled, labels]
+  prometheusRule: [enabled, labels, problems]
   networkPolicy: [enabled, httpFrom]
 kinds:
   affinity: map

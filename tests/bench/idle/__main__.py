@@ -1,0 +1,98 @@
+"""Measures the CPU time of idle leaders that are scraped every 15 seconds. All run at once, so they share any load.
+
+Every job has a window, a table and `on: problem`, and every fifth has a successful day. No tick is due.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+import urllib3
+
+from agent.client import Client
+from tests.framework.waiting import until
+
+SCRAPE_S = 15
+WARM_UP_SCRAPES = 2
+BATCH = 250
+
+
+class Leader:
+    def __init__(self, program, events, folder, stack):
+        self.name = f"{program}, on: {', '.join(events)}"
+        self._events = events
+        command = [program, "agent", "start", "--config", "", "--data-dir", str(folder), "--executors", "process"]
+        command += ["--http", "127.0.0.1:0", "--bind", "127.0.0.1:0"]
+        self._process = stack.enter_context(subprocess.Popen(command, cwd=folder.parent, stderr=subprocess.DEVNULL))
+        stack.callback(self._process.terminate)
+        self._url = until(lambda: json.loads((folder / "agent.json").read_text())["http"], "the agent listens")
+        until(lambda: urllib3.request("GET", f"{self._url}/readyz").status == 200, "the agent is ready")
+
+    def fill(self, jobs):
+        client = Client([self._url])
+        for first in range(0, jobs, BATCH):
+            specs = [self._file(number) for number in range(first, min(first + BATCH, jobs))]
+            client.post("/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
+        success = {"scheduled_at": "2024-01-02T02:00:00Z", "state": "success"}
+        for number in range(0, jobs, 5):
+            client.post(f"/api/v1/projects/p/jobs/job-{number}/imported", success)
+
+    def _file(self, number):
+        spec = {
+            "version": 3,
+            "name": f"job-{number}",
+            "owner": "me",
+            "writes": [f"shop.table_{number}"],
+            "schedule": {"start_date": "2024-01-02", "end_date": "2024-01-03", "interval": "0 2 * * *"},
+            "task": {"name": "shell", "window": {"size": "1d"}, "config": {"SCRIPT": "true"}},
+            "behavior": {"notify": [{"on": on, "channels": ["slack://#data"]} for on in self._events]},
+        }
+        return {"path": f"{number}/job.yaml", "yaml": json.dumps(spec)}
+
+    def scrape(self):
+        assert urllib3.request("GET", f"{self._url}/metrics", timeout=60).status == 200
+
+    def cpu_s(self):
+        threads = Path(f"/proc/{self._process.pid}/task").glob("*/schedstat")
+        return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
+
+
+def scrape(leaders, times):
+    for _ in range(times):
+        began_s = time.monotonic()
+        for leader in leaders:
+            leader.scrape()
+        time.sleep(max(0, began_s + SCRAPE_S - time.monotonic()))
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="make bench NAME=idle", description=__doc__)
+    parser.add_argument("--beside", metavar="PRIME", help="the program of another installation")
+    parser.add_argument("--jobs", type=int, default=5000)
+    parser.add_argument("--scrapes", type=int, default=60)
+    options = parser.parse_args()
+    own = str(Path(sys.executable).with_name("prime"))
+    setups = [(options.beside, ["problem"])] if options.beside else []
+    setups += [(own, ["problem"]), (own, ["problem", "stale", "doubtful"])]
+    with tempfile.TemporaryDirectory(prefix="bench-idle-") as root, ExitStack() as stack:
+        leaders = [Leader(*setup, Path(root, str(number)), stack) for number, setup in enumerate(setups)]
+        for leader in leaders:
+            leader.fill(options.jobs)
+        scrape(leaders, WARM_UP_SCRAPES)
+        before_s = [leader.cpu_s() for leader in leaders]
+        scrape(leaders, options.scrapes)
+        used_s = [leader.cpu_s() - start_s for leader, start_s in zip(leaders, before_s, strict=True)]
+    for leader, cpu_s in zip(leaders, used_s, strict=True):
+        percent = 100 * cpu_s / (options.scrapes * SCRAPE_S)
+        print(f"{leader.name}: {percent:.2f} % of a core, {cpu_s / used_s[0]:.2f} times the first")
+
+
+if __name__ == "__main__":
+    main()
