@@ -99,7 +99,7 @@ class Client:
 
         Args:
             at: the run's logical time, including a time zone. Default: now.
-            key: names the request. The same key gives the same run, also in another process (P2).
+            key: an idempotency key. The same key returns the same run, even across processes (P2).
         """
         body: dict[str, Any] = {"params": {name: _plain(value) for name, value in (params or {}).items()}}
         if at is not None:

@@ -35,9 +35,9 @@ class SharedOption(click.Option):
 def shared_options() -> list[click.Parameter]:
     """Return the options that select an agent."""
     return [
-        SharedOption("--host", help="URL of an agent, or several separated by commas.", metavar="URL[,URL...]"),
+        SharedOption("--host", help="One or more agent URLs, comma-separated.", metavar="URL[,URL...]"),
         SharedOption("--context", help="Cluster to use; see `prime context`.", metavar="NAME"),
-        SharedOption("--environment", help="Use the cluster of this entry of environments.yaml.", metavar="NAME"),
+        SharedOption("--environment", help="Use this environment's cluster from environments.yaml.", metavar="NAME"),
         SharedOption("--ca", help="CA certificate file (PEM). Default: the system's CAs.", metavar="FILE"),
     ]
 

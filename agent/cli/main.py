@@ -22,51 +22,51 @@ from agent.util.collector import SURVIVORS_MAX
 USAGE: Final = 2
 PASSED: Final = "PRIME_OPTIMUS_PASSED"  # paths of the `optimus` programs that did not know this command
 EXIT_CODES: Final = (
-    "Exit codes: 0 ok, 1 the run failed, 2 usage error, 3 no agent can be reached, 4 an agent refused the request, "
+    "Exit codes: 0 ok, 1 the run failed, 2 usage error, 3 no agent can be reached, 4 an agent rejected the request, "
     "5 a plan has changes, 74 the output cannot be written, 130 interrupted, 141 output pipe closed."
 )
 SECTIONS: Final = {
     "Everyday commands": {
         "init": ("agent.cli.commands.init:init", "Create a project folder with a job and its test"),
         "dev": ("agent.cli.commands.dev:dev", "Run a development cluster with the current project"),
-        "job": ("agent.cli.commands.job:job", "Check and run jobs; `job apply` sends them to the cluster"),
+        "job": ("agent.cli.commands.job:job", "Check and run jobs; `job apply` deploys them"),
         "run": ("agent.cli.commands.run:run", "Show, cancel and retry runs"),
-        "problems": ("agent.cli.commands.problems:problems", "Show what is wrong, and what repairs it"),
-        "repair": ("agent.cli.commands.repair:repair", "Run the missing days again, in order"),
-        "backfill": ("agent.cli.commands.backfill:backfill", "Load the data of past days, in order"),
+        "problems": ("agent.cli.commands.problems:problems", "Show what is wrong, and how to repair it"),
+        "repair": ("agent.cli.commands.repair:repair", "Rerun missing days in dependency order"),
+        "backfill": ("agent.cli.commands.backfill:backfill", "Load past days in dependency order"),
     },
     "Look at data and schedules": {
-        "open": ("agent.cli.commands.open:open_console", "Open the web console in the browser"),
+        "open": ("agent.cli.commands.open:open_console", "Open the web UI in a browser"),
         "table": ("agent.cli.commands.table:table", "Tables: how complete they are, and their lineage"),
         "schedule": ("agent.cli.commands.schedule:schedule", "When jobs have run, and when they run next"),
-        "approval": ("agent.cli.commands.approval:approval", "Questions that wait for a person"),
+        "approval": ("agent.cli.commands.approval:approval", "Pending approval requests"),
         "event": ("agent.cli.commands.notification:event", "Undelivered notifications"),
         "mcp": ("agent.cli.assistant.command:mcp", "Let an assistant read problems, runs, logs and tables"),
     },
     "Work on a project": {
-        "test": ("agent.cli.commands.test:test", "Test the jobs of a project folder"),
+        "test": ("agent.cli.commands.test:test", "Run the project's tests"),
         "secret": ("agent.cli.commands.catalog:secret", "Passwords and keys for jobs; `secret set` stores one"),
         "project": ("agent.cli.commands.catalog:project", "Projects: variables, presets, namespaces"),
         "plugin": ("agent.cli.commands.catalog:plugin", "Plugins for tasks and hooks"),
-        "pool": ("agent.cli.commands.pool:pool", "Pools: slots that the jobs of a project share"),
+        "pool": ("agent.cli.commands.pool:pool", "Pools: concurrency limits shared between jobs"),
         "schema": ("agent.cli.commands.schema:schema", "Print the JSON Schema of job files, for editors"),
         "capture": ("agent.cli.commands.capture:capture", "Print the script that reads a running Airflow"),
-        "replay": ("agent.cli.commands.replay:replay", "Run a job again for past ticks"),
+        "replay": ("agent.cli.commands.replay:replay", "Rerun a job for past ticks"),
     },
     "Sign in and manage access": {
-        "login": ("agent.cli.commands.login:login", "Sign in at your company's provider"),
-        "logout": ("agent.cli.commands.login:logout", "End your sign-in"),
-        "context": ("agent.cli.commands.context:context", "Clusters that you use, with their tokens"),
+        "login": ("agent.cli.commands.login:login", "Sign in with SSO"),
+        "logout": ("agent.cli.commands.login:logout", "Sign out"),
+        "context": ("agent.cli.commands.context:context", "Saved cluster connections and tokens"),
         "token": ("agent.cli.commands.token:token", "API tokens"),
-        "session": ("agent.cli.commands.session:session", "Sign-ins of people and CI jobs"),
-        "access": ("agent.cli.commands.access:access", "What you may do; the policy of namespaces"),
+        "session": ("agent.cli.commands.session:session", "User and CI sessions"),
+        "access": ("agent.cli.commands.access:access", "Permissions and namespace policies"),
         "audit": ("agent.cli.commands.audit:audit", "Audit log: who changed what"),
     },
     "Operate a cluster": {
         "agent": ("agent.cli.commands.agent:agent", "Run an agent"),
         "cluster": ("agent.cli.commands.cluster:cluster", "Agents, limits, snapshots and the cluster key"),
         "config": ("agent.cli.commands.config:config", "Agent settings"),
-        "wal": ("agent.cli.commands.wal:wal", "Inspect the durable log of a stopped agent"),
+        "wal": ("agent.cli.commands.wal:wal", "Inspect a stopped agent's write-ahead log"),
     },
     "Other commands": {
         "completion": ("agent.cli.main:completion", "Print a shell completion script"),
@@ -161,8 +161,8 @@ class Program(LazyGroup):
 @click.group(cls=Program, lazy=COMMANDS, epilog=EXIT_CODES, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(__version__, message="prime %(version)s")
 def cli() -> None:
-    """prime is a scheduler for data jobs. It runs Python, SQL, dbt, scripts and containers on a schedule and in the
-    order of their dependencies, retries failures, and repairs past days.
+    """prime is an orchestrator for data pipelines. It runs Python, SQL, dbt, scripts and containers in dependency
+    order, on a schedule or on demand, retries failures, and repairs past days.
     """
 
 

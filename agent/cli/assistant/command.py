@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 def mcp(client: api.Client, project: str | None, *, allow_runs: bool) -> None:
     """Let an assistant read problems, runs, logs and tables, through the Model Context Protocol.
 
-    The assistant starts this command. It gets the rights of your token, so give it one with the role viewer.
+    Your assistant launches this command and inherits the token's permissions, so use a viewer token.
     """
     try:
         from agent.cli.assistant.server import serve

@@ -28,14 +28,14 @@ _dry_run: Final = click.option("--dry-run", is_flag=True, help="Only show what w
 
 @click.group(cls=LazyGroup)
 def access() -> None:
-    """The access file: sign-on, and the policy of each namespace."""
+    """Manage the access file, which configures SSO and namespace policies."""
 
 
 @access.command()
 @format_option
 @online
 def show(client: api.Client) -> None:
-    """Show what you may do, and the policy of your namespaces with what they use now."""
+    """Show your permissions, and your namespaces' policies and current usage."""
     formatting.output(client.get(("access",)), _show_access)
 
 
@@ -87,15 +87,15 @@ def _policy_lines(one: api.NamespacePolicyView) -> dict[str, object]:
     "client_secrets",
     multiple=True,
     metavar="ISSUER=FILE",
-    help='Read the secret of an issuer with `client_secret: "***"` from a file. Default: the stored one.',
+    help='File containing the secret for an issuer with `client_secret: "***"`. Default: the stored secret.',
 )
 @_dry_run
 @format_option
 @online
 def apply(client: api.Client, file: str, client_secrets: tuple[str, ...], *, dry_run: bool) -> None:
-    """Replace the access file of the cluster with FILE, or with standard input for `-`.
+    """Replace the cluster's access file with FILE, or stdin for `-`.
 
-    This shows what changes, and the applied jobs that the policy refuses. A file with an error changes nothing.
+    Shows the changes and any applied jobs that violate the policy. An invalid file changes nothing.
     """
     secrets = {}
     for text in client_secrets:
@@ -145,7 +145,7 @@ def _show_changes(response: api.AccessAppliedView, *, dry_run: bool) -> None:
 @format_option
 @online
 def export(client: api.Client) -> None:
-    """Print the applied access file, without comments and client secrets. It can be applied as it is."""
+    """Print the applied access file, without comments or client secrets. The output can be reapplied."""
     response = client.get(FILE)
     if not response["yaml"]:
         formatting.note("the cluster has no access file")
@@ -154,11 +154,11 @@ def export(client: api.Client) -> None:
 
 @access.command()
 @_dry_run
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Skip confirmation.")
 @format_option
 @online
 def delete(client: api.Client, *, dry_run: bool, yes: bool) -> None:
-    """Remove the access file. All sign-ins end, and no namespace has limits any more. Tokens keep their grants."""
+    """Remove the access file, ending all sessions and lifting namespace limits. Tokens keep their grants."""
     if not (dry_run or yes):
         if not sys.stdin.isatty():
             fail("this ends all sign-ins and lifts all policies: add --yes, as there is no terminal to ask on", USAGE)

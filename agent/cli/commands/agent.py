@@ -43,7 +43,7 @@ def agent() -> None:
 def start(file: str | None, **flags: object) -> None:
     """Start an agent and run it until SIGTERM or SIGINT.
 
-    Each option can also be set as a variable PRIME_<OPTION> or as a key of the settings file; see `prime config`.
+    Each option can also be set with a PRIME_<OPTION> environment variable or in the settings file; see `prime config`.
     """
     if not is_linux() and not flags["plain"]:
         refuse_agent(AGENT_IN_CONTAINER)
@@ -62,9 +62,9 @@ def start(file: str | None, **flags: object) -> None:
 @agent.command()
 @click.option("--wait", is_flag=True, help="Wait until it is ready.")
 def ready(*, wait: bool) -> None:
-    """Check whether the agent that is configured here accepts work, for container probes. Needs no token.
+    """Check whether the local agent is ready for work, for container probes. No token is required.
 
-    The agent is found by its data directory, which PRIME_DATA_DIR or the settings file names.
+    The agent is located through its data directory, from PRIME_DATA_DIR or the settings file.
     """
     data_dir = data_dir_here()
     if not data_dir.parts:

@@ -31,23 +31,30 @@ LIMIT_MAX = 5000  # of the route
 SHOWN = 200  # characters of a question in the list
 
 runs_argument = click.argument("runs", nargs=-1, required=True, metavar="RUN...", shell_complete=runs_and_jobs)
-instance_option = click.option("--instance", shell_complete=instances, help="The instance that asks, if several do.")
+instance_option = click.option(
+    "--instance", shell_complete=instances, help="The instance to answer, if several are waiting."
+)
 
 
 @click.group(cls=LazyGroup)
 def approval() -> None:
-    """Questions that wait for a person. Answer them with `prime run approve` and `prime run reject`."""
+    """View approval requests. Answer them with `prime run approve` or `prime run reject`."""
 
 
 @approval.command("list")
-@click.option("-p", "--project", help="Only those of this project.")
+@click.option("-p", "--project", help="Filter by project.")
 @click.option(
-    "-L", "--limit", default=1000, show_default=True, type=click.IntRange(1, LIMIT_MAX), help="Questions, at most."
+    "-L",
+    "--limit",
+    default=1000,
+    show_default=True,
+    type=click.IntRange(1, LIMIT_MAX),
+    help="Maximum number of results.",
 )
 @list_format_option
 @online
 def list_approvals(client: api.Client, project: str | None, limit: int) -> None:
-    """List the open questions, oldest first. `prime run show` has the whole text, the options and the params."""
+    """List pending approval requests, oldest first. Use `prime run show` for the full text, options and params."""
     formatting.output(client.get(("approvals",), project=project, limit=limit), _show_list)
 
 
@@ -96,7 +103,7 @@ def show_questions(client: api.Client, run: api.RunView) -> None:
 @runs_argument
 @instance_option
 @click.option("--option", "options", multiple=True, help="For a DAG: choose this option. Can be repeated.")
-@click.option("--param", multiple=True, help="For a DAG: a value of its form. Can be repeated.", metavar="NAME=VALUE")
+@click.option("--param", multiple=True, help="For a DAG: set a form field. Can be repeated.", metavar="NAME=VALUE")
 @reason_option
 @format_option
 @online
@@ -108,7 +115,7 @@ def approve(
     param: tuple[str, ...],
     reason: str,
 ) -> None:
-    """Approve the open question of each run. `prime approval list` shows them."""
+    """Approve each run's pending request; see `prime approval list`."""
     from agent.cli.commands.submission import params_of
 
     body: api.DecisionBody = {"options": [*options], "params": params_of(param)}
@@ -122,7 +129,7 @@ def approve(
 @format_option
 @online
 def reject(client: api.Client, runs: tuple[str, ...], instance: str | None, reason: str) -> None:
-    """Reject the open question of each run. Its step does not start, and `prime run retry` asks again."""
+    """Reject each run's pending request, so the step does not start. `prime run retry` asks again."""
     body: api.DecisionBody = {"options": [REJECT]}
     _decide(client, runs, instance, with_reason(body, reason))
 

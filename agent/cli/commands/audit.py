@@ -25,7 +25,7 @@ def audit() -> None:
 def list_changes(client: api.Client) -> None:
     """List the newest 1000 changes to projects, jobs, secrets, tokens, agents, leases and limits, oldest first.
 
-    The list also has up to 1000 decisions, and runs and replays with overrides or an ad hoc spec. For other changes
+    Also lists up to 1000 approval decisions, and runs and replays with overrides or an ad hoc spec. For other changes
     to a run or a replay, see `run show` and `replay show`.
     """
     formatting.output(client.get(("cluster", "audit")), lambda response: formatting.show_audit(response["changes"]))

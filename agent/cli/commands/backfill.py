@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @click.group("backfill", cls=LazyGroup, commands=[replay.show, replay.wait_for, replay.cancel, replay.resume])
 def started() -> None:
-    """Backfills and repairs that have been started."""
+    """Manage existing backfills and repairs."""
 
 
 @started.command("list")
@@ -33,22 +33,26 @@ def list_backfills(client: api.Client, **selection: Any) -> None:
 @click.command(cls=CommandOrGroup, group=started, own_options=("--day", "--from", "--to"))
 @jobs_argument
 @one_day_option
-@option_of_a_day("--from", "first", text="The first day of data: 2026-11-01.")
-@option_of_a_day("--to", "last", text="The last day of data, which is included.")
+@option_of_a_day("--from", "first", text="First day to load, such as 2026-11-01.")
+@option_of_a_day("--to", "last", text="Last day to load, inclusive.")
 @project_option
 @choice_options
-@click.option("--again", is_flag=True, help="Also load the days that are loaded already. Appended rows may double.")
+@click.option(
+    "--again",
+    is_flag=True,
+    help="Also reload days that are already loaded. Append-only tasks may write duplicate rows.",
+)
 @goals.goal_options
 @online
 def backfill(client: api.Client, project: str | None, **options: Any) -> None:
-    """Load the days of a period that are not loaded yet, in the order of dependencies.
+    """Load the unloaded days in a date range, in dependency order.
 
-    JOB is a name or a pattern such as 'ingest.*'. Without it, all jobs of the project are selected. The days are in
-    the time zone of each job's window. It shows its plan and asks.
+    JOB is a name or a pattern such as 'ingest.*', and defaults to all jobs in the project. Dates use each job's window
+    time zone. prime shows the plan and asks for confirmation.
 
-    With --again --downstream, it loads days again and updates all jobs that read them.
+    Use --again --downstream to reload days and update all downstream jobs.
 
-    Without days, the commands below follow and stop backfills and repairs.
+    Use the subcommands to monitor or stop backfills and repairs.
     """
     period = take_period(options)
     if period.keys() != {"from", "to"}:

@@ -16,8 +16,8 @@ from agent.cli.terminal import formatting
 def capture() -> None:
     """Print the script that captures a running Airflow: its packages, settings, secrets, pools and DAGs.
 
-    Pipe it into the Python of Airflow's scheduler. It changes nothing there. Its output has passwords, so save that
-    outside your repository, and only for yourself. `init`, `secret import`, `job plan` and `run import` take the file.
+    Pipe this read-only script into Python on your Airflow scheduler. The output contains passwords, so save it in a
+    private file outside your repository. Pass that file to `init`, `secret import`, `job plan` or `run import`.
 
     \b
     umask 077

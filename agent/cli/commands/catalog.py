@@ -109,7 +109,7 @@ def plugin() -> None:
 @format_option
 @online
 def apply_plugins(client: api.Client, where: Path) -> None:
-    """Apply the plugins of a project folder: plugins/*.yaml beside optimus.yaml."""
+    """Apply the project's plugins, from plugins/*.yaml next to optimus.yaml."""
     from agent.project.layout import PLUGINS, PROJECT_FILE
 
     folder = open_folder(where)
@@ -131,12 +131,12 @@ def apply_plugins(client: api.Client, where: Path) -> None:
 
 @plugin.command("add")
 @click.argument("name")
-@click.option("--as", "new_name", metavar="NAME", help="Name of the copy. Default: that of the plugin.")
+@click.option("--as", "new_name", metavar="NAME", help="Name of the copy. Default: the original name.")
 @format_option
 def add_plugin(name: str, new_name: str | None) -> None:
-    """Copy a plugin that ships with prime (python, sql, dbt) into plugins/, to change it.
+    """Copy a built-in plugin (python, sql, dbt) into plugins/ to customize it.
 
-    Jobs can use these plugins without a copy. No file is overwritten.
+    Built-in plugins work without being copied. Existing files are never overwritten.
     """
     from agent.cli.project.plugin_files import copy_shipped
 
@@ -152,7 +152,7 @@ def add_plugin(name: str, new_name: str | None) -> None:
 @list_format_option
 @online
 def list_plugins(client: api.Client, project: str | None) -> None:
-    """List the plugins that jobs of the project can use."""
+    """List the plugins available to the project."""
     formatting.output(client.get(("projects", project_name(project), "plugins")), _show_plugins)
 
 
@@ -180,14 +180,14 @@ def secret() -> None:
 @secret.command("set")
 @click.argument("name")
 @click.argument("typed", nargs=-1, metavar="")
-@click.option("--file", type=click.File("rb"), help="File with the value; - is stdin.")
-@click.option("--namespace", default="", help="Only for jobs of this namespace.")
+@click.option("--file", type=click.File("rb"), help="Read the value from a file, or - for stdin.")
+@click.option("--namespace", default="", help="Restrict to this namespace.")
 @project_option
 @online
 def set_secret(
     client: api.Client, name: str, typed: tuple[str, ...], file: IO[bytes] | None, namespace: str, project: str | None
 ) -> None:
-    """Set a secret. The value is read from a prompt, stdin or --file: other users could see an argument."""
+    """Set a secret from a prompt, stdin or --file. Values are not passed as arguments, which other users can see."""
     if typed:
         command = f"{click.get_current_context().command_path} {name}"
         fail(f"other users can see arguments: pipe the value in with `{command} < FILE`, or enter it when asked", USAGE)
@@ -227,16 +227,16 @@ def _create_if_missing(client: api.Client, project: str, namespace: str) -> None
 
 @secret.command("import")
 @click.argument("file", required=False, default=".env", type=click.File("rb"))
-@click.option("--namespace", default="", help="Only for jobs of this namespace.")
+@click.option("--namespace", default="", help="Restrict to this namespace.")
 @project_option
 @online
 def import_secrets(client: api.Client, file: IO[bytes], namespace: str, project: str | None) -> None:
-    """Set all secrets of a .env file, or of a capture or an export of Airflow. FILE - is stdin.
+    """Import secrets from a .env file, or an Airflow capture or export. Use - for stdin.
 
-    A .env file has lines such as NAME=VALUE. Values can be quoted, and a $ is an ordinary character. An export of
-    Connections or Variables is in JSON or YAML, and can be Astronomer's airflow_settings.yaml. Of a capture or of
-    Airflow's compose file, it also sets the secrets that `prime init` has named. If the file has an error, nothing is
-    set. Of a capture, only the values that cannot be secrets are left out, and the exit code is then 1.
+    A .env file contains NAME=VALUE lines. Values can be quoted, and $ is not expanded. Connection and Variable exports
+    can be JSON or YAML, including Astronomer's airflow_settings.yaml. Importing a capture or Airflow's compose file
+    also sets the secrets named by `prime init`. Nothing is imported from an invalid file, except that a capture's
+    unusable values are skipped individually, with exit code 1.
     """
     values, keys, left_out = _read_file(file)
     project = project_name(project)
@@ -391,7 +391,7 @@ def _text(data: bytes) -> str:
 @list_format_option
 @online
 def list_secrets(client: api.Client, project: str | None) -> None:
-    """List the names of secrets."""
+    """List secret names."""
     formatting.output(client.get(("projects", project_name(project), "secrets")), _show_secrets)
 
 
@@ -405,7 +405,7 @@ def _show_secrets(response: api.SecretsView) -> None:
 
 @secret.command("delete")
 @click.argument("name")
-@click.option("--namespace", default="", help="Namespace of the secret. Default: the whole project.")
+@click.option("--namespace", default="", help="The secret's namespace. Default: the whole project.")
 @project_option
 @online
 def delete_secret(client: api.Client, name: str, namespace: str, project: str | None) -> None:

@@ -15,15 +15,15 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@click.option("--accept", is_flag=True, help="The hosts' clocks are right: use their time now, also if it is earlier.")
-@click.option("--yes", is_flag=True, help="Do not ask before accepting.")
+@click.option("--accept", is_flag=True, help="Adopt the hosts' current time, even if it is earlier.")
+@click.option("--yes", is_flag=True, help="Skip confirmation.")
 @format_option
 @online
 def clock(client: api.Client, accept: bool, yes: bool) -> None:  # noqa: FBT001  click gives flags so
-    """Show the cluster's time, or accept the clocks of its hosts.
+    """Show the cluster time, or accept the hosts' clocks.
 
-    The cluster accepts a jump of the clocks by itself after five minutes. Only --accept sets the time of the run table
-    back. Correct the clocks first. Ticks that have run early keep their runs, and do not run again by themselves.
+    The cluster accepts a clock jump automatically after five minutes, but only --accept can rewind the run table's
+    time. Correct the clocks first. Ticks that ran early keep their runs and are not rerun automatically.
     """
     state = _state(client)
     if accept:

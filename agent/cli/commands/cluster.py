@@ -35,14 +35,14 @@ if TYPE_CHECKING:
 AGAIN_S: Final = 1.0
 AGENT: Final = click.argument("agent", metavar="AGENT")
 ASSUME_STOPPED: Final = click.option(
-    "--assume-stopped", is_flag=True, help="Confirm that the agent's host is down, or that its work has ended."
+    "--assume-stopped", is_flag=True, help="Confirm that the agent's host is down, or that its work has stopped."
 )
 FILE: Final = click.argument("file", metavar="FILE", type=click.Path(dir_okay=False, path_type=Path))
 
 
 @click.group(cls=LazyGroup)
 def cluster() -> None:
-    """Manage the agents of a cluster, its limits, its snapshots and its key."""
+    """Manage a cluster's agents, limits, snapshots and key."""
 
 
 cluster.add_command(init)
@@ -158,10 +158,10 @@ def _completeness(lacks: int | None) -> str:
 @cluster.command()
 @AGENT
 @click.option("--off", is_flag=True, help="Let the agent take new work again.")
-@click.option("--wait", is_flag=True, help="Return when nothing runs there any more.")
+@click.option("--wait", is_flag=True, help="Wait until the agent is idle.")
 @online
 def drain(client: api.Client, agent: str, off: bool, wait: bool) -> None:  # noqa: FBT001  click gives flags so
-    """Stop giving new work to an agent. Its current work continues to the end."""
+    """Stop assigning work to an agent, and let its current work finish."""
     from agent.cli.commands.drain_warnings import check_kept_folders, interruptible, wait_until_idle
 
     _drain(client, agent, on=not off)
@@ -179,10 +179,10 @@ def drain(client: api.Client, agent: str, off: bool, wait: bool) -> None:  # noq
 @reason_option
 @online
 def declare_lost(client: api.Client, agent: str, reason: str, *, assume_stopped: bool) -> None:
-    """Move the work of a silent agent now, without waiting for the end of its lease.
+    """Reassign an unresponsive agent's work without waiting for its lease to expire.
 
-    prime cannot check that the work has ended. If it still runs, two attempts of a task can run at once. The agent may
-    return later: it first stops what is left of its work.
+    prime cannot verify that the work has stopped. If it has not, two attempts of a task may run concurrently. If the
+    agent returns, it first stops any leftover work.
     """
     from agent.cli.commands.drain_warnings import warn_of_unknown_work
 
@@ -195,7 +195,7 @@ def declare_lost(client: api.Client, agent: str, reason: str, *, assume_stopped:
 @cluster.command()
 @AGENT
 @ASSUME_STOPPED
-@click.option("--lose-logs", is_flag=True, help="Do not wait for the archive: lose what is not archived.")
+@click.option("--lose-logs", is_flag=True, help="Do not wait for archiving. Unarchived logs are lost.")
 @click.option(
     "--archive-wait",
     default=600,
@@ -204,14 +204,14 @@ def declare_lost(client: api.Client, agent: str, reason: str, *, assume_stopped:
     metavar="SECONDS",
     help="Maximum wait for the archive.",
 )
-@click.option("--force", is_flag=True, help="Do not wait for the hand-over: lose what only this agent has.")
+@click.option("--force", is_flag=True, help="Do not wait for the hand-over. Data held only by this agent is lost.")
 @click.option(
     "--hand-over-wait",
     default=600,
     show_default=True,
     type=click.IntRange(0),
     metavar="SECONDS",
-    help="Maximum wait for the hand-over of its vote and its data.",
+    help="Maximum wait for the vote and data hand-over.",
 )
 @online
 def leave(
@@ -224,15 +224,15 @@ def leave(
     lose_logs: bool,
     force: bool,
 ) -> None:
-    """Drain an agent, wait until nothing runs there, and remove it from the cluster for good.
+    """Drain an agent, wait until it is idle, and remove it permanently.
 
-    A live agent first hands over: a standby gets its vote, and the remaining voters fetch the data that they lack. The
-    agent stays in the cluster if that takes more than --hand-over-wait seconds.
+    A live agent first hands its vote to a standby, and the remaining voters fetch any data they lack. If this takes
+    more than --hand-over-wait seconds, the agent is not removed.
 
-    The output of its runs is lost unless it is archived. If the agents have an archive (`--log-archive`), the command
-    waits for it, up to --archive-wait seconds. The agent stays in the cluster if output would still be lost then.
+    The agent's task logs are lost unless archived. With `--log-archive`, the command waits up to --archive-wait seconds
+    for archiving, and does not remove the agent if logs would still be lost.
 
-    The work of a silent agent is awaited until its lease has ended, unless you give --assume-stopped.
+    For an unresponsive agent's work, the command waits until the lease expires, unless you pass --assume-stopped.
     """
     from agent.cli.commands import drain_warnings as warnings
 
@@ -262,13 +262,13 @@ def leave(
 @cluster.command("move-keep")
 @click.argument("folder", metavar="PROJECT/NAMESPACE")
 @click.argument("agent", required=False)
-@click.option("--pods", is_flag=True, help="Use the volume of the next pod, instead of an agent's folder.")
+@click.option("--pods", is_flag=True, help="Use the next pod's volume instead of an agent's folder.")
 @online
 def move_keep(client: api.Client, folder: str, agent: str | None, *, pods: bool) -> None:
-    """Use the folder of another agent for the files of `airflow.keep`, such as after the loss of a disk.
+    """Switch the `airflow.keep` folders to another agent, for example after a disk failure.
 
-    prime copies and deletes nothing. Put the files into the agent's --keep-dir first, or tasks start with only the
-    applied files. The earlier folder is not used again, even if its agent returns.
+    prime does not copy or delete files. Put the files into the agent's --keep-dir first, or tasks start with only the
+    applied files. The old folder is never used again, even if its agent returns.
     """
     if bool(agent) == pods:
         raise click.UsageError("expected either an agent or --pods")
@@ -280,7 +280,7 @@ def move_keep(client: api.Client, folder: str, agent: str | None, *, pods: bool)
 @AGENT
 @online
 def transfer(client: api.Client, agent: str) -> None:
-    """Make an agent the leader, within a few milliseconds. Use it before you stop the current leader."""
+    """Transfer leadership to an agent within milliseconds. Use this before stopping the current leader."""
     client.post(("cluster", "transfer"), {"to": agent})
     click.echo(f"{agent} leads")
 
@@ -289,7 +289,7 @@ def transfer(client: api.Client, agent: str) -> None:
 @click.option("--ttl", type=float, help="Seconds that an agent's work may continue without a leader.")
 @click.option("--stop", type=float, help="Seconds from SIGTERM to SIGKILL after that time.")
 @click.option("--kill", type=float, help="Seconds that a kill may take, including the engine.")
-@click.option("--rho", type=float, help="Maximum drift of a clock, fast or slow: 0.01 = one percent.")
+@click.option("--rho", type=float, help="Maximum clock drift in either direction: 0.01 = one percent.")
 @format_option
 @online
 def leases(client: api.Client, **terms: float | None) -> None:
@@ -333,7 +333,7 @@ def new(out: Path) -> None:
 @FILE
 @format_option
 def list_keys(file: Path) -> None:
-    """List the fingerprints of the keys in a file. The keys themselves are not shown."""
+    """List the key fingerprints in a file, without revealing the keys."""
     keys = _open(file)
     uses = ["in use", *("next" if at == keys.next else "accepted" for at in range(1, len(keys.keys)))]
     rows = list(zip(keys.fingerprints, uses, strict=True))
@@ -346,11 +346,11 @@ def list_keys(file: Path) -> None:
 @key.command()
 @FILE
 def rotate(file: Path) -> None:
-    """Take the next step of a key rotation in a key file, and print what to do then.
+    """Advance a key file to the next rotation step, and print what to do next.
 
     A rotation has three steps: (1) add a new key, (2) use it, (3) remove the old one. After each step, copy the file to
-    all hosts. Running agents load it and log the change. When all agents have logged it, take the next step. The agents
-    can reach each other throughout. Rotate the key of the secrets, `secret.key`, in the same way.
+    all hosts. Running agents load it and log the change. When all agents have logged it, take the next step. Agents
+    stay connected throughout. Rotate the secret encryption key, `secret.key`, in the same way.
     """
     from agent.security.cluster_keys import new_key, replace, rotated
     from agent.security.key_file import KeyFileError

@@ -117,23 +117,25 @@ def _check_database(url: str) -> None:
 
 @click.group(cls=LazyGroup)
 def config() -> None:
-    """Agent settings: options of `agent start`, variables PRIME_<OPTION>, and a file."""
+    """Inspect agent settings from `agent start` options, PRIME_<OPTION> variables and the settings file."""
 
 
 @config.command()
 @FILE
-@click.option("--strict", is_flag=True, help="Exit with 1 after warnings too.")
-@click.option("--offline", is_flag=True, help="Connect to no engine, database, archive or store of backups.")
-@click.option("--timeout", default="15s", show_default=True, metavar="DURATION", help="Time limit of each check.")
+@click.option("--strict", is_flag=True, help="Exit with 1 on warnings too.")
+@click.option(
+    "--offline", is_flag=True, help="Do not connect to engines, the database, the archive or the backup store."
+)
+@click.option("--timeout", default="15s", show_default=True, metavar="DURATION", help="Timeout for each check.")
 @format_option
 def check(file: str | None, timeout: str, *, strict: bool, offline: bool) -> None:
-    """Check the settings that an agent would have here, this host, and the services that they name.
+    """Check the agent settings, this host, and the configured services.
 
-    FILE is the value for `agent start --config`. Errors in the settings give the exit code 1. What would fail on this
-    host is a warning: kernel, limits, data directory, keys, engines, database, archive and backups. Run it as the
-    agent's user.
+    FILE is the file you pass to `agent start --config`. Invalid settings give exit code 1. Problems with the kernel,
+    limits, data directory, keys, engines, database, archive or backups are warnings. Run this as the agent's user.
 
-    No agent is started and nothing stays changed. Each of the `secret-sources` is read once, which runs its command.
+    The check does not start an agent or leave changes behind. It reads each `secret-sources` entry once, running any
+    command.
     """
     timeout_s = _seconds(timeout)
     settings = read_settings(file, {})
@@ -235,7 +237,7 @@ def _has_cluster(data_dir: Path) -> bool:
 @FILE
 @format_option
 def show(file: str | None) -> None:
-    """Show each setting that an agent would have here, and its source. Passwords are left out."""
+    """Show each effective agent setting and its source, with passwords hidden."""
     settings = read_settings(file, {})
     rows = [
         (setting.key, setting.shown(getattr(settings.config, setting.field)), settings.where(setting.field))

@@ -24,9 +24,9 @@ LAST: Final = 4  # characters at the end of a token that are shown, as in `prime
 
 @click.group(cls=LazyGroup)
 def context() -> None:
-    """Clusters that you use. Each context has the agents of a cluster, your token for it, and its CA.
+    """Manage cluster connections. A context stores a cluster's agents, its CA and your token.
 
-    The context `default` is always there: the agent on this machine, with the token in ~/.config/prime/token.
+    The built-in `default` context uses the local agent and the token in ~/.config/prime/token.
     """
 
 
@@ -62,7 +62,7 @@ def _show_contexts(rows: list[dict[str, Any]]) -> None:
 @context.command()
 @click.argument("name", shell_complete=lambda _ctx, _param, typed: _names(typed))
 def use(name: str) -> None:
-    """Make a context the current one. Commands use its cluster, unless --host or --context says otherwise."""
+    """Switch to a context. Commands use its cluster unless you pass --host or --context."""
     from agent.cli.connection.context_file import DEFAULT
 
     def change(contexts: Contexts) -> None:
@@ -77,13 +77,13 @@ def use(name: str) -> None:
 @context.command()
 @click.argument("name")
 @click.argument("hosts", metavar="URL[,URL...]")
-@click.option("--token-file", metavar="FILE", help="File with your token for this cluster. - reads it from the input.")
+@click.option("--token-file", metavar="FILE", help="File containing your token, or - for stdin.")
 @click.option(
     "--ca", "ca_file", type=click.Path(dir_okay=False, exists=True, resolve_path=True), help="CA certificate file."
 )
-@click.option("--replace", is_flag=True, help="Replace an existing context of this name.")
+@click.option("--replace", is_flag=True, help="Replace an existing context with this name.")
 def add(name: str, hosts: str, token_file: str | None, ca_file: str | None, *, replace: bool) -> None:
-    """Add a cluster. One agent is enough: the others are found when they are needed.
+    """Add a cluster. One agent is enough, because the others are discovered automatically.
 
     The token is copied into ~/.config/prime/contexts.json, which only you can read.
     """
@@ -107,7 +107,7 @@ def add(name: str, hosts: str, token_file: str | None, ca_file: str | None, *, r
 @context.command()
 @click.argument("name", shell_complete=lambda _ctx, _param, typed: _names(typed))
 def remove(name: str) -> None:
-    """Remove a context with its token. If it was the current one, `default` takes its place."""
+    """Remove a context and its token. Removing the current context switches to `default`."""
     from agent.cli.connection.context_file import DEFAULT
 
     def change(contexts: Contexts) -> None:

@@ -30,18 +30,18 @@ def option_of_a_day(*names: str, text: str, required: bool = False) -> Callable[
 
 def day_option(command: F) -> F:
     """Add `--day`, in place of `--at`."""
-    return option_of_a_day("--day", text="The day of data, such as 2026-03-08.")(command)
+    return option_of_a_day("--day", text="The data date, such as 2026-03-08.")(command)
 
 
 def period_options(command: F) -> F:
     """Add `--from` and `--to`, which the command gets as `first` and `last`."""
-    command = option_of_a_day("--to", "last", text="The last day of data, which is included.")(command)
-    return option_of_a_day("--from", "first", text="The first day of data: 2026-11-01.")(command)
+    command = option_of_a_day("--to", "last", text="Last day to load, inclusive.")(command)
+    return option_of_a_day("--from", "first", text="First day to load, such as 2026-11-01.")(command)
 
 
 def one_day_option(command: F) -> F:
     """Add `--day`, in place of `--from` and `--to`."""
-    return option_of_a_day("--day", text="One day of data: the same as --from DAY --to DAY.")(command)
+    return option_of_a_day("--day", text="Shorthand for --from DAY --to DAY.")(command)
 
 
 def take_period(options: dict[str, Any]) -> Any:

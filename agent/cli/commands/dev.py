@@ -57,23 +57,23 @@ Ready = Callable[[list[str]], None]
     help="Data directory. Default: .prime in the project.",
 )
 @click.option("--http", default="127.0.0.1:9100", show_default=True, help="HTTP address of the first agent.")
-@click.option("--agents", type=click.IntRange(1, 9), help="Number of agents. Default: 3, and 1 in plain mode.")
+@click.option("--agents", type=click.IntRange(1, 9), help="Number of agents. Default: 3, or 1 in plain mode.")
 @click.option(
-    "--log-level", default="warning", show_default=True, type=click.Choice(logging.LEVELS), help="Events to log."
+    "--log-level", default="warning", show_default=True, type=click.Choice(logging.LEVELS), help="Minimum log level."
 )
-@click.option("--no-watch", is_flag=True, help="Apply the project only at the start, not each saved file.")
+@click.option("--no-watch", is_flag=True, help="Apply the project once at startup, without watching for changes.")
 @environment_option
 @python_option
 def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *, no_watch: bool) -> None:
-    """Run a development cluster on this machine, with SQLite. It applies the current project, and each saved file.
+    """Run a local development cluster with SQLite. Applies the current project and watches for changes.
 
-    It uses the environment `dev` if there is one, and never the `host` of an environment.
+    Uses the `dev` environment if there is one, but ignores its `host`.
 
-    On any address but loopback, as in a container, it creates a token and prints it.
+    On a non-loopback address, such as in a container, it creates and prints a token.
 
-    If Docker is not available, jobs with the executor docker run as local processes, without their images.
+    If Docker is not available, jobs with the docker executor run as local processes, without their images.
 
-    On macOS it runs in plain mode, where tasks end with their agent.
+    On macOS it runs in plain mode, where tasks stop with their agent.
     """
     refuse_windows("`prime dev`")
     from agent.config.election_time import MAX_S, shortest_lease_s

@@ -43,21 +43,23 @@ def goal_options(command: F) -> F:
     """Add the options that say how a repair or backfill runs."""
     options = (
         click.option(
-            "--stale", is_flag=True, help="Also run stale days, which have succeeded. Appended rows may double."
+            "--stale",
+            is_flag=True,
+            help="Also rerun successful days that are stale. Append-only tasks may write duplicate rows.",
         ),
-        click.option("--older", is_flag=True, help="Also run days that are older than a success of their job."),
+        click.option("--older", is_flag=True, help="Also run days older than the job's latest successful day."),
         click.option(
             "--full-refresh",
             is_flag=True,
-            help="Rebuild out-of-date incremental dbt models. They lose rows that their sources no longer have.",
+            help="Rebuild out-of-date incremental dbt models. Drops rows that are no longer in the source.",
         ),
         click.option(
-            "--parallel", default=10, show_default=True, type=click.IntRange(1, 100), help="Number of runs at once."
+            "--parallel", default=10, show_default=True, type=click.IntRange(1, 100), help="Maximum concurrent runs."
         ),
-        click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing."),
-        click.option("-y", "--yes", is_flag=True, help="Start without asking."),
-        click.option("--wait", is_flag=True, help="Wait for the end. Exit with 1 if a run fails or cannot start."),
-        click.option("--request-id", help="A repeated request with the same id starts nothing new.", metavar="ID"),
+        click.option("--dry-run", is_flag=True, help="Show the plan without running it."),
+        click.option("-y", "--yes", is_flag=True, help="Skip confirmation."),
+        click.option("--wait", is_flag=True, help="Wait for completion. Exit with 1 if a run fails or cannot start."),
+        click.option("--request-id", help="Idempotency key: repeating the request starts nothing new.", metavar="ID"),
         reason_option,
         format_option,
     )

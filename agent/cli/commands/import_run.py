@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 @click.command("import")
 @click.argument("job", required=False, shell_complete=applied_jobs)
-@click.option("--at", help="Tick of the run: its scheduled time, RFC 3339.", metavar="TIME")
+@click.option("--at", help="The run's scheduled time (RFC 3339).", metavar="TIME")
 @day_option
-@click.option("--state", type=click.Choice(IMPORTED_STATES), help="Result of the run. Needed without --capture.")
-@capture_option("Report the last scheduled success of each DAG, or only of JOB.")
+@click.option("--state", type=click.Choice(IMPORTED_STATES), help="The run's result. Required without --capture.")
+@capture_option("Import the last successful scheduled run of each DAG, or only of JOB.")
 @project_option
 @format_option
 @online
@@ -38,9 +38,10 @@ def import_run(
     capture: Path | None,
     project: str | None,
 ) -> None:
-    """Report how another scheduler's run of a job ended, so that jobs here can depend on it.
+    """Import a run result from another scheduler, so that prime jobs can depend on it.
 
-    The project must exist, and with --day also the job. If a tick is reported several times, the newest report counts.
+    The project must exist, as must the job if you use --day. If a tick is imported more than once, the latest import
+    wins.
     """
     if capture is not None:
         from agent.cli.project.last_successes import import_successes

@@ -117,7 +117,7 @@ def _print_package(context: click.Context, _option: click.Parameter, is_set: obj
     type=click.Choice([*CI, "none"]),
     default="github",
     show_default=True,
-    help="CI server that tests and deploys.",
+    help="CI system to test and deploy with.",
 )
 @click.option(
     "--with",
@@ -125,31 +125,31 @@ def _print_package(context: click.Context, _option: click.Parameter, is_set: obj
     multiple=True,
     callback=_tasks,
     metavar=",".join(JOBS),
-    help="Add a job and its test for each of these tasks, also to an existing project.",
+    help="Add a job and test for each task type. Works in existing projects.",
 )
 @click.option(
     "--image",
     is_flag=True,
-    help=f"Add {DOCKERFILE}, which CI builds into an image with the tasks' packages, also to an existing project.",
+    help=f"Add {DOCKERFILE}, so CI builds an image with your tasks' packages. Works in existing projects.",
 )
 @click.option(
     "--wheel",
     callback=_wheel,
     metavar="FILE|URL",
-    help="Wheel from which CI installs prime. Default: the source of this prime, such as its git commit.",
+    help="Wheel that CI installs prime from. Default: this installation's source, such as its Git commit.",
 )
-@capture_option("The DAGs get the packages and settings of that Airflow.")
+@capture_option("DAGs use the captured packages and settings.")
 @click.option(
     "--freeze",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="Output of `pip freeze` in your running Airflow. The DAGs get these packages.",
+    help="Output of `pip freeze` from your running Airflow. DAGs use these packages.",
 )
 @click.option(
     "--print-package",
     is_flag=True,
     expose_value=False,
     callback=_print_package,
-    help="Only print the folder of the Python package prime, which tests of functions import.",
+    help="Print the location of the prime Python package, for unit tests, and exit.",
 )
 def init(
     folder: Path,
@@ -161,15 +161,15 @@ def init(
     capture: Path | None,
     freeze: Path | None,
 ) -> None:
-    """Create a project in FOLDER, with a first job, its tests, a CI file and schemas for editors.
+    """Create a project in FOLDER, with a first job, its tests, a CI file and editor schemas.
 
-    AGENTS.md has the rules of jobs for AI assistants.
+    AGENTS.md teaches AI assistants how to write jobs.
 
-    Existing files stay as they are. DAG files of Airflow become jobs of the project, with the packages and settings
-    of a capture, or else of their Dockerfile, compose file or requirements. A folder with DAG files or jobs gets no
-    example job. In any other, a dbt project becomes the first job.
+    Existing files are left unchanged. Airflow DAGs become jobs, using the packages and settings from a capture, or
+    otherwise from their Dockerfile, compose file or requirements. No example job is added if the folder contains DAGs
+    or jobs. Otherwise, a dbt project becomes the first job.
 
-    Of several compose files, the variable COMPOSE_FILE chooses, as it does for Docker Compose.
+    To choose between compose files, set COMPOSE_FILE as you would for Docker Compose.
     """
     from agent.project.layout import PROJECT_FILE, find_folder
 

@@ -93,8 +93,8 @@ def job() -> None:
 @job.command()
 @click.argument("name", required=False, shell_complete=applied_jobs)
 @day_option
-@click.option("--at", help="Scheduled time of the run (RFC 3339). Default: now.", metavar="TIME")
-@click.option("--request-id", help="A repeated request with the same id returns the same run.", metavar="ID")
+@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", metavar="TIME")
+@click.option("--request-id", help="Idempotency key: repeating the request returns the same run.", metavar="ID")
 @click.option(
     "-s",
     "--select",
@@ -102,7 +102,7 @@ def job() -> None:
     help="Build only this dbt model; + adds its parents or children. Can be repeated.",
     metavar="[+]MODEL[+]",
 )
-@click.option("--full-refresh", is_flag=True, help="Build the selected dbt models and their children from nothing.")
+@click.option("--full-refresh", is_flag=True, help="Build the selected dbt models and their children from scratch.")
 @data_options
 @config_option
 @param_option
@@ -113,16 +113,16 @@ def job() -> None:
     help="Run a spec without applying it; - is stdin. Outside a project, the project is adhoc.",
 )
 @click.option("--namespace", help="Namespace of a run with --file. Default: the one that contains FILE, else adhoc.")
-@click.option("--upstream", is_flag=True, help="First run all jobs that it depends on, as one pipeline.")
-@click.option("--downstream", is_flag=True, help="Then run all jobs that depend on it, as one pipeline.")
+@click.option("--upstream", is_flag=True, help="Run all upstream jobs first, as one pipeline.")
+@click.option("--downstream", is_flag=True, help="Run all downstream jobs afterwards, as one pipeline.")
 @click.option("--pipeline", is_flag=True, help="Same as --upstream --downstream.")
-@click.option(
-    "--depth", type=click.IntRange(1, 1000), help="Leave out jobs that are further away than this.", metavar="N"
-)
-@click.option("--check-dependencies", is_flag=True, help="Wait for the job's dependencies. Default: start at once.")
+@click.option("--depth", type=click.IntRange(1, 1000), help="Maximum dependency depth to include.", metavar="N")
+@click.option("--check-dependencies", is_flag=True, help="Wait for the job's dependencies. Default: start immediately.")
 @reason_option
-@click.option("--wait", is_flag=True, help="Wait for the end. The exit code is the run's result.")
-@click.option("--follow", is_flag=True, help="Show states and output until the end. The exit code is the result.")
+@click.option("--wait", is_flag=True, help="Wait for completion. The exit code reflects the result.")
+@click.option(
+    "--follow", is_flag=True, help="Stream states and logs until completion. The exit code reflects the result."
+)
 @project_option
 @environment_option
 @format_option
@@ -152,7 +152,7 @@ def run(
     follow: bool,  # noqa: FBT001
     project: str | None,
 ) -> None:
-    """Run a job now, alone or in a pipeline. Prints the id without waiting, unless --wait or --follow is given."""
+    """Run a job on demand, alone or in a pipeline. Prints the ID and exits, unless you pass --wait or --follow."""
     from agent.cli.commands import pipeline as pipelines
     from agent.cli.project.apply import post_jobs
     from agent.cli.project.project_settings import settings_of
@@ -303,12 +303,12 @@ def _show_jobs(response: api.JobsView, namespace: str | None) -> None:
 
 @job.command()
 @click.argument("name", shell_complete=applied_jobs)
-@click.option("--ticks", is_flag=True, help="Show its newest ticks with their runs, and the next ones.")
+@click.option("--ticks", is_flag=True, help="Show recent ticks with their runs, and upcoming ticks.")
 @project_option
 @format_option
 @online
 def show(client: api.Client, name: str, ticks: bool, project: str | None) -> None:  # noqa: FBT001
-    """Show the spec of an applied job, the state of its schedule, and the names of its assets."""
+    """Show an applied job's spec, schedule state and asset names."""
     from agent.cli.commands.schedule import show_ticks
 
     url: Final = ("projects", project_name(project), "jobs", name)
@@ -341,8 +341,8 @@ def _show_job(response: api.JobDetailView) -> None:
 @click.argument("where", required=False, default=".", type=click.Path(exists=True, path_type=Path), metavar="[PATH]")
 @click.option("-f", "--file", type=click.Path(exists=True, path_type=Path), help="Same as PATH.", metavar="PATH")
 @click.option("--move", is_flag=True, help="Move jobs that are applied in another namespace of the project.")
-@click.option("--prune", is_flag=True, help="Also delete jobs that are no longer in the folders of its namespaces.")
-@click.option("--yes", is_flag=True, help="Delete without asking. Needed for --prune if there is no terminal.")
+@click.option("--prune", is_flag=True, help="Also delete jobs that were removed from the namespace folders.")
+@click.option("--yes", is_flag=True, help="Delete without confirmation. Required for non-interactive --prune.")
 @click.option("--force", is_flag=True, help="Check and store unchanged jobs too.")
 @applying_options
 @python_option
@@ -358,7 +358,7 @@ def apply(
     yes: bool,  # noqa: FBT001
     force: bool,  # noqa: FBT001
 ) -> None:
-    """Apply the jobs of a project folder, or those below PATH, with the project's variables and presets."""
+    """Deploy the project's jobs, or those under PATH, along with its variables and presets."""
     from agent.cli.project.apply import (
         apply_jobs,
         apply_project,
@@ -406,9 +406,9 @@ def apply(
 
 @job.command()
 @click.argument("name", required=False, shell_complete=applied_jobs)
-@click.option("--upstream", is_flag=True, help="Only jobs that it depends on.")
-@click.option("--downstream", is_flag=True, help="Only jobs that depend on it.")
-@click.option("--fold", multiple=True, help="Draw the jobs that match as one. Repeatable.", metavar="PATTERN")
+@click.option("--upstream", is_flag=True, help="Show only upstream jobs.")
+@click.option("--downstream", is_flag=True, help="Show only downstream jobs.")
+@click.option("--fold", multiple=True, help="Collapse matching jobs into one node. Repeatable.", metavar="PATTERN")
 @project_option
 @click.option(
     "-o",
@@ -428,7 +428,7 @@ def graph(
     project: str | None,
     form: str,
 ) -> None:
-    """Show the dependencies between applied jobs, of a whole project or around one job.
+    """Show the dependency graph for a project or one applied job.
 
     A branch ends with ~ if the dependency was inferred from a query, and with . if no run waits for it.
     """
@@ -454,11 +454,11 @@ def graph(
 
 @job.command()
 @click.argument("name", shell_complete=applied_jobs)
-@click.option("--namespace", help="Namespace of the job. Default: looked up by name.")
+@click.option("--namespace", help="The job's namespace. Default: looked up by name.")
 @project_option
 @online
 def delete(client: api.Client, name: str, namespace: str | None, project: str | None) -> None:
-    """Delete a job. Its runs and their history stay."""
+    """Delete a job, keeping its runs and history."""
     project = project_name(project)
     if namespace is None:
         namespace = client.get(("projects", project, "jobs", name))["job"]["namespace"]
@@ -472,7 +472,7 @@ def delete(client: api.Client, name: str, namespace: str | None, project: str | 
     "--secrets",
     multiple=True,
     type=click.File("rb"),
-    help="Import DAG files with the secrets of a file, as `secret import` reads it. Repeatable.",
+    help="Secrets file for importing DAGs, in any `secret import` format. Repeatable.",
     metavar="FILE",
 )
 @environment_option
@@ -480,7 +480,7 @@ def delete(client: api.Client, name: str, namespace: str | None, project: str | 
 @format_option
 @rare_collections()
 def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
-    """Check the jobs and tests of a project folder, of any other folder, or in one file. Needs no agent."""
+    """Validate the jobs and tests in a project, folder or file. No agent is required."""
     from agent.cli.project.dag_report import dag_report, dag_summary
     from agent.jobspec.errors import Severity
     from agent.project.checks.offline_checks import Report, jobs_below
@@ -540,8 +540,8 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
 @job.command("compile")
 @click.argument("name", shell_complete=folder_jobs)
 @day_option
-@click.option("--at", help="Scheduled time (RFC 3339). Needed without --day or --from. Default: now.", metavar="TIME")
-@click.option("--instance", help="Name of a step, a hook, or a command that the job waits for. Default: the task.")
+@click.option("--at", help="Scheduled time (RFC 3339). Required without --day or --from. Default: now.", metavar="TIME")
+@click.option("--instance", help="Name of a step, hook or command dependency. Default: the task.")
 @data_options
 @config_option
 @param_option
@@ -559,9 +559,9 @@ def compile_(
     config: tuple[str, ...],
     param: tuple[str, ...],
 ) -> None:
-    """Show a job's variables and files, rendered for a scheduled time. Secrets appear as ***. Needs no agent.
+    """Render a job's variables and files for a scheduled time. Secrets appear as ***. No agent is required.
 
-    With the same options as for `job run` it shows what that run would find.
+    Pass the same options as `job run` to preview that run's inputs.
     """
     from agent.jobspec.instances import tasks_of
     from agent.jobspec.render.resources import run_resources, with_declared
@@ -623,7 +623,7 @@ def _text(data: bytes) -> str | None:
 @python_option
 @format_option
 def next_(name: str, after: str | None, number: int) -> None:
-    """Show the next times at which a job is due. A job without a schedule has none. Needs no agent."""
+    """Show a job's upcoming scheduled times, if any. No agent is required."""
     from datetime import UTC, datetime
 
     from agent.jobspec.errors import SpecError

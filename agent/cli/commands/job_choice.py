@@ -16,11 +16,11 @@ jobs_argument = click.argument("jobs", nargs=-1, metavar="[JOB]...", shell_compl
 
 def choice_options(command: F) -> F:
     """Add the options that narrow or widen the named jobs."""
-    excepted = "Leave out this job, or those of a pattern. Can be repeated."
+    excepted = "Exclude a job or pattern. Can be repeated."
     options = (
-        click.option("--namespace", help="Only jobs of this namespace."),
-        click.option("--upstream", is_flag=True, help="Also the jobs that these depend on."),
-        click.option("--downstream", is_flag=True, help="Also the jobs that depend on these."),
+        click.option("--namespace", help="Filter by namespace."),
+        click.option("--upstream", is_flag=True, help="Include upstream jobs."),
+        click.option("--downstream", is_flag=True, help="Include downstream jobs."),
         click.option("--except", "excepted", multiple=True, shell_complete=applied_jobs, help=excepted, metavar="JOB"),
     )
     for option in reversed(options):

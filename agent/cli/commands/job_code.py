@@ -20,14 +20,14 @@ if TYPE_CHECKING:
 
 @click.command("code", cls=Command)
 @click.argument("name", required=False, shell_complete=applied_jobs)
-@click.option("--diff", type=click.IntRange(0), help="Show the changes from this code to the applied job.", metavar="N")
+@click.option("--diff", type=click.IntRange(0), help="Compare this code version with the applied job.", metavar="N")
 @project_option
 @format_option
 @online
 def job_code(client: api.Client, name: str | None, diff: int | None, project: str | None) -> None:
-    """Show which code wrote the days of a job, or which of its dbt models keep old code.
+    """Show which code version wrote each day, or which dbt models were built by older code.
 
-    Without NAME, list the jobs that have days or models of old code.
+    Without NAME, list the jobs with days or models built by older code.
     """
     project = project_name(project)
     if name is None:

@@ -61,13 +61,11 @@ NOT_GIVEN: Final = (
 @click.option(
     "--from-run",
     callback=stripped,
-    help="Take the time, the window, the params and the input values of this run from the cluster, but no secrets.",
+    help="Reuse a cluster run's time, window, params and input values, but not its secrets.",
     metavar="RUN",
 )
-@click.option(
-    "--instance", help="Name of a step, an item, a hook, or a command that the job waits for. Default: the task."
-)
-@click.option("--item", help="The value of the task's for_each to run.", metavar="VALUE")
+@click.option("--instance", help="Name of a step, item, hook or command dependency. Default: the task.")
+@click.option("--item", help="The for_each value to run.", metavar="VALUE")
 @click.option(
     "--outputs",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
@@ -78,18 +76,20 @@ NOT_GIVEN: Final = (
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help='Outputs of upstream jobs, as JSON: {"JOB": {"KEY": VALUE}}, or the content of an .inputs.json.',
 )
-@click.option("--state", help="Values of the job's state. Default: its first values. Nothing is saved.", metavar="JSON")
+@click.option(
+    "--state", help="Job state to start with. Default: the initial values. Changes are not saved.", metavar="JSON"
+)
 @click.option(
     "--debug",
     is_flag=True,
-    help="Stop in pdb at the first line of a DAG's task or a Python function, and at its uncaught exception.",
+    help="Break into pdb at the start of a DAG task or Python function, and on uncaught exceptions.",
 )
 @data_options
 @config_option
 @param_option
 @environment_option
 @agent_options
-@click.option("--yes", is_flag=True, help="Do not ask before using the values of an environment with a host.")
+@click.option("--yes", is_flag=True, help="Skip confirmation when using an environment that has a host.")
 @python_option
 def exec_(
     name: str,
@@ -111,10 +111,11 @@ def exec_(
     param: tuple[str, ...],
     yes: bool,
 ) -> None:
-    """Run a job's task here in the foreground, so that a debugger works. It writes real data.
+    """Run a job's task locally in the foreground, for debugging. This writes real data.
 
-    The task has its window, config, files and packages. Nothing is recorded, and no alert is sent. COMMAND, such as a
-    shell, runs in the task's place. The exit code is that of the task. Only --from-run needs an agent.
+    The task gets its usual window, config, files and packages. Nothing is recorded and no alerts are sent. Pass
+    COMMAND, such as a shell, to run it instead of the task. Exits with the task's exit code. Only --from-run needs an
+    agent.
     """
     from agent.cli.project.foreground import Execution, execute
     from agent.jobspec.bundle import spec_of

@@ -33,7 +33,7 @@ _SCHEMES: Final = ("postgresql", "duckdb", "sqlite", "other")  # one for each se
 @click.argument("target", type=click.Path(file_okay=False, path_type=Path), metavar="FOLDER")
 @environment_option
 def install(target: Path) -> None:
-    """Install the packages of all Python, SQL, dbt and Airflow tasks into a new FOLDER, while an image is built.
+    """Install all Python, SQL, dbt and Airflow task packages into a new FOLDER, during an image build.
 
     Tasks find them there if the image sets PRIME_BUILT to FOLDER. `prime init --image` writes such a Dockerfile.
     """

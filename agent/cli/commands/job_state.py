@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
 @click.command("state", cls=Command)
 @click.argument("name", shell_complete=applied_jobs)
-@click.option("--set", "changes", help="Give these keys new values. The others stay.", metavar="JSON")
-@click.option("--reset", is_flag=True, help="Give all keys their first values.")
+@click.option("--set", "changes", help="Update these keys, leaving the others unchanged.", metavar="JSON")
+@click.option("--reset", is_flag=True, help="Reset all keys to their initial values.")
 @reason_option
 @project_option
 @format_option
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 def job_state(
     client: api.Client, name: str, *, changes: str | None, reset: bool, reason: str, project: str | None
 ) -> None:
-    """Show the state that a job keeps between its runs, or change it while no run uses it."""
+    """Show a job's persistent state, or change it while no run is using it."""
     if reset and changes is not None:
         fail("use either --set or --reset", USAGE)
     if (reset or changes is not None) != bool(reason.strip()):

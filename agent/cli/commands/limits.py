@@ -35,10 +35,10 @@ OF: Final = {
 @format_option
 @online
 def limits(client: api.Client, changes: tuple[str, ...]) -> None:
-    """Show or change the limits of the cluster. Limits that are not named keep their values.
+    """Show or change cluster limits. Omitted limits keep their values.
 
-    A request beyond a limit is refused with HTTP 429. Sizes are numbers of bytes or values such as 512Mi, and times are
-    values such as 720h. mask_secrets is on or off.
+    Requests that exceed a limit are rejected with HTTP 429. Give sizes in bytes or with a unit (512Mi), and durations
+    with a unit (720h). mask_secrets is on or off.
     """
     index = 0
     if changes:

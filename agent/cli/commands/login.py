@@ -24,10 +24,10 @@ JWT_BYTES_MAX: Final = 60_000
 @click.option(
     "--port",
     type=click.IntRange(1, 65535),
-    help="Port on 127.0.0.1 to which the browser returns. Default: that in the issuer's redirects, else any.",
+    help="Callback port on 127.0.0.1. Default: the port in the issuer's redirects, or any free port.",
 )
-@click.option("--jwt-file", type=click.File("rb"), help="Sign a CI job in with its JWT. - reads it from the input.")
-@click.option("--print", "print_only", is_flag=True, help="Print the token, for PRIME_TOKEN, and store nothing.")
+@click.option("--jwt-file", type=click.File("rb"), help="File containing a CI job's JWT, or - for stdin.")
+@click.option("--print", "print_only", is_flag=True, help="Print the token for use in PRIME_TOKEN, without storing it.")
 @online
 def login(
     client: api.Client,
@@ -38,9 +38,9 @@ def login(
     paste: bool,
     print_only: bool,
 ) -> None:
-    """Sign in at your company's provider, for twelve hours. A CI job signs in with its JWT, for one hour.
+    """Sign in with SSO for twelve hours, or with a CI job's JWT for one hour.
 
-    The token is stored with the context. If no context has these agents, one is added that is named after their URL.
+    The token is stored in the context. If no context matches these agents, prime creates one named after their URL.
     """
     target = _trusted_target()
     if not print_only:
@@ -65,7 +65,7 @@ def login(
 @click.command()
 @online
 def logout(client: api.Client) -> None:
-    """End your sign-in, in the cluster and on this machine. You stay signed in at the provider."""
+    """End your session on the cluster and this machine. You stay signed in to the provider."""
     from agent.security.token_file import SESSION_PREFIX
 
     target = _trusted_target()

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from agent.cli import api
 
 IDS: Final = (
-    "A run id can be shortened to its first 4 or more characters. The name of a job stands for its latest run. "
-    "The ids of pipelines begin with p-."
+    "A run ID can be shortened to its first 4 or more characters. A job name selects its latest run. "
+    "Pipeline IDs begin with p-."
 )
 SEARCHED: Final = 100  # newest runs of a job in which other projects are looked for
 _OF_TICKS: Final[frozenset[api.Origin]] = frozenset({"schedule", "replay", "external"})
@@ -57,7 +57,7 @@ def on_a_run(command: F, *, of_tick: bool = False) -> F:
         return command(*args, client=client, run_id=found, **kwargs)
 
     which = "its latest non-manual run" if of_tick else "its latest run"
-    with_day = option_of_a_day("--day", text=f"With the name of a job: {which} with the data of this day.")
+    with_day = option_of_a_day("--day", text=f"With a job name: {which} for this data date.")
     return cast("F", with_day(online(wrapped)))
 
 

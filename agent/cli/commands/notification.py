@@ -16,18 +16,18 @@ if TYPE_CHECKING:
 
 @click.group(cls=LazyGroup)
 def event() -> None:
-    """Undelivered notifications, from behavior.notify, behavior.webhook and the alerts of jobs."""
+    """Manage undelivered notifications from behavior.notify, behavior.webhook and job alerts."""
 
 
 @event.command("list")
-@click.option("--run", metavar="ID", help="Only those about this run or replay.")
+@click.option("--run", metavar="ID", help="Filter by run or replay.")
 @click.option(
-    "--limit", default=100, show_default=True, type=click.IntRange(1, 1000), help="Number of notifications, at most."
+    "--limit", default=100, show_default=True, type=click.IntRange(1, 1000), help="Maximum number of results."
 )
 @list_format_option
 @online
 def list_events(client: api.Client, run: str | None, limit: int) -> None:
-    """List notifications that wait for delivery or were given up, newest first, with the reason.
+    """List pending and abandoned notifications, newest first, with the reason.
 
     `prime run show` lists the delivered ones.
     """
@@ -43,9 +43,9 @@ def _show_events(response: api.EventsAnswer) -> None:
 @click.argument("ids", metavar="ID...", nargs=-1, required=True)
 @online
 def retry(client: api.Client, ids: tuple[str, ...]) -> None:
-    """Send notifications now that were given up, or that wait for their next try.
+    """Retry pending or abandoned notifications now.
 
-    Each keeps its idempotency key, and is tried for another day. An id can be shortened to its first 4 characters.
+    Each keeps its idempotency key and is retried for another day. An ID can be shortened to its first 4 characters.
     """
     for event_id in ids:
         client.post(("events", event_id, "retry"))

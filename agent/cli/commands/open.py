@@ -18,13 +18,13 @@ if TYPE_CHECKING:
 
 @click.command("open")
 @click.argument("name", default="", shell_complete=applied_jobs)
-@click.option("-p", "--project", help="Project of the job. Default: any that has it.")
-@click.option("--print", "print_only", is_flag=True, help="Only print the address.")
+@click.option("-p", "--project", help="The job's project. Default: search all projects.")
+@click.option("--print", "print_only", is_flag=True, help="Only print the URL.")
 @online
 def open_console(client: api.Client, name: str, project: str | None, *, print_only: bool) -> None:
-    """Open the web console, at a run, a job or a replay if NAME is given.
+    """Open the web UI, optionally at a run, job or replay.
 
-    NAME is the id of a run or replay, or the name of a job. The address is printed as well.
+    NAME is a run ID, replay ID or job name. The URL is also printed.
     """
     screen = _screen(client, name.strip(), project)
     address = f"{client.hosts[0].rstrip('/')}/ui/{screen}"  # of the agent that has answered

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 @click.group(cls=LazyGroup)
 def pool() -> None:
-    """Pools: how many slots the jobs of a project share."""
+    """Manage pools, which limit concurrency across a project's jobs."""
 
 
 @pool.command("list")
@@ -32,7 +32,7 @@ def pool() -> None:
 @list_format_option
 @online
 def list_pools(client: api.Client, project: str | None) -> None:
-    """List the pools of a project: their slots, how many are taken, and how many instances wait."""
+    """List a project's pools with their size, usage and waiting instances."""
     formatting.output(client.get(("projects", project_name(project), "pools")), _show_pools)
 
 
@@ -61,9 +61,9 @@ def _show_pools(response: api.PoolsAnswer) -> None:
 @project_option
 @online
 def set_pool(client: api.Client, name: str, slots: int, reason: str, project: str | None) -> None:
-    """Set the slots of a pool at once. Running attempts continue.
+    """Resize a pool immediately. Running attempts continue.
 
-    This applies until `prime pool reset`, whatever optimus.yaml says. With 0 slots nothing new starts.
+    This overrides optimus.yaml until you run `prime pool reset`. With 0 slots, nothing new starts.
     """
     body: api.PoolBody = {"slots": slots}
     show_applied(client.put(_url(project, name), with_reason(body, reason)))
@@ -75,7 +75,7 @@ def set_pool(client: api.Client, name: str, slots: int, reason: str, project: st
 @project_option
 @online
 def reset_pool(client: api.Client, name: str, project: str | None) -> None:
-    """Reset the slots of a pool to the number in optimus.yaml."""
+    """Reset a pool to the size in optimus.yaml."""
     show_applied(client.delete(_url(project, name)))
     click.echo(f"{name} has the slots of the project's config")
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 PLACE = click.argument("file", metavar="FILE", type=click.Path())
 NEWEST_OPTION = click.option(
-    "--newest", is_flag=True, help="FILE is a store of backups: take its newest sound snapshot."
+    "--newest", is_flag=True, help="Treat FILE as a backup store and use its newest intact snapshot."
 )
 DATA_DIR = click.option(
     "--data-dir",
@@ -35,7 +35,7 @@ DATA_DIR = click.option(
 ASSUME_STOPPED = click.option(
     "--assume-stopped",
     is_flag=True,
-    help="Confirm that the agents of the saved cluster have stopped, and the work of a single agent too.",
+    help="Confirm that the original cluster's agents have stopped and, if it had only one, its work too.",
 )
 
 
@@ -43,10 +43,10 @@ ASSUME_STOPPED = click.option(
 @DATA_DIR
 @click.option("--secret-key", type=click.Path(path_type=Path), help="Key file for secrets, if outside the directory.")
 def init(data_dir: Path, secret_key: Path | None) -> None:
-    """Create a cluster of one agent by hand, before the agent starts. The other agents of its --join list join it.
+    """Manually bootstrap a cluster on a stopped agent. The other agents in its --join list then join it.
 
-    Agents with --join but without --bootstrap-expect wait until an operator founds the cluster. Do this once, for one
-    of them: stop it, run this command, and start it again as before.
+    Agents with --join but without --bootstrap-expect wait until you bootstrap the cluster. Do this once, for one of
+    them: stop it, run this command, and restart it as before.
     """
     from agent.backup import restore as recovery
 
@@ -58,7 +58,7 @@ def init(data_dir: Path, secret_key: Path | None) -> None:
 
 @click.group(cls=LazyGroup)
 def snapshot() -> None:
-    """Save the whole cluster to a file or a store, inspect such a snapshot, or restore a cluster from it."""
+    """Save, inspect and restore cluster snapshots."""
 
 
 @snapshot.command()
@@ -66,12 +66,12 @@ def snapshot() -> None:
 @click.option("--history", is_flag=True, help="Include finished runs and their files.")
 @online
 def save(client: api.Client, file: str, history: bool) -> None:  # noqa: FBT001  click gives flags so
-    """Save the current state of the cluster: run table, jobs, encrypted secrets, unfinished runs. Any agent can do it.
+    """Save the cluster's run table, jobs, encrypted secrets and unfinished runs. Works through any agent.
 
-    FILE can be a URL with an extension, such as s3://bucket/before.snapshot. A folder or any other URL is a store, as
-    in the setting backup-to: the snapshot is added to it, and prime never deletes it.
+    FILE can be a URL with an extension, such as s3://bucket/before.snapshot. A folder or any other URL is treated as a
+    backup store, like backup-to. prime never deletes snapshots saved this way.
 
-    The key of the secrets is not included: keep it as well.
+    The secret encryption key is not included, so back it up separately.
     """
     from agent.cli import snapshot_places as places
 
@@ -88,9 +88,9 @@ def save(client: api.Client, file: str, history: bool) -> None:  # noqa: FBT001 
 @NEWEST_OPTION
 @format_option
 def inspect(file: str, *, newest: bool) -> None:
-    """Check a whole snapshot, and show its content. Needs no agent.
+    """Verify a snapshot and show its contents. No agent is required.
 
-    FILE can be a URL. For a store, as in the setting backup-to, the command lists its snapshots.
+    FILE can be a URL. Given a backup store (see backup-to), the command lists its snapshots.
     """
     from agent.backup.snapshot_store import SnapshotStore
     from agent.cli import snapshot_places as places
@@ -134,16 +134,18 @@ def _print_snapshot(summary: dict[str, Any], lacking: Sequence[str]) -> None:
 @PLACE
 @NEWEST_OPTION
 @DATA_DIR
-@click.option("--secret-key", required=True, type=click.Path(path_type=Path), help="Key file of the saved cluster.")
-@click.option("--paused", is_flag=True, help="Start, send, mirror and delete nothing until `prime cluster resume`.")
+@click.option("--secret-key", required=True, type=click.Path(path_type=Path), help="The original cluster's key file.")
+@click.option(
+    "--paused", is_flag=True, help="Do not start, send, mirror or delete anything until `prime cluster resume`."
+)
 @ASSUME_STOPPED
 def restore(file: str, data_dir: Path, secret_key: Path, *, newest: bool, paused: bool, assume_stopped: bool) -> None:
-    """Create the data directory of a new agent from a snapshot. The cluster starts again with it, and others join.
+    """Restore a snapshot into a new agent's data directory. That agent restarts the cluster, and others join it.
 
-    No agent of the saved cluster may still run or start again, because its later changes are not in the snapshot. The
-    command refuses while one of them responds. With --paused they may run: use that to rehearse a restore.
+    The original cluster's agents must be stopped and never restarted, because the snapshot lacks their later changes.
+    The command fails if any of them responds. To rehearse a restore while they are running, use --paused.
 
-    FILE can be a URL. If --newest finds several clusters or generations in a store, it lists them and chooses none.
+    FILE can be a URL. If --newest finds several clusters or generations in a store, it lists them instead of choosing.
     """
     from agent.backup import restore as recovery
     from agent.backup.snapshot_store import SnapshotStore
@@ -169,10 +171,10 @@ def restore(file: str, data_dir: Path, secret_key: Path, *, newest: bool, paused
 @ASSUME_STOPPED
 @online
 def resume(client: api.Client, assume_stopped: bool) -> None:  # noqa: FBT001  click gives flags so
-    """Let a cluster work that was restored with --paused. It cannot be paused again.
+    """Resume a cluster that was restored with --paused. It cannot be paused again.
 
-    The command refuses while an agent of the saved cluster responds. Ticks up to now get no run. The time limits of
-    waiting runs begin again.
+    Fails if any agent from the original cluster responds. Past ticks are not run, and the timeouts of waiting runs
+    restart.
     """
     response = client.post(("cluster", "resume"), {"assume_stopped": assume_stopped})
     formatting.advice(
@@ -184,14 +186,15 @@ def resume(client: api.Client, assume_stopped: bool) -> None:  # noqa: FBT001  c
 
 @click.command()
 @DATA_DIR
-@click.option("--confirm", default="", metavar="CLUSTER", help="Id of the cluster. Recovers it and accepts the loss.")
+@click.option(
+    "--confirm", default="", metavar="CLUSTER", help="The cluster ID. Confirms the recovery and accepts any data loss."
+)
 @format_option
 def recover(data_dir: Path, confirm: str) -> None:
-    """Start a cluster again with one stopped agent, after a majority of its voters is lost for good.
+    """Recover a cluster from one stopped agent after permanently losing a majority of voters.
 
-    Without --confirm nothing is changed: the command shows what this agent has. Compare all remaining agents. Recover
-    only the one with the highest term and, among those with the same term, the highest index. All others must start
-    with empty data directories.
+    Without --confirm, the command only shows this agent's state. Compare all remaining agents, and recover only the one
+    with the highest term, breaking ties by highest index. All others must start with empty data directories.
     """
     from agent.backup import salvage
 

@@ -20,35 +20,37 @@ if TYPE_CHECKING:
 
 @click.command(cls=Command)
 @jobs_argument
-@click.option("--all", "all_listed", is_flag=True, help="Mend all that `prime problems` lists, and name each risk.")
-@click.option("--old-code", is_flag=True, help="Also run the days of JOB that other code wrote. Implies --stale.")
+@click.option(
+    "--all", "all_listed", is_flag=True, help="Repair everything that `prime problems` lists, and show the risks."
+)
+@click.option("--old-code", is_flag=True, help="Also rerun days written by other versions of JOB. Implies --stale.")
 @one_day_option
 @period_options
 @click.option("--since", help="Only runs due from this time on: RFC 3339, a date, or an age (2d).", metavar="TIME")
 @click.option("--until", help="Only runs due up to this time. A date includes that day.", metavar="TIME")
-@click.option("-p", "--project", help="Only jobs of this project. Default: from optimus.yaml, else all.")
+@click.option("-p", "--project", help="Filter by project. Default: from optimus.yaml, otherwise all.")
 @choice_options
 @click.option("--match", default="", help="Only problems with this text in their cause.", metavar="TEXT")
-@click.option("--problem", multiple=True, help="The days of this problem. Can be repeated.", metavar="ID")
+@click.option("--problem", multiple=True, help="Repair this problem's days. Can be repeated.", metavar="ID")
 @click.option(
     "--include",
     multiple=True,
-    help="This day of a job, also if it was cancelled, dismissed, late or lost. Can be repeated.",
+    help="Include a job's day even if it was cancelled, dismissed, late or lost. Can be repeated.",
     metavar="JOB@DAY",
 )
-@click.option("--tick", multiple=True, help="As --include, by the scheduled time of the run.", metavar="JOB@TIME")
+@click.option("--tick", multiple=True, help="Like --include, but by scheduled time.", metavar="JOB@TIME")
 @goals.goal_options
 @online
 def repair(
     client: api.Client, project: str | None, problem: Sequence[str], tick: Sequence[str], **options: Any
 ) -> None:
-    """Run missing days again, and what is missing downstream of them, with the jobs as they are applied now.
+    """Rerun missing days and their missing downstream days, using the currently applied jobs.
 
-    JOB is a name or a pattern such as 'ingest.*'. Without JOB, --problem, --include and --tick it selects all that is
-    missing. It shows its plan and asks. The plan also lists the days that it leaves out because their runs could damage
-    data, each with the option that includes it.
+    JOB is a name or a pattern such as 'ingest.*'. Without JOB, --problem, --include or --tick, all missing days are
+    selected. prime shows the plan and asks for confirmation. Days that could damage data if rerun are skipped, and
+    listed with the option that includes them.
 
-    --all also runs stale days, gaps and doubtful days. With --wait, it exits with 0 only if nothing is listed any more.
+    --all also covers stale days, gaps and low row counts. With --wait, it exits with 0 only if no problems remain.
     """
     all_listed = options.pop("all_listed")
     if all_listed and any((problem, options["match"], options["since"], options["until"])):

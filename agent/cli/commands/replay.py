@@ -50,23 +50,23 @@ replay_argument = click.argument(
 
 @click.group(cls=LazyGroup, epilog=IDS)
 def replay() -> None:
-    """Run a job again for its past ticks, a few runs at a time."""
+    """Rerun a job's past ticks, a few at a time."""
 
 
 @replay.command()
 @click.argument("name", metavar="JOB", shell_complete=applied_jobs)
 @click.argument("start")
 @click.argument("end", required=False)
-@click.option("--downstream", is_flag=True, help="Also run all jobs that depend on JOB, each after its dependencies.")
-@click.option("--parallel", default=1, show_default=True, type=click.IntRange(1, 100), help="Number of runs at once.")
+@click.option("--downstream", is_flag=True, help="Also run all downstream jobs, in dependency order.")
+@click.option("--parallel", default=1, show_default=True, type=click.IntRange(1, 100), help="Maximum concurrent runs.")
 @click.option("--reverse", is_flag=True, help="Start with the last tick.")
-@click.option("--stop-on-failure", is_flag=True, help="Create no more runs after one has failed.")
+@click.option("--stop-on-failure", is_flag=True, help="Stop creating runs after the first failure.")
 @click.option(
     "--reprocess",
     default="completed",
     show_default=True,
     type=click.Choice(REPROCESS),
-    help="For ticks that already had a run: run none again, those whose last run failed, or all.",
+    help="Which previously run ticks to rerun: none, those whose last run failed, or all.",
 )
 @click.option("--ignore-dependencies", is_flag=True, help="Do not wait for the job's dependencies.")
 @click.option(
@@ -74,14 +74,14 @@ def replay() -> None:
     "--job-config",
     "job_config",
     multiple=True,
-    help="Override a value of the task's config. Can be repeated.",
+    help="Override a task config value. Can be repeated.",
     metavar="NAME=VALUE",
 )
 @param_option
-@click.option("--dry-run", is_flag=True, help="Show what would run, and change nothing.")
-@click.option("--request-id", help="A repeated request with the same id returns the same replay.", metavar="ID")
+@click.option("--dry-run", is_flag=True, help="Show the plan without running it.")
+@click.option("--request-id", help="Idempotency key: repeating the request returns the same replay.", metavar="ID")
 @reason_option
-@click.option("--wait", is_flag=True, help="Wait for the end. The exit code is its result.")
+@click.option("--wait", is_flag=True, help="Wait for completion. The exit code reflects the result.")
 @project_option
 @format_option
 @online
@@ -100,9 +100,8 @@ def create(
 ) -> None:
     """Run JOB for each of its ticks from START to END, both inclusive.
 
-    START and END are RFC 3339 times or dates. A date means the whole day in the time zone of the job's schedule.
-    Without END, the replay covers START alone. With --downstream, the jobs that depend on JOB also run again, for those
-    of their own ticks that depend on the replayed ones.
+    START and END are RFC 3339 times or dates. A date means the whole day in the schedule's time zone. END defaults to
+    START. --downstream also reruns the downstream ticks that depend on the replayed ones.
     """
     _check_times(request)
     project = project_name(project)
@@ -168,11 +167,15 @@ def _show_plan(plan: api.PlanAnswer) -> None:
 def list_options(command: F) -> F:
     """Add the options that filter a list of replays, backfills or repairs."""
     options = (
-        click.option("-p", "--project", help="Only those of this project."),
-        click.option("--job", shell_complete=applied_jobs, help="Only those with this job."),
-        click.option("--state", type=click.Choice(REPLAY_STATES), help="Only those in this state."),
+        click.option("-p", "--project", help="Filter by project."),
+        click.option("--job", shell_complete=applied_jobs, help="Filter by job."),
+        click.option("--state", type=click.Choice(REPLAY_STATES), help="Filter by state."),
         click.option(
-            "--limit", default=20, show_default=True, type=click.IntRange(1, LISTED_MAX), help="Lines, at most."
+            "--limit",
+            default=20,
+            show_default=True,
+            type=click.IntRange(1, LISTED_MAX),
+            help="Maximum number of results.",
         ),
     )
     for option in reversed(options):
@@ -273,7 +276,7 @@ def _counted(progress: Progress) -> str:
 @format_option
 @online
 def show(client: api.Client, replay_id: str) -> None:
-    """Show the progress of a backfill, repair or replay, what it waits for, and its notifications."""
+    """Show the progress of a backfill, repair or replay, what it is waiting for, and its notifications."""
     response = client.get(("replays", replay_id))
     formatting.output(response, lambda _: _show(response["replay"]))
     if not formatting.wants_document():
@@ -286,14 +289,14 @@ def show(client: api.Client, replay_id: str) -> None:
 @format_option
 @online
 def wait_for(client: api.Client, replay_id: str) -> None:
-    """Wait for the end of a backfill, repair or replay. The exit code is its result."""
+    """Wait for a backfill, repair or replay to finish. The exit code reflects the result."""
     _after(client, client.get(("replays", replay_id)), wait=True)
 
 
 @replay.command(epilog=IDS)
 @replay_argument
-@click.option("--assume-stopped", is_flag=True, help="Confirm that its work on a lost agent has ended.")
-@click.option("--wait", is_flag=True, help="Wait until its runs have ended.")
+@click.option("--assume-stopped", is_flag=True, help="Confirm that any work on a lost agent has stopped.")
+@click.option("--wait", is_flag=True, help="Wait for the runs to stop.")
 @reason_option
 @format_option
 @online
@@ -309,18 +312,16 @@ def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool,
 
 @replay.command(epilog=IDS)
 @replay_argument
-@click.option("--failed", is_flag=True, help="Repeat its failed runs too.")
-@click.option(
-    "--latest", is_flag=True, help="Use the jobs as they are applied now. Default: as they were at its start."
-)
-@click.option("--wait", is_flag=True, help="Wait for the end. The exit code is its result.")
+@click.option("--failed", is_flag=True, help="Also retry failed runs.")
+@click.option("--latest", is_flag=True, help="Use the currently applied jobs instead of the original versions.")
+@click.option("--wait", is_flag=True, help="Wait for completion. The exit code reflects the result.")
 @reason_option
 @format_option
 @online
 def resume(client: api.Client, replay_id: str, reason: str, *, failed: bool, latest: bool, wait: bool) -> None:
-    """Resume an ended backfill, repair or replay: start its remaining and cancelled runs.
+    """Resume a stopped backfill, repair or replay by starting its remaining and cancelled runs.
 
-    If its jobs have changed since it began, the command says so. In a terminal it asks which version to use.
+    If the jobs have changed since it started, prime tells you and, in a terminal, asks which version to use.
     """
     body: api.ResumeReplayBody = {"failed": failed}
     wait_for_dev(client)

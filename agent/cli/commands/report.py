@@ -43,10 +43,10 @@ FREE_MAPS: Final = frozenset({"labels"})  # users choose their keys
 @click.option("--out", type=click.Path(dir_okay=False, path_type=Path), help="File to write. Default: standard output.")
 @online
 def report(client: api.Client, out: Path | None) -> None:
-    """Write a report for support as JSON: versions, status, limits, settings and problems. Needs an admin.
+    """Write a JSON support report with versions, status, limits, settings and problems. Requires the admin role.
 
-    It has the names of jobs, tables and hosts, so read it before you send it. It has no secrets, no logs and no text
-    of errors. The settings are a fixed choice of those of the agent that responds. Nothing is sent anywhere.
+    The report contains job, table and host names, so review it before sharing. It excludes secrets, logs and error
+    text, and lists a fixed subset of the responding agent's settings. Nothing is uploaded.
     """
     status = client.get(("cluster",))
     written = {

@@ -64,27 +64,27 @@ run.add_command(reject)
 
 @run.command("list")
 @click.argument("of", required=False, metavar="[JOB]", shell_complete=applied_jobs)
-@click.option("-p", "--project", help="Only runs of this project.")
-@click.option("--namespace", help="Only runs of this namespace.")
-@click.option("--job", shell_complete=applied_jobs, help="Only runs of this job.")
-@click.option("--state", type=click.Choice(RUN_STATES), help="Only runs in this state.")
-@click.option("--origin", type=click.Choice(ORIGINS), help="Only runs of this origin.")
-@click.option("--replay", help="Only runs of this replay.", metavar="ID")
-@option_of_a_day("--day", text="Only runs with the data of this day.")
+@click.option("-p", "--project", help="Filter by project.")
+@click.option("--namespace", help="Filter by namespace.")
+@click.option("--job", shell_complete=applied_jobs, help="Filter by job.")
+@click.option("--state", type=click.Choice(RUN_STATES), help="Filter by state.")
+@click.option("--origin", type=click.Choice(ORIGINS), help="Filter by origin.")
+@click.option("--replay", help="Filter by replay.", metavar="ID")
+@option_of_a_day("--day", text="Filter by data date.")
 @click.option("--since", help="Created at or after this time: RFC 3339, or an age (90m, 2d).", metavar="TIME")
 @click.option("--until", help="Created before this time.", metavar="TIME")
 @click.option(
-    "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Number of runs, at most."
+    "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Maximum number of results."
 )
-@click.option("--cursor", help="Continue an earlier list at the cursor that it printed.")
+@click.option("--cursor", help="Continue from the cursor printed with the previous page.")
 @click.option("--last", is_flag=True, help="Only the newest run.")
 @click.option("--last-failure", is_flag=True, help="Only the newest failed run.")
 @click.option("--last-manual", is_flag=True, help="Only the newest manual run.")
-@click.option("--pipeline", help="All runs of this pipeline, in the order of their dependencies.", metavar="ID")
+@click.option("--pipeline", help="List all runs in this pipeline, in dependency order.", metavar="ID")
 @list_format_option
 @online
 def list_runs(client: api.Client, of: str | None, pipeline: str | None, **selection: Any) -> None:
-    """List runs, newest first: all, or those of JOB."""
+    """List runs, newest first, optionally for one JOB."""
     if of is not None:
         if selection["job"]:
             fail("expected either JOB or --job", USAGE)
@@ -178,13 +178,15 @@ def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
 @run.command(epilog=IDS)
 @run_argument
 @click.option(
-    "--instance", shell_complete=instances, help="Only this instance. Default: all, by time, each line with its name."
+    "--instance",
+    shell_complete=instances,
+    help="Only this instance. Default: all, interleaved by time and labelled by name.",
 )
-@click.option("--attempt", type=click.IntRange(1), help="Number of the attempt. Default: the last one.")
-@click.option("-f", "--follow", is_flag=True, help="Show new output until the end.")
+@click.option("--attempt", type=click.IntRange(1), help="Attempt number. Default: the latest.")
+@click.option("-f", "--follow", is_flag=True, help="Stream new output until completion.")
 @click.option("--tail", type=click.IntRange(0), help="Only the last N lines of each instance.", metavar="N")
 @click.option("--since", help="Only lines since this time: RFC 3339, or an age (90m, 2d).", metavar="TIME")
-@click.option("--stream", type=click.Choice(["stdout", "stderr"]), help="Only lines of this stream.")
+@click.option("--stream", type=click.Choice(["stdout", "stderr"]), help="Only lines from this stream.")
 @click.option("--timestamps", is_flag=True, help="Show the time and stream of each line.")
 @on_a_run
 def logs(
@@ -198,7 +200,7 @@ def logs(
     stream: Any,
     timestamps: bool,  # noqa: FBT001
 ) -> None:
-    """Show the output of a run's instances, or of all runs of a pipeline."""
+    """Show the logs of a run or pipeline."""
     from agent.cli.commands import merged_logs
     from agent.cli.commands.follow import follow_instance, follow_logs
 
@@ -285,7 +287,7 @@ def _after(response: api.AcceptedAnswer, outcome: str) -> None:
 
 
 assume_stopped_option = click.option(
-    "--assume-stopped", is_flag=True, help="Confirm that its work on a lost agent has ended."
+    "--assume-stopped", is_flag=True, help="Confirm that any work on a lost agent has stopped."
 )
 
 
@@ -315,10 +317,8 @@ def cancel(client: api.Client, run_id: str, teardown: bool, reason: str, assume_
     is_flag=True,
     help="Also run the missing downstream days, or the failed downstream runs of its pipeline.",
 )
-@click.option("--latest", is_flag=True, help="Replace it with a new run, with the job as it is applied now.")
-@click.option(
-    "--config", multiple=True, help="With --latest: change a value of the task's config.", metavar="NAME=VALUE"
-)
+@click.option("--latest", is_flag=True, help="Replace the run with a new one, using the currently applied job.")
+@click.option("--config", multiple=True, help="With --latest: override a task config value.", metavar="NAME=VALUE")
 @click.option("--param", multiple=True, help="With --latest: change a parameter.", metavar="NAME=VALUE")
 @reason_option
 @assume_stopped_option
@@ -335,9 +335,9 @@ def retry(
     reason: str,
     assume_stopped: bool,  # noqa: FBT001
 ) -> None:
-    """Retry what did not succeed in a run or a pipeline. Earlier attempts are kept.
+    """Retry the unsuccessful parts of a run or pipeline. Earlier attempts are kept.
 
-    A retry uses the spec with which the run was accepted. After `prime job apply`, --latest uses the new one.
+    A retry uses the run's original spec. Pass --latest to pick up changes from `prime job apply`.
     """
     body: api.RetryBody = {"only_failed": not everything, "assume_stopped": assume_stopped}
     body = with_reason(body, reason)
@@ -375,16 +375,18 @@ def _repeat(
 
 @run.command(epilog=IDS)
 @click.argument("run_id", required=False, callback=stripped, shell_complete=runs_and_jobs)
-@click.option("--job", shell_complete=applied_jobs, help="Clear the runs of this job from --from to --to.")
+@click.option("--job", shell_complete=applied_jobs, help="Clear this job's runs between --from and --to.")
 @click.option("--from", "start", help="First tick: RFC 3339, or a date for the whole day.", metavar="TIME")
-@click.option("--to", "end", help="Last tick. Default: that of --from.", metavar="TIME")
-@click.option("--dry-run", is_flag=True, help="With --job: show what would run again, and change nothing.")
+@click.option("--to", "end", help="Last tick. Defaults to --from.", metavar="TIME")
+@click.option("--dry-run", is_flag=True, help="With --job: only show what would be rerun.")
 @project_option
 @click.option("--instance", shell_complete=instances, multiple=True, help="Only this instance. Can be repeated.")
 @click.option("--task", is_flag=True, help="Only the task, or all steps, without the hooks.")
-@click.option("--downstream", is_flag=True, help="Include the instances after them.")
-@click.option("--only-failed", is_flag=True, help="Only failed or cancelled ones, and those not started due to them.")
-@click.option("--latest", is_flag=True, help="Use the applied job, in a new run. Includes the instances after them.")
+@click.option("--downstream", is_flag=True, help="Include downstream instances.")
+@click.option("--only-failed", is_flag=True, help="Only failed or cancelled instances, and those they blocked.")
+@click.option(
+    "--latest", is_flag=True, help="Start a new run with the currently applied job. Includes downstream instances."
+)
 @reason_option
 @assume_stopped_option
 @format_option
@@ -405,12 +407,12 @@ def clear(
     reason: str,
     assume_stopped: bool,  # noqa: FBT001
 ) -> None:
-    """Run instances again, whatever their result: those of a run, or of all runs of a job in a period.
+    """Rerun instances regardless of their result, in one run or all of a job's runs in a period.
 
-    A period has at most 200 runs. All of them are cleared, or none. Manual runs stand for no tick and are left.
+    A period can contain up to 200 runs, which are cleared atomically. Manual runs have no tick and are excluded.
 
-    A clear uses the spec with which the run was accepted. With --latest a new run takes the place of an ended one, and
-    keeps the results of the other instances that have succeeded.
+    Clearing uses the run's original spec. With --latest, a new run replaces the finished one and reuses the results of
+    its other successful instances.
     """
     if latest and job is not None:
         fail("--latest is for one run; `prime backfill --again` runs a period with the applied job", USAGE)
@@ -473,7 +475,7 @@ def _show_period(response: api.PeriodClearAnswer) -> None:
 @click.argument("state", type=click.Choice(MARKED_STATES))
 @click.option("--instance", shell_complete=instances, help="Only this instance. Default: all unfinished ones.")
 @click.option("--discard-steps", is_flag=True, help="With failed: make a repair or retry rerun the finished steps too.")
-@click.option("--reason", default="", help="Why. An ended run can only be marked with it.", metavar="TEXT")
+@click.option("--reason", default="", help="The reason. Required for finished runs.", metavar="TEXT")
 @assume_stopped_option
 @format_option
 @on_the_run_of_a_tick
@@ -486,7 +488,7 @@ def mark(
     reason: str,
     assume_stopped: bool,  # noqa: FBT001  click gives flags so
 ) -> None:
-    """Set the result of all unfinished instances of a run, including hooks. Running attempts are stopped first.
+    """Set the result of a run's unfinished instances, including hooks. Running attempts are stopped first.
 
     A run that has ended without success can be marked as success with --reason, and what waits for it goes on.
     A successful run with bad data can be marked as failed with --reason, and the days of its readers become stale.
@@ -506,7 +508,7 @@ def mark(
 @format_option
 @on_a_run
 def note(client: api.Client, run_id: str, text: str) -> None:
-    """Add a note to the audit log of a run. The run can have ended."""
+    """Add a note to a run's audit log, even after it finishes."""
     pipelines.only_runs(run_id, "note")
     response = client.post(("runs", run_id, "note"), {"note": text})
     formatting.output(response, f"{response['run']['id']} has a new note")
@@ -518,9 +520,9 @@ def note(client: api.Client, run_id: str, text: str) -> None:
 @format_option
 @on_a_run
 def diff(client: api.Client, run_id: str, against: str | None) -> None:
-    """Show what differs between a run and another one. Default: the previous run of its job.
+    """Compare a run with another, by default the job's previous run.
 
-    Times and ids that differ between any two attempts are left out; -o json includes them.
+    Timestamps and IDs that always differ are omitted, except with -o json.
     """
     pipelines.only_runs(run_id, "diff")
     formatting.output(client.get(("runs", run_id, "diff"), against=against), _show_diff)
@@ -579,11 +581,11 @@ def _split_field(name: str) -> tuple[str, str]:
 @run.command(epilog=IDS)
 @run_argument
 @click.option("--instance", shell_complete=instances, help="Only this instance.")
-@click.option("--attempt", type=click.IntRange(1), help="Number of the attempt. Default: the last one.")
+@click.option("--attempt", type=click.IntRange(1), help="Attempt number. Default: the latest.")
 @format_option
 @on_a_run
 def assets(client: api.Client, run_id: str, instance: str | None, attempt: int | None) -> None:
-    """Show what was rendered for an attempt: variables and files, with secrets as ***."""
+    """Show an attempt's rendered variables and files, with secrets as ***."""
     pipelines.only_runs(run_id, "assets")
     response = client.get(("runs", run_id, "assets"), instance=instance, attempt=attempt)
     formatting.output(response, lambda _: _show_assets(response, run_id))
@@ -613,7 +615,7 @@ def _show_assets(response: api.AssetsAnswer, run_id: str) -> None:
 @run.command(epilog=IDS)
 @run_argument
 @click.option("--instance", shell_complete=instances, help="Only this instance.")
-@click.option("--attempt", type=click.IntRange(1), help="Number of the attempt. Default: the last one.")
+@click.option("--attempt", type=click.IntRange(1), help="Attempt number. Default: the latest.")
 @format_option
 @on_a_run
 def outputs(client: api.Client, run_id: str, instance: str | None, attempt: int | None) -> None:
@@ -646,7 +648,7 @@ def _show_outputs(response: api.OutputsAnswer) -> None:
 @format_option
 @on_a_run
 def explain(client: api.Client, run_id: str) -> None:
-    """Explain the state of a run or a pipeline: what each instance waits for, since when and until when."""
+    """Explain the state of a run or pipeline: what each instance is waiting for, since when, and its deadline."""
     if pipelines.is_pipeline(run_id):
         pipelines.explain(client, run_id)
         return
@@ -674,7 +676,7 @@ def _show_explained(response: api.ExplainAnswer, run_id: str) -> None:
 @format_option
 @on_a_run
 def wait(client: api.Client, run_id: str) -> None:
-    """Wait for the end of a run or a pipeline. The exit code is its result."""
+    """Wait for a run or pipeline to finish. The exit code reflects the result."""
     from agent.cli.commands.follow import end, wait_for_run
 
     if pipelines.is_pipeline(run_id):

@@ -35,25 +35,23 @@ PAGE_MAX: Final = 1000  # schedules in one response
 
 @click.group(cls=LazyGroup)
 def schedule() -> None:
-    """Schedules of applied jobs. `job enable` and `job disable` change them."""
+    """View job schedules. Change them with `job enable` and `job disable`."""
 
 
 @schedule.command("list")
-@click.option("-p", "--project", help="Only schedules of this project.")
-@click.option("--namespace", help="Only schedules of this namespace.")
-@click.option("--state", type=click.Choice(["enabled", "disabled"]), help="Only schedules in this state.")
+@click.option("-p", "--project", help="Filter by project.")
+@click.option("--namespace", help="Filter by namespace.")
+@click.option("--state", type=click.Choice(["enabled", "disabled"]), help="Filter by state.")
+@click.option("--due", metavar="DURATION", help="Only schedules due now or within this duration (2h), sorted by time.")
 @click.option(
-    "--due", metavar="DURATION", help="Only schedules with a tick that is due, or will be in this time (2h); by time."
-)
-@click.option(
-    "--limit", default=1000, show_default=True, type=click.IntRange(1, 1_000_000), help="Number of schedules, at most."
+    "--limit", default=1000, show_default=True, type=click.IntRange(1, 1_000_000), help="Maximum number of results."
 )
 @list_format_option
 @online
 def list_schedules(client: api.Client, due: str | None, limit: int, **selection: Any) -> None:
     """List schedules with their state, last tick and next tick.
 
-    LATE says since when a due tick waits for its run.
+    LATE shows how long a due tick has been waiting for its run.
     """
     within_s = _seconds(due) if due is not None else None
     found: list[api.ScheduleView] = []
@@ -165,17 +163,17 @@ def show_ticks(response: api.TicksAnswer) -> None:
 @click.argument("name", metavar="JOB", shell_complete=applied_jobs)
 @click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (36h).", metavar="TIME")
 @click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
-@click.option("--at", help="Only this tick, or the ticks of this date.", metavar="TIME")
+@click.option("--at", help="Only this tick, or the ticks on this date.", metavar="TIME")
 @click.option(
-    "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Number of ranges, at most."
+    "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Maximum number of ranges."
 )
 @project_option
 @format_option
 @online
 def tick_record(client: api.Client, name: str, limit: int, project: str | None, **period: str | None) -> None:
-    """Show whether the data of each past tick of JOB is there, newest first.
+    """Show which of JOB's past ticks have data, newest first.
 
-    Successive ticks with the same state are one line. The result of a tick is kept longer than its run.
+    Consecutive ticks with the same state share a line. Tick results are retained longer than runs.
     """
     times = period_of_ticks(**period)
     response = client.get(("projects", project_name(project), "jobs", name, "record"), **times, limit=limit)
@@ -209,15 +207,15 @@ def _ticks_of(tick: api.TickView | api.TickRangeView) -> str:
 
 @click.command(cls=Command)
 @click.argument("names", metavar="[JOB]...", nargs=-1, shell_complete=applied_jobs)
-@click.option("--all", "every", is_flag=True, help="All jobs of the project, or of --namespace.")
-@click.option("--namespace", help="With --all: only jobs of this namespace.")
+@click.option("--all", "every", is_flag=True, help="All jobs in the project or --namespace.")
+@click.option("--namespace", help="With --all: filter by namespace.")
 @project_option
 @online
 def enable(client: api.Client, names: tuple[str, ...], every: bool, namespace: str | None, project: str | None) -> None:  # noqa: FBT001
-    """Let the schedules of jobs run, and end the pause of DAGs.
+    """Enable job schedules and unpause DAGs.
 
-    It also takes jobs over from another scheduler. They begin with their next tick, or with catch_up after the newest
-    run that the other scheduler has reported.
+    This also takes over jobs from another scheduler. They start at their next tick or, with catch_up, after the last
+    run that scheduler reported.
     """
     project = project_name(project)
     url: Final = ("projects", project, "schedules", "enable")
@@ -229,8 +227,8 @@ def enable(client: api.Client, names: tuple[str, ...], every: bool, namespace: s
 @click.argument("names", metavar="[JOB]...", nargs=-1, shell_complete=applied_jobs)
 @click.option("--reason", required=True, help="Why the schedules are stopped.", metavar="TEXT")
 @click.option("--external", is_flag=True, help="Another scheduler runs the jobs from now on.")
-@click.option("--all", "every", is_flag=True, help="All jobs of the project, or of --namespace.")
-@click.option("--namespace", help="With --all: only jobs of this namespace.")
+@click.option("--all", "every", is_flag=True, help="All jobs in the project or --namespace.")
+@click.option("--namespace", help="With --all: filter by namespace.")
 @project_option
 @online
 def disable(
@@ -242,9 +240,10 @@ def disable(
     namespace: str | None,
     project: str | None,
 ) -> None:
-    """Stop the schedules of jobs. Their runs go on, and manual runs and replays can still be started.
+    """Disable job schedules. Existing runs continue, and you can still start manual runs and replays.
 
-    A DAG is paused, also one without a schedule. It ignores assets, and runs that tasks or Airflow's API request wait.
+    DAGs are paused, even if unscheduled. A paused DAG ignores asset updates, and holds runs requested by tasks or the
+    Airflow API.
     """
     project = project_name(project)
     names = _selected(client, project, names, namespace, every=every)
@@ -282,6 +281,6 @@ def _change(verb: str, names: Sequence[str], send: Callable[[Sequence[str]], api
 @project_option
 @online
 def rename(client: api.Client, old: str, new: str, project: str | None) -> None:
-    """Give an applied job another name. Its schedule continues; its earlier runs keep the old name."""
+    """Rename an applied job. Its schedule continues, and earlier runs keep the old name."""
     show_applied(client.post(("projects", project_name(project), "jobs", old, "rename"), {"name": new}))
     click.echo(f"renamed {old} to {new}")

@@ -28,11 +28,9 @@ PATTERNS: Final = {
 
 @click.command(cls=Command)
 @click.argument("kind", required=False, type=click.Choice([*PATTERNS, "access"]))
-@click.option(
-    "--save", is_flag=True, help=f"Write all schemas to {FOLDER} in the project, and set VS Code up for them."
-)
+@click.option("--save", is_flag=True, help=f"Write all schemas to {FOLDER} in the project, and configure VS Code.")
 def schema(kind: str | None, *, save: bool) -> None:
-    """Print the JSON Schema of a kind of file, for editors. Default: job, which is also that of this.yaml."""
+    """Print the JSON Schema for a file type, for editors. Default: job, which also covers this.yaml."""
     from agent.project.layout import find_folder
     from agent.schema.json_schema import text_of
 

@@ -16,16 +16,18 @@ if TYPE_CHECKING:
 
 @click.group(cls=LazyGroup)
 def session() -> None:
-    """Sign-ins of people and CI jobs (`prime login`). These commands need the role admin."""
+    """Manage user and CI sessions (`prime login`). Requires the admin role."""
 
 
 @session.command("list")
 @click.option("--name", metavar="TEXT", help="Only sessions whose name contains this.")
-@click.option("--limit", type=click.IntRange(1, 10_000), default=200, show_default=True, help="Most sessions to list.")
+@click.option(
+    "--limit", type=click.IntRange(1, 10_000), default=200, show_default=True, help="Maximum number of results."
+)
 @list_format_option
 @online
 def list_sessions(client: api.Client, name: str | None, limit: int) -> None:
-    """List the sessions, the newest first, with the grants that they have now."""
+    """List sessions and their current grants, newest first."""
     response = client.get(("sessions",), name=name, limit=limit)
     formatting.output(response, _show_sessions)
     if response["total"] > limit:
@@ -44,8 +46,8 @@ def _show_sessions(response: api.SessionsAnswer) -> None:
 @click.argument("who", metavar="NAME|SESSION")
 @online
 def delete(client: api.Client, who: str) -> None:
-    """End all sessions of a person, or one session.
+    """Revoke one session, or all of a user's sessions.
 
-    The person can sign in again, unless the provider or the access file prevents it.
+    The user can sign in again, unless the provider or the access file prevents it.
     """
     click.echo(f"deleted {count(len(client.delete(('sessions',), who=who)['names']), 'session')}")

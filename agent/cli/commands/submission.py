@@ -31,7 +31,7 @@ param_option = click.option(
     "--param", multiple=True, help="Value of a job parameter. Can be repeated.", metavar="NAME=VALUE"
 )
 config_option = click.option(
-    "--config", multiple=True, help="Override a value of the task's config. Can be repeated.", metavar="NAME=VALUE"
+    "--config", multiple=True, help="Override a task config value. Can be repeated.", metavar="NAME=VALUE"
 )
 
 

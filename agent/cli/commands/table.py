@@ -33,13 +33,15 @@ def table() -> None:
 @click.option("-p", "--project", help=f"Only tables that this project writes or reads. {_PROJECT}")
 @click.option("--namespace", help="Only tables that this namespace writes or reads.")
 @click.option("--problems", is_flag=True, help="Only tables with missing or stale data.")
-@click.option("-L", "--limit", default=100, show_default=True, type=click.IntRange(1), help="Tables, at most.")
+@click.option(
+    "-L", "--limit", default=100, show_default=True, type=click.IntRange(1), help="Maximum number of results."
+)
 @list_format_option
 @online
 def list_tables(
     client: api.Client, words: Sequence[str], project: str | None, namespace: str | None, limit: int, *, problems: bool
 ) -> None:
-    """List tables with the end of their complete data. With words, only those with each in their name or a column."""
+    """List tables and how far their data is complete. Each search word must match the table name or a column."""
     project = _project(project)
     query: api.ListTablesQuery = {
         "project": project,
@@ -62,13 +64,13 @@ def list_tables(
 @table.command()
 @click.argument("name")
 @click.option("-p", "--project", help=f"The project of a NAME without ://. {_PROJECT}")
-@click.option("--lineage", is_flag=True, help="Also show all tables above and below it.")
+@click.option("--lineage", is_flag=True, help="Also show all upstream and downstream tables.")
 @click.option("--sql", is_flag=True, help="Only print the newest compiled SQL of its dbt model.")
-@click.option("--test", help="With --sql: that of this failed test, by its id or name.", metavar="ID")
+@click.option("--test", help="With --sql: print the SQL for this failed test (ID or name).", metavar="ID")
 @format_option
 @online
 def show(client: api.Client, name: str, project: str | None, test: str | None, *, lineage: bool, sql: bool) -> None:
-    """Show a table with its columns, its tests, the tables directly above and below it, and its last 20 ticks."""
+    """Show a table's columns, tests, direct upstream and downstream tables, and last 20 ticks."""
     if test is not None and not sql:
         fail("--test needs --sql", USAGE)
     if sql and lineage:

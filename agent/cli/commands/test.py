@@ -55,19 +55,21 @@ WORDS: Final = {"failed": "FAIL", "error": "ERROR", "skipped": "SKIP", "passed":
 @click.option(
     "--level", type=click.Choice(["render", "all"]), default="all", help="render: only tests that run nothing."
 )
-@click.option("--changed-since", help="Only tests that the changes since then can affect.", metavar="REVISION")
+@click.option("--changed-since", help="Only tests affected by changes since this Git ref.", metavar="REVISION")
 @click.option(
     "--environment", default="", help="Where tests run: a name from environments.yaml. Default: test.", metavar="NAME"
 )
-@click.option("-j", "at_a_time", default=4, show_default=True, type=click.IntRange(1, 100), help="Tests at a time.")
+@click.option(
+    "-j", "at_a_time", default=4, show_default=True, type=click.IntRange(1, 100), help="Number of parallel tests."
+)
 @click.option("--fail-fast", is_flag=True, help="Stop after the first test that does not pass.")
-@click.option("--keep", is_flag=True, help="Leave the runs, files and agent of failed tests.")
+@click.option("--keep", is_flag=True, help="Keep the runs, files and agent of failed tests.")
 @click.option("--list", "listing", is_flag=True, help="Show the selected tests without running them.")
 @click.option("--coverage", is_flag=True, help="Also show what no test covers.")
 @click.option(
     "--junit",
     type=click.Path(dir_okay=False, writable=True, path_type=Path),
-    help="Also write the results for a CI server.",
+    help="Also write a JUnit report for CI.",
     metavar="FILE",
 )
 @python_option
@@ -85,10 +87,10 @@ def test(
     coverage: bool,  # noqa: FBT001
     junit: Path | None,
 ) -> None:
-    """Test the jobs of a project folder, or those that WHAT names: jobs, files or folders.
+    """Run the project's tests, or only those for the jobs, files or folders in WHAT.
 
     Exit codes: 0 all tests passed or were skipped, 1 a test failed, 2 a test file has errors or no test was found, 3 no
-    agent could be started or reached, 4 the agent runs no tests.
+    agent could be started or reached, 4 the agent does not accept tests.
     """
     from agent.testing.coverage import coverage_of
     from agent.testing.reports import as_json, as_junit

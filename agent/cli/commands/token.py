@@ -20,18 +20,18 @@ FILE: Final = click.Path(dir_okay=False, path_type=Path)
 
 @click.group(cls=LazyGroup)
 def token() -> None:
-    """API tokens. Each has roles in the whole cluster, in projects or in namespaces.
+    """Manage API tokens, which grant roles in the cluster, projects or namespaces.
 
-    A viewer may read. An operator may also start and repair runs, a user also change jobs and secrets. An admin may do
-    everything.
+    Viewers can read. Operators can also start and repair runs, and users can also change jobs and secrets. Admins can
+    do everything.
 
-    A command reads its token from PRIME_TOKEN, from the file PRIME_TOKEN_FILE, or from the context (`prime context`).
+    Commands read the token from PRIME_TOKEN, PRIME_TOKEN_FILE or the context (`prime context`).
     """
 
 
 @token.command()
 @click.argument("name")
-@click.option("--role", type=click.Choice(ROLES), help="A role in the whole cluster.")
+@click.option("--role", type=click.Choice(ROLES), help="A cluster-wide role.")
 @click.option(
     "--grant", "grants", multiple=True, metavar="ROLE@SCOPE", help="A role in PROJECT or PROJECT/NAMESPACE. Repeatable."
 )
@@ -99,7 +99,7 @@ def _grants(token: api.TokenView | api.NewTokenAnswer) -> str:
 @click.argument("name")
 @online
 def delete(client: api.Client, name: str) -> None:
-    """Delete a token. Requests with it are refused from then on."""
+    """Delete a token, revoking its access."""
     client.delete(("tokens", name))
     click.echo(f"deleted {name}")
 
@@ -109,7 +109,7 @@ def delete(client: api.Client, name: str) -> None:
 def bootstrap(out: Path) -> None:
     """Create the file for --bootstrap-token. Copy it to all hosts, mode 0600.
 
-    The token in it has the role admin as long as the cluster has no valid admin token.
+    The token grants the admin role while the cluster has no valid admin token.
     """
     from agent.service.auth.tokens import new_token
 

@@ -20,7 +20,7 @@ DIR = click.argument("directory", metavar="DIR", type=click.Path(exists=True, fi
 
 @click.group(cls=LazyGroup)
 def wal() -> None:
-    """Inspect the durable log of a stopped agent without changing it. DIR is its data directory, or `log` in it.
+    """Inspect a stopped agent's write-ahead log, read-only. DIR is the data directory or its `log` folder.
 
     The exit code is 1 if something is damaged.
     """
@@ -30,7 +30,7 @@ def wal() -> None:
 @DIR
 @format_option
 def inspect(directory: Path) -> None:
-    """Show the content of a log: its identity, segments, snapshots and problems."""
+    """Show a log's identity, segments, snapshots and problems."""
     report = _report(directory)
     formatting.output({**_described(report), **_verdict(report)}, lambda _: _show(report))
     _end(report)
@@ -40,7 +40,7 @@ def inspect(directory: Path) -> None:
 @DIR
 @format_option
 def verify(directory: Path) -> None:
-    """Check every record, snapshot and vote of a log. Shows each problem with its file and byte offset."""
+    """Check every record, snapshot and vote in a log. Shows each problem with its file and byte offset."""
     report = _report(directory)
     formatting.output(_verdict(report), lambda verdict: _show_verdict(verdict, report))
     _end(report)

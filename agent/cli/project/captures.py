@@ -29,7 +29,7 @@ _IN_AIRFLOW: Final = "docker compose exec -T airflow-scheduler"
 def capture_option(text: str) -> Callable[[F], F]:
     """Return the option `--capture`, with its help."""
     kind = click.Path(exists=True, dir_okay=False, path_type=Path)
-    return click.option("--capture", type=kind, help=f"Output of the script of `prime capture`. {text}")
+    return click.option("--capture", type=kind, help=f"Output of the `prime capture` script. {text}")
 
 
 def capture_command(file: str = USUAL_FILE) -> str:

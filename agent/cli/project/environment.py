@@ -46,7 +46,7 @@ def applying_options(command: F) -> F:
         is_flag=True,
         callback=lambda context, _option, value: context.meta.update({SWITCH: value}),
         expose_value=False,
-        help="Allow another environment than the project was applied with, or none.",
+        help="Allow changing or removing the environment the project was applied with.",
     )
     image = click.option(
         "--image",
@@ -54,7 +54,7 @@ def applying_options(command: F) -> F:
         metavar="IMAGE",
         callback=lambda context, _option, value: context.meta.update({IMAGE: value}),
         expose_value=False,
-        help="Image of the Python, SQL, dbt and Airflow tasks that name none. Default: PRIME_TASK_IMAGE.",
+        help="Image for Python, SQL, dbt and Airflow tasks that do not set one. Default: PRIME_TASK_IMAGE.",
     )
     return environment_option(switch(image(command)))
 

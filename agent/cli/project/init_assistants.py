@@ -8,19 +8,19 @@ from typing import Final
 
 FILE: Final = "AGENTS.md"
 TEXT: Final = """\
-# Jobs of this project
+# Jobs in this project
 
-prime runs these jobs. A job is a function in a file `NAME_jobs.py`, or a folder with a `job.yaml`. Both lie below a
-`job.path` of `optimus.yaml`, which is usually `jobs`. The examples assume that.
+prime runs these jobs. A job is a function in a `NAME_jobs.py` file, or a folder with a `job.yaml`. Both go under a
+`job.path` set in `optimus.yaml`, usually `jobs` as in these examples.
 
 ## Two rules for code
 
-1. **Read the window, and never the clock.** Use `run.day`, or `run.start` and `run.end`, whose end is not included.
-   Templates have `{{ .START_DATE }}` and `{{ .END_DATE }}`. A run can load any past day.
-2. **Replace the data of the window.** A day can run twice. Delete its rows before you insert them, or overwrite its
-   file. Never only append.
+1. **Read the window, never the clock.** Use `run.day`, or `run.start` and `run.end` (exclusive).
+   In templates, use `{{ .START_DATE }}` and `{{ .END_DATE }}`. A run can load any past day.
+2. **Make tasks idempotent.** A day can run twice, so delete its rows before inserting, or overwrite its file.
+   Never just append.
 
-## A load and its reader
+## Python jobs
 
 ```python
 # jobs/example_jobs.py
@@ -34,15 +34,15 @@ def orders(run):
 
 
 @prime.job(after=orders, on_stale="run")
-def revenue(run, orders):  # the argument gets what the job `orders` has returned for this day
+def revenue(run, orders):  # receives the return value of `orders` for the same day
     print(run.day, sum(orders))
 ```
 
 Keep all work inside the functions, because prime imports the file to find the jobs. Declare packages at the top of the
-file, in a `# /// script` block (PEP 723). An argument `api_key: prime.Secret` gets the secret `API_KEY`. Never write a
-password into a file.
+file, in a `# /// script` block (PEP 723). An `api_key: prime.Secret` argument receives the `API_KEY` secret. Never
+put passwords in files.
 
-## A query
+## SQL jobs
 
 ```yaml
 # jobs/totals/job.yaml
@@ -53,7 +53,7 @@ schedule: {after: orders}         # or {start_date: "2026-01-01", interval: 0 3 
 behavior: {needs_ticks: all, on_stale: run}
 task:
   name: sql                       # or shell, python, dbt, container
-  window: {size: 1d}              # add the `location` of the job before it, unless that is UTC
+  window: {size: 1d}              # add the upstream job's `location`, unless it is UTC
   config:
     URL: "{{ .secret.WAREHOUSE }}"  # such as postgresql://USER:PASSWORD@HOST/NAME or sqlite:////data/shop.db
     TABLE: totals
@@ -65,7 +65,7 @@ DELETE FROM totals WHERE day = '{{ .START_DATE }}';
 INSERT INTO totals SELECT day, sum(cents) FROM orders WHERE day = '{{ .START_DATE }}' GROUP BY day;
 ```
 
-## Everyday keys
+## Common keys
 
 | in Python | in `job.yaml` | meaning |
 |---|---|---|
@@ -75,22 +75,22 @@ INSERT INTO totals SELECT day, sum(cents) FROM orders WHERE day = '{{ .START_DAT
 | `window="incremental"` | `task.window.preset` | the time since the previous run. Use it for `MON-FRI` |
 | `after=job` | `schedule.after` | run after each success of that job, for the same day |
 | `needs=[job]` | `dependencies: [{job: NAME}]` | wait for that job's days in this job's own window |
-| `retries` | `behavior.retry.count` | how often a failure is tried again |
-| `lookback="3d"` | `behavior.lookback` | load the last three days again each night, for late rows |
-| `compare_data=True` | `behavior.compare_data` | a reload with the same value and tables reruns no reader |
-| `on_stale` | `behavior.on_stale` | if an input changes: `wait` for a repair, `run` again, or `ignore` (mails) |
+| `retries` | `behavior.retry.count` | how many times to retry |
+| `lookback="3d"` | `behavior.lookback` | reload the last three days each night, for late-arriving rows |
+| `compare_data=True` | `behavior.compare_data` | skip downstream reruns if the value and tables are unchanged |
+| `on_stale` | `behavior.on_stale` | if an input changes: `wait` for a repair, `run` again, or `ignore` (emails) |
 | `behavior={...}` | `behavior.needs_ticks` | `all`: each run loads its window. `latest`: it replaces all data |
 
-A weekly job with `needs=[orders]` gets the values of its seven days in an argument `orders: prime.Ticks`, as a list.
-Name a YAML job or one of another file as a text, as in `needs=["totals"]`.
-With `compare_data`, a function that writes a table names it in `writes=["raw.orders"]`, and calls
+A weekly job with `needs=[orders]` receives a list of seven daily values in an `orders: prime.Ticks` argument.
+Refer to YAML jobs and jobs in other files by name, as in `needs=["totals"]`.
+With `compare_data`, a function that writes a table must declare it in `writes=["raw.orders"]` and call
 `prime.wrote("raw.orders", rows)`. `prime schema` prints all keys.
 
 ## Check a job
 
-These commands need no cluster. **`job exec` really runs the task**, so it writes to whatever the job names.
-It has no secrets of a cluster, so give an `sql` job `--config URL=...`. `prime test` runs only the files `*.test.yaml`,
-whose keys `prime schema test` prints.
+These commands need no cluster. **`job exec` really runs the task**, so it writes to the job's real destinations.
+It cannot read cluster secrets, so give `sql` jobs `--config URL=...`. `prime test` runs only `*.test.yaml` files;
+see `prime schema test` for their keys.
 
 ```console
 $ prime job validate
@@ -104,15 +104,15 @@ With a cluster, such as `prime dev` on this machine:
 
 | to | command |
 |---|---|
-| see what an apply would change | `prime job plan` |
-| send the jobs to the cluster | `prime job apply` |
+| preview a deployment | `prime job plan` |
+| deploy the jobs | `prime job apply` |
 | store a secret, read from standard input | `prime secret set NAME` |
 | load past days that are not loaded yet | `prime backfill --from DAY --to DAY --yes --wait` |
-| load a day again, with its readers | `prime backfill JOB --day DAY --again --downstream --yes --wait` |
-| see why a run has failed | `prime run logs JOB --day DAY` |
-| see what is wrong, and exit with 1 if anything is | `prime problems --strict` |
-| mend that | `prime repair --all --yes --wait` |
-| run the days again that corrected code had written | `prime repair JOB --old-code --yes --wait` |
+| reload a day and its downstream jobs | `prime backfill JOB --day DAY --again --downstream --yes --wait` |
+| see why a run failed | `prime run logs JOB --day DAY` |
+| list problems, and exit with 1 if there are any | `prime problems --strict` |
+| fix those problems | `prime repair --all --yes --wait` |
+| rerun days written by older code | `prime repair JOB --old-code --yes --wait` |
 
 Ask before you apply to a shared cluster, or run or repair anything there.
 """

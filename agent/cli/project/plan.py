@@ -66,14 +66,14 @@ MARKS: Final = {"new": "+", "changed": "~"}
 @click.command(cls=Command)
 @click.argument("where", required=False, default=".", type=click.Path(exists=True, path_type=Path), metavar="[PATH]")
 @click.option("--prune", is_flag=True, help="Count the jobs that `job apply --prune` would delete as changes.")
-@capture_option("Name the DAGs that only that Airflow or only the project has.")
+@capture_option("List DAGs that exist only in the capture or only in the project.")
 @applying_options
 @python_option
 @plan_format_option
 @online
 @rare_collections()
 def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> None:  # noqa: FBT001  click gives flags so
-    """Show what `job apply` would change, without changing it. The exit code is 5 if there are changes, else 0."""
+    """Preview what `job apply` would change. Exits with 5 if there are changes, otherwise 0."""
     folder = open_folder(where)
     assert folder.project is not None
     project = folder.project.name
