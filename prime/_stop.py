@@ -10,6 +10,7 @@ import faulthandler
 import os
 import signal
 import sys
+from _signal import pthread_sigmask  # type: ignore[import-not-found]  # `signal` converts each number to an enum
 from _thread import allocate_lock, start_new_thread
 from contextlib import suppress
 from os import fstat, write
@@ -125,11 +126,11 @@ class _StopWatch:
         self._thread_ended = allocate_lock()
         self._thread_ended.acquire()
 
-        blocked = signal.pthread_sigmask(signal.SIG_BLOCK, _ALL_SIGNALS)  # signals are for the function's threads
+        blocked = pthread_sigmask(signal.SIG_BLOCK, _ALL_SIGNALS)  # signals are for the function's threads
         try:
             start_new_thread(self._watch, ())  # code that joins all threads of `threading` does not see it
         finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
+            pthread_sigmask(signal.SIG_SETMASK, blocked)
 
     def cancel(self) -> None:
         """Let the function have its grace period, because it has begun to handle the stop."""

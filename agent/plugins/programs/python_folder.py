@@ -52,7 +52,7 @@ def _reader_of_dotenv(python: Path) -> str:
         places = [*python.parents[1].glob("lib/*/site-packages")]
     else:
         places = [one for one in _search_path(python) if not one.is_relative_to(Path.cwd().parent)]  # not the job's
-    files = ((place / f"{one}{end}", one) for place in places for one in _READERS for end in ("/__init__.py", ".py"))
+    files = ((f"{place}/{one}{end}", one) for place in places for one in _READERS for end in ("/__init__.py", ".py"))
     return next((_READERS[module] for file, module in files if os.access(file, os.F_OK)), "")
 
 

@@ -14,6 +14,7 @@ from prime._contract import CALL, COMMAND, FORK_SERVER, TASK_MODULE
 from . import LIBRARY, environment, python_folder
 
 TASK: Final = TASK_MODULE
+_MODULE_NAME: Final = re.compile(r"\w[\w.-]*")  # compiled once in a fork server, not in each copy
 
 
 def main() -> None:
@@ -66,7 +67,7 @@ def _module(named: str) -> str:
     option, *names = named.split() or [""]
     if option != "-m":
         return ""
-    if len(names) != 1 or not re.fullmatch(r"\w[\w.-]*", names[0]):
+    if len(names) != 1 or not _MODULE_NAME.fullmatch(names[0]):
         environment.fail(f"FILE: expected one module, such as `-m etl.load`, got {named!r}; put arguments into ARGS")
     return names[0]
 

@@ -61,7 +61,8 @@ def settings_files(settings: Mapping[str, str], folder: Path) -> Iterator[str]:
     """
     start = Path.cwd() / folder
     for above in (start, *start.parents):
-        yield from (os.path.normpath(os.path.join(above, name)) for name in ("uv.toml", "pyproject.toml", "uv.lock"))  # noqa: PTH118
+        prefix = os.path.normpath(above).removesuffix("/")
+        yield from (f"{prefix}/{name}" for name in ("uv.toml", "pyproject.toml", "uv.lock"))
     user = settings.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")  # noqa: PTH111  never raises
     for place in (user, *(settings.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":"), "/etc"):
         yield str(Path(place, "uv", "uv.toml"))

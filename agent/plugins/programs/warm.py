@@ -72,7 +72,7 @@ def _remove_the_job() -> None:
 def _compile_patterns() -> None:
     """Find the packages of a sample. Else each copy would compile the patterns for that."""
     (sample := Path("sample.py")).write_text('# /// script\n# dependencies = ["sample"]\n# ///\n')
-    for script in (sample, None):
+    for script in (sample, None) * _REHEARSALS:
         packages.request_of({"UV_INDEX": "sample"}, ["sample"], script)
     sample.unlink()
 

@@ -39,7 +39,7 @@ def wanted_by(job: JobSpec, name: str) -> Wanted | None:
 
 def jobs_read(job: JobSpec, wanted: Wanted | None) -> list[str]:
     """Return the `inputs` of a job that an instance gets. A function does without those that only others read."""
-    if wanted is None:
+    if wanted is None or not job.inputs:
         return [*(job.inputs or ())]
     of_steps = (wanted_by(job, step.instance) for step in job.steps or ())
     of_others = {name for other in of_steps if other is not None for name in other.jobs} - {*wanted.jobs}
