@@ -13,9 +13,11 @@ from functools import partial
 from typing import Final
 
 from agent.replication.replica import Replica
+from agent.runtable import levels
 from agent.store.errors import MirrorError
 from agent.store.history.history import START, Position
 from agent.store.mirror import mirror as database
+from agent.store.mirror.fencing import Owner, Writer
 from agent.util.clock import loop_time
 from consensus.ready import Role
 
@@ -83,11 +85,15 @@ class Mirroring:
                 return_when="FIRST_COMPLETED",
             )
 
+    def _writer(self, term: int) -> Writer:
+        rows = self._replica.table.rows
+        owner = Owner(rows.cluster, rows.generation_ms)
+        return Writer(owner, rows.generation, term, may_migrate=rows.level >= levels.MIRROR_OWNER)
+
     async def _check(self) -> None:
-        generation = self._replica.table.rows.generation
         earlier_error = self._mirror.status().last_error
         try:
-            await asyncio.to_thread(partial(self._mirror.read_watermark, generation=generation))
+            await asyncio.to_thread(self._mirror.read_watermark, self._writer(self._replica.term))
             self._last_behind = self._count()
         except MirrorError as error:
             if earlier_error is None:
@@ -114,11 +120,10 @@ class Mirroring:
     async def _write(self, term: int) -> None:
         """Write the history. Returns if a writer with a later term owns the database."""
         await self._replica.history_settled()  # otherwise the database may be ahead of it
-        generation = self._replica.table.rows.generation
         wake = asyncio.Event()
         async with asyncio.TaskGroup() as group:
             waking = group.create_task(self._wake(wake))
-            await database.run(self._mirror, self._replica.history, wake, generation=generation, term=term)
+            await database.run(self._mirror, self._replica.history, wake, partial(self._writer, term))
             waking.cancel()
 
     async def _wake(self, wake: asyncio.Event) -> None:

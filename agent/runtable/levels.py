@@ -27,3 +27,4 @@ MEMORY: Final = 23  # agents declare their memory, and instances reserve it
 EXCLUDED_TICKS: Final = 23  # tick records say which ticks `backfill --except` left out
 STALE_ALERTS: Final = 23  # the notification event `stale`
 DISCARDED_STEPS: Final = 23  # a mark can discard the finished steps of a run that has not succeeded
+MIRROR_OWNER: Final = 23  # the mirror database records which cluster and restore it belongs to

@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from agent.store.history.history import History, HistoryRow
+from agent.store.mirror.fencing import Owner, Writer
 from agent.store.mirror.mirror import Mirror, MirroredAttempt, MirroredInstance, MirroredRun, open_database
 
 TABLES = ("prime_runs", "prime_instances", "prime_attempts", "prime_fence", "prime_gaps", "prime_schema")
@@ -74,9 +75,13 @@ def mirrored(url: str) -> list[tuple[Any, ...]]:
     return query(url, "SELECT log_index, ordinal, run_id FROM prime_runs ORDER BY log_index, ordinal")
 
 
+def writer(*, cluster="c1", generation=1, generation_ms=-1, term=1, may_migrate=True) -> Writer:
+    return Writer(Owner(cluster, generation_ms), generation, term, may_migrate)
+
+
 def step_all(mirror: Mirror, history: History, *, generation: int = 1, term: int = 1, batch: int = 200) -> int:
     steps = 0
     while True:
         steps += 1
-        if not mirror.step(history, generation=generation, term=term, batch=batch).behind:
+        if not mirror.step(history, writer(generation=generation, term=term), batch=batch).behind:
             return steps

@@ -13,7 +13,7 @@ import pytest
 from agent.store.errors import MirrorError
 from agent.store.history.history import START, History, HistoryGap, HistoryRow, end_of
 from agent.store.mirror.mirror import FencedOut, Mirror, MirroredRun, Progress, open_database
-from tests.store.mirrors import TABLES, decode, ended, mirrored, query, step_all, url
+from tests.store.mirrors import TABLES, decode, ended, mirrored, query, step_all, url, writer
 
 pytestmark = pytest.mark.system
 
@@ -42,10 +42,10 @@ def test_p5_a_new_leader_goes_on_where_the_old_one_ended(first: History, second:
     first.append(runs[:12])
     second.append(runs)
     old, new = Mirror(url, decode), Mirror(url, decode)
-    old.step(first, generation=1, term=4, batch=7)
-    assert new.step(second, generation=1, term=5, batch=8) == Progress(8, 5)
+    old.step(first, writer(term=4), batch=7)
+    assert new.step(second, writer(term=5), batch=8) == Progress(8, 5)
     with pytest.raises(FencedOut):
-        old.step(first, generation=1, term=4)
+        old.step(first, writer(term=4))
     assert len(mirrored(url)) == 15
     step_all(new, second, term=5)
     assert mirrored(url) == [(*run.position, run.run_id) for run in runs]
@@ -68,14 +68,14 @@ def test_p5_an_old_leader_in_the_middle_of_its_step_and_a_new_one_write_each_row
 
     old, new = Mirror(url, slow), Mirror(url, decode)
     with ThreadPoolExecutor(2) as threads:
-        late = threads.submit(old.step, first, generation=1, term=4, batch=4)
+        late = threads.submit(old.step, first, writer(term=4), batch=4)
         assert inside.wait(20)
-        early = threads.submit(new.step, second, generation=1, term=5, batch=4)
+        early = threads.submit(new.step, second, writer(term=5), batch=4)
         go.set()
         assert late.result(20).mirrored == 4
         assert early.result(20) == Progress(2, 0)
     with pytest.raises(FencedOut):
-        old.step(first, generation=1, term=4)
+        old.step(first, writer(term=4))
     assert mirrored(url) == [(*run.position, run.run_id) for run in runs]
 
 
@@ -88,7 +88,7 @@ def test_p5_an_old_leader_that_comes_back_writes_nothing_even_into_a_restored_da
     query(url, "UPDATE prime_fence SET log_index = 0")
     query(url, "DELETE FROM prime_runs")
     with pytest.raises(FencedOut):
-        Mirror(url, decode).step(first, generation=1, term=6)
+        Mirror(url, decode).step(first, writer(term=6))
     assert mirrored(url) == []
 
 
@@ -98,14 +98,14 @@ def test_p5_a_leader_does_not_mirror_past_what_it_misses(first: History, second:
     second.note_missing(2, 8)
     second.append([ended(10)])
     mirror = Mirror(url, decode)
-    progress = mirror.step(second, generation=1, term=1)
+    progress = mirror.step(second, writer())
     assert (progress.mirrored, progress.missing) == (2, HistoryGap(end_of(2), end_of(8)))
     assert mirror.status().watermark == (2, 0)
     assert "waits for finished runs" in (mirror.status().last_error or "")
-    assert mirror.step(second, generation=1, term=1).mirrored == 0
+    assert mirror.step(second, writer()).mirrored == 0
     part = first.part(end_of(2), 8, 700)
     second.fill(end_of(2), part)
-    assert mirror.step(second, generation=1, term=1).mirrored == len(part.rows)
+    assert mirror.step(second, writer()).mirrored == len(part.rows)
     while second.missing:
         second.fill(second.missing[0].after, first.part(second.missing[0].after, 8, 700))
     step_all(mirror, second)
@@ -123,9 +123,9 @@ def test_p5_a_leader_whose_hole_was_mirrored_by_the_one_before_waits_no_longer_t
     second.note_missing(1, 8)  # and 9 is not here yet
     mirror = Mirror(url, decode)
     with pytest.raises(MirrorError, match=r"\(9, 0\).*\(8, "):
-        mirror.step(second, generation=1, term=2)
+        mirror.step(second, writer(term=2))
     second.append([ended(9), ended(10)])
-    assert mirror.step(second, generation=1, term=2) == Progress(1, 0)
+    assert mirror.step(second, writer(term=2)) == Progress(1, 0)
     assert len(mirrored(url)) == 10
 
 
@@ -135,9 +135,9 @@ def test_what_no_agent_has_is_recorded_as_a_gap_once(first: History, url: str) -
     first.give_up(end_of(2), (7, 3))
     first.fill((7, 3), replace(first.part((9, 0), 9, BIG), rows=(), complete=end_of(8)))
     mirror = Mirror(url, decode)
-    assert mirror.step(first, generation=1, term=1, batch=2) == Progress(2, 1)
-    assert mirror.step(first, generation=1, term=1, batch=2) == Progress(1, 0)
-    assert mirror.step(first, generation=1, term=1, batch=2) == Progress(0, 0)
+    assert mirror.step(first, writer(), batch=2) == Progress(2, 1)
+    assert mirror.step(first, writer(), batch=2) == Progress(1, 0)
+    assert mirror.step(first, writer(), batch=2) == Progress(0, 0)
     gaps = query(url, "SELECT from_index, from_ordinal, to_index, to_ordinal FROM prime_gaps")
     assert gaps == [(*end_of(2), 7, 3)]
     assert query(url, "SELECT gaps, log_index FROM prime_fence") == [(1, 9)]
@@ -145,17 +145,17 @@ def test_what_no_agent_has_is_recorded_as_a_gap_once(first: History, url: str) -
 
 def test_an_agent_that_does_not_write_sees_how_far_the_database_is(first: History, url: str) -> None:
     looking = Mirror(url, decode)
-    looking.read_watermark(generation=1)  # nobody has written yet
+    looking.read_watermark(writer())  # nobody has written yet
     assert looking.status().watermark == START
     first.append([ended(1), ended(2)])
     step_all(Mirror(url, decode), first)
-    looking.read_watermark(generation=1)
+    looking.read_watermark(writer())
     assert looking.status().watermark == (2, 0)
-    looking.read_watermark(generation=2)
+    looking.read_watermark(writer(generation=2))
     assert looking.status().watermark == START
     for table in TABLES:
         query(url, f"DROP TABLE {table}")
-    looking.read_watermark(generation=1)
+    looking.read_watermark(writer())
     assert looking.status().watermark == START
 
 
@@ -166,18 +166,18 @@ def test_a_look_at_a_database_that_is_down_keeps_what_was_known(first: History, 
     step_all(mirror, first)
     (tmp_path / "there").rename(tmp_path / "away")
     with pytest.raises(MirrorError):
-        mirror.read_watermark(generation=1)
+        mirror.read_watermark(writer())
     assert mirror.status().watermark == (1, 0)
     assert mirror.status().last_error is not None
 
 
 def test_an_error_nobody_foresaw_is_the_mirrors_and_not_the_agents(first: History, url: str) -> None:
     class Odd(Mirror):
-        def _migrate(self) -> None:
+        def _migrate(self, wanted: int) -> int:
             raise LookupError("of a driver")
 
     with pytest.raises(MirrorError, match="of a driver"):
-        Odd(url, decode).step(first, generation=1, term=1)
+        Odd(url, decode).step(first, writer())
 
 
 def test_postgresql_lets_go_of_the_fence_of_a_writer_that_has_gone_away(postgresql_url: str) -> None:

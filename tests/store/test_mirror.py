@@ -27,7 +27,7 @@ from agent.store.mirror.mirror import FencedOut, Mirror, MirroredRun, Progress, 
 from tests.framework.pgbouncer import pgbouncer
 from tests.framework.postgresql import NoDatabase, without_database
 from tests.framework.waiting import async_until, set_again
-from tests.store.mirrors import NOON_MS, TABLES, decode, ended, mirrored, query, step_all, url
+from tests.store.mirrors import NOON_MS, TABLES, decode, ended, mirrored, query, step_all, url, writer
 
 pytestmark = pytest.mark.system
 
@@ -49,7 +49,7 @@ def mirror(url: str) -> Mirror:
 
 def test_a_finished_run_lands_with_its_instances_and_attempts(mirror: Mirror, history: History, url: str) -> None:
     history.append([ended(7, 1, tries=2, reason="timeout", state="failed", started_at_ms=NOON_MS)])
-    assert mirror.step(history, generation=1, term=3) == Progress(mirrored=1, behind=0)
+    assert mirror.step(history, writer(term=3)) == Progress(mirrored=1, behind=0)
     (row,) = query(url, "SELECT * FROM prime_runs")
     assert row[:11] == (
         "RUN7-1",
@@ -83,7 +83,7 @@ def test_the_document_names_every_table_and_column_and_its_questions_are_answere
     rows = re.findall(r"^\| `(\w+)` \|.*\|(.*)\|$", document, re.MULTILINE)
     told = {table: re.findall(r"`(\w+)`", columns) for table, columns in rows}
     history.append([ended(1, tries=3, state="failed", reason="exit_code", finished_at_ms=1_790_000_000_000)])
-    mirror.step(history, generation=1, term=1)
+    mirror.step(history, writer())
     database = open_database(url)
     with database.connection_context():
         there = {table: [column.name for column in database.get_columns(table)] for table in TABLES}
@@ -109,11 +109,11 @@ def test_times_are_real_timestamps_in_utc(mirror: Mirror, history: History, url:
 
 def test_steps_take_batches_in_order_and_count_what_waits(mirror: Mirror, history: History, url: str) -> None:
     history.append([ended(n) for n in range(1, 8)])
-    assert mirror.step(history, generation=1, term=1, batch=3) == Progress(3, 4)
+    assert mirror.step(history, writer(), batch=3) == Progress(3, 4)
     assert mirrored(url) == [(n, 0, f"RUN{n}-0") for n in (1, 2, 3)]
-    assert mirror.step(history, generation=1, term=1, batch=3) == Progress(3, 1)
-    assert mirror.step(history, generation=1, term=1, batch=3) == Progress(1, 0)
-    assert mirror.step(history, generation=1, term=1, batch=3) == Progress(0, 0)
+    assert mirror.step(history, writer(), batch=3) == Progress(3, 1)
+    assert mirror.step(history, writer(), batch=3) == Progress(1, 0)
+    assert mirror.step(history, writer(), batch=3) == Progress(0, 0)
     assert len(mirrored(url)) == 7
 
 
@@ -135,7 +135,7 @@ def test_a_run_that_ended_again_replaces_its_rows(mirror: Mirror, history: Histo
 
 def test_two_ends_of_a_run_in_one_batch_leave_the_latest(mirror: Mirror, history: History, url: str) -> None:
     history.append([ended(1, run_id="AGAIN", state="failed"), ended(2), ended(5, run_id="AGAIN")])
-    assert mirror.step(history, generation=1, term=1).mirrored == 3
+    assert mirror.step(history, writer()).mirrored == 3
     assert mirrored(url) == [(2, 0, "RUN2-0"), (5, 0, "AGAIN")]
 
 
@@ -143,14 +143,14 @@ def test_p5_a_deposed_writer_is_refused_by_the_database_and_writes_nothing(
     mirror: Mirror, history: History, url: str
 ) -> None:
     history.append([ended(1)])
-    mirror.step(history, generation=2, term=5)
+    mirror.step(history, writer(generation=2, term=5))
     history.append([ended(2)])
     for generation, term in ((2, 4), (1, 99)):
         with pytest.raises(FencedOut, match=rf"generation 2, term 5;.* generation {generation}, term {term}"):
-            mirror.step(history, generation=generation, term=term)
+            mirror.step(history, writer(generation=generation, term=term))
     assert mirrored(url) == [(1, 0, "RUN1-0")]
     assert mirror.status().last_error is not None
-    mirror.step(history, generation=2, term=6)
+    mirror.step(history, writer(generation=2, term=6))
     assert mirrored(url) == [(1, 0, "RUN1-0"), (2, 0, "RUN2-0")]
 
 
@@ -161,7 +161,7 @@ def test_p5_a_database_that_went_back_in_time_is_filled_again(mirror: Mirror, hi
     query(url, "DELETE FROM prime_attempts WHERE run_id NOT IN (SELECT run_id FROM prime_runs)")
     query(url, "DELETE FROM prime_instances WHERE run_id NOT IN (SELECT run_id FROM prime_runs)")
     query(url, "UPDATE prime_fence SET log_index = 3")  # further back than the rows: those are not doubled
-    assert mirror.step(history, generation=1, term=1) == Progress(7, 0)
+    assert mirror.step(history, writer()) == Progress(7, 0)
     assert [row[0] for row in mirrored(url)] == list(range(1, 11))
     assert query(url, "SELECT count(*) FROM prime_instances") == [(20,)]
     assert query(url, "SELECT gaps FROM prime_fence") == [(0,)]
@@ -174,16 +174,16 @@ def test_p5_an_empty_database_put_in_its_place_is_filled_from_the_beginning(
     step_all(mirror, history)
     for table in TABLES:
         query(url, f"DROP TABLE {table}")
-    assert mirror.step(history, generation=1, term=1).mirrored == 3
+    assert mirror.step(history, writer()).mirrored == 3
     assert len(mirrored(url)) == 3
 
 
 def test_what_was_pruned_before_it_came_is_recorded_as_a_gap_once(mirror: Mirror, history: History, url: str) -> None:
     history.append([ended(n) for n in range(1, 7)])
-    mirror.step(history, generation=1, term=1, batch=2)
+    mirror.step(history, writer(), batch=2)
     history.prune(now_ms=NOON_MS + 6, keep_ms=0)  # those that finished before: indexes 1 to 4
-    assert mirror.step(history, generation=1, term=1) == Progress(2, 0)
-    mirror.step(history, generation=1, term=1)
+    assert mirror.step(history, writer()) == Progress(2, 0)
+    mirror.step(history, writer())
     assert query(url, "SELECT generation, from_index, from_ordinal, to_index, to_ordinal FROM prime_gaps") == [
         (1, 2, 0, 4, 0)
     ]
@@ -195,7 +195,7 @@ def test_a_gap_is_recorded_where_nothing_is_left_behind_it(mirror: Mirror, histo
     history.append([ended(1), ended(2)])
     history.prune(now_ms=NOON_MS * 2, keep_ms=0)
     for _ in range(2):
-        assert mirror.step(history, generation=1, term=1) == Progress(0, 0)
+        assert mirror.step(history, writer()) == Progress(0, 0)
     assert query(url, "SELECT from_index, to_index FROM prime_gaps") == [(0, 2)]
     assert mirror.status().watermark == (2, 0)
 
@@ -226,7 +226,7 @@ def test_a_new_generation_does_not_call_a_gap_what_the_old_one_mirrored(
     step_all(mirror, history)
     history.prune(now_ms=NOON_MS * 2, keep_ms=0)
     for _ in range(2):
-        mirror.step(history, generation=2, term=1)
+        mirror.step(history, writer(generation=2))
     assert query(url, "SELECT gaps, log_index FROM prime_fence") == [(0, 2)]
 
 
@@ -235,7 +235,7 @@ def test_a_database_ahead_of_the_history_is_refused(mirror: Mirror, history: His
     step_all(mirror, history)
     other = History.open(tmp_path / "other.db")
     with pytest.raises(MirrorError, match=r"\(9, 0\).*\(0, 0\)"):
-        mirror.step(other, generation=1, term=1)
+        mirror.step(other, writer())
     other.close()
 
 
@@ -243,14 +243,14 @@ def test_a_missing_fence_row_is_said(mirror: Mirror, history: History, url: str)
     step_all(mirror, history)
     query(url, "DELETE FROM prime_fence")
     with pytest.raises(MirrorError, match="prime_fence"):
-        mirror.step(history, generation=1, term=1)
+        mirror.step(history, writer())
 
 
 def test_a_schema_of_a_newer_prime_is_refused(mirror: Mirror, history: History, url: str) -> None:
     step_all(mirror, history)
     query(url, "INSERT INTO prime_schema VALUES (99)")
-    with pytest.raises(MirrorError, match=r"99.* 1:"):
-        mirror.step(history, generation=1, term=1)
+    with pytest.raises(MirrorError, match=r"99.* 2:"):
+        mirror.step(history, writer())
 
 
 def test_a_record_that_does_not_decode_stops_the_mirror_and_is_named(
@@ -258,9 +258,9 @@ def test_a_record_that_does_not_decode_stops_the_mirror_and_is_named(
 ) -> None:
     history.append([ended(1), ended(2, record=b"\xc1")])
     with pytest.raises(MirrorError, match=r"RUN2-0 at \(2, 0\)"):
-        mirror.step(history, generation=1, term=1)
+        mirror.step(history, writer())
     assert mirrored(url) == []
-    assert mirror.step(history, generation=1, term=1, batch=1) == Progress(1, 1)
+    assert mirror.step(history, writer(), batch=1) == Progress(1, 1)
 
 
 def test_text_that_a_database_refuses_does_not_stop_the_mirror(mirror: Mirror, history: History, url: str) -> None:
@@ -285,7 +285,7 @@ def test_runs_arrive_in_a_database_of_any_encoding(
         found = query(url, "SELECT requested_by FROM prime_runs ORDER BY log_index")
         assert found == [(stored,), ("René",), ("alice",)]
         reader = Mirror(url, decode)
-        reader.read_watermark(generation=1)
+        reader.read_watermark(writer())
         assert reader.status().watermark == (3, 0)
     finally:
         query(postgresql_url, f"DROP DATABASE {name} WITH (FORCE)")
@@ -294,7 +294,7 @@ def test_runs_arrive_in_a_database_of_any_encoding(
 def test_a_time_no_database_can_hold_is_an_error(mirror: Mirror, history: History) -> None:
     history.append([ended(1, finished_at_ms=2**62)])
     with pytest.raises(MirrorError):
-        mirror.step(history, generation=1, term=1)
+        mirror.step(history, writer())
 
 
 def test_a_database_that_cannot_be_reached_is_an_error_and_shows_in_the_status(
@@ -302,17 +302,17 @@ def test_a_database_that_cannot_be_reached_is_an_error_and_shows_in_the_status(
 ) -> None:
     mirror = Mirror(f"sqlite:///{tmp_path}/none/mirror.db", decode)
     with pytest.raises(MirrorError):
-        mirror.step(history, generation=1, term=1)
+        mirror.step(history, writer())
     assert mirror.status().last_error is not None
     (tmp_path / "none").mkdir()
-    mirror.step(history, generation=1, term=1)
+    mirror.step(history, writer())
     assert mirror.status().last_error is None
 
 
 def test_a_history_that_cannot_be_read_is_an_error_of_the_history(mirror: Mirror, history: History) -> None:
     history.close()
     with pytest.raises(HistoryError):
-        mirror.step(history, generation=1, term=1)
+        mirror.step(history, writer())
     assert "closed" in (mirror.status().last_error or "")
 
 
@@ -359,7 +359,9 @@ from pathlib import Path
 sys.path[:0] = sys.argv[1].split(os.pathsep)
 from agent.store.mirror.mirror import Mirror, MirroredAttempt, MirroredInstance, MirroredRun
 from agent.store.history.history import History
+from agent.store.mirror.fencing import Owner, Writer
 from dataclasses import replace
+writer = lambda: Writer(Owner("c1", -1), 1, 1, True)
 die_at, steps, url, path = int(sys.argv[4]), int(sys.argv[5]), sys.argv[3], Path(sys.argv[2])
 decoded = 0
 def decode(run):
@@ -381,11 +383,11 @@ while True:
     if index % 3 == 0:
         runs.append(replace(first, index=index, ordinal=1, run_id=f"RUN{index}-1"))
     history.append(runs)
-    print(mirror.step(history, generation=1, term=1, batch=3), flush=True)
+    print(mirror.step(history, writer(), batch=3), flush=True)
     steps -= 1
     if steps < 0:
         signal.pause()  # the kill is late: leave work for the next writers
-while mirror.step(history, generation=1, term=1, batch=3).behind:
+while mirror.step(history, writer(), batch=3).behind:
     print("behind", flush=True)
 print("done", flush=True)
 """
@@ -484,7 +486,7 @@ def test_the_runner_follows_the_history_when_woken(
     async def main() -> None:
         watched, wake = watch(), asyncio.Event()
         history.append([ended(n) for n in range(1, 8)])
-        task = asyncio.create_task(run(mirror, history, wake, generation=1, term=1, batch=3))
+        task = asyncio.create_task(run(mirror, history, wake, writer, batch=3))
         await reached(mirror, (7, 0))
         history.append([ended(8)])
         wake.set()
@@ -498,7 +500,7 @@ def test_the_runner_follows_the_history_when_woken(
 def test_a_cancel_that_meets_the_wake_ends_the_runner(mirror: Mirror, history: History) -> None:
     async def main() -> None:
         wake = asyncio.Event()
-        task = asyncio.create_task(run(mirror, history, wake, generation=1, term=1))
+        task = asyncio.create_task(run(mirror, history, wake, writer))
         await reached(mirror, START)
         while not wake._waiters:  # noqa: ASYNC110  nothing tells when it has come to wait
             await asyncio.sleep(0)
@@ -513,7 +515,7 @@ def test_a_cancel_that_meets_the_wake_ends_the_runner(mirror: Mirror, history: H
 
 def test_the_runner_looks_at_an_idle_database_by_itself(mirror: Mirror, history: History) -> None:
     async def main() -> None:
-        task = asyncio.create_task(run(mirror, history, asyncio.Event(), generation=1, term=1, idle_s=0.01))
+        task = asyncio.create_task(run(mirror, history, asyncio.Event(), writer, idle_s=0.01))
         await reached(mirror, START)
         history.append([ended(1)])  # and nobody wakes it
         await reached(mirror, (1, 0))
@@ -535,8 +537,7 @@ def test_p5_a_database_that_is_down_is_tried_again_with_one_line_for_each_change
                 mirror,
                 history,
                 asyncio.Event(),
-                generation=1,
-                term=1,
+                writer,
                 batch=10,
                 backoff_first_s=0.001,
                 backoff_max_s=0.004,
@@ -566,7 +567,7 @@ def test_the_backoff_grows_to_its_cap(history: History, tmp_path: Path, monkeypa
             await sleep(0)
 
         monkeypatch.setattr("agent.store.mirror.mirror.asyncio.sleep", count)
-        await run(mirror, history, asyncio.Event(), generation=1, term=1, backoff_first_s=1, backoff_max_s=5)
+        await run(mirror, history, asyncio.Event(), writer, backoff_first_s=1, backoff_max_s=5)
 
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(main())
@@ -574,11 +575,11 @@ def test_the_backoff_grows_to_its_cap(history: History, tmp_path: Path, monkeypa
 
 
 def test_p5_the_runner_of_a_deposed_leader_ends(mirror: Mirror, history: History, watch: Callable[[], Watched]) -> None:
-    mirror.step(history, generation=1, term=9)
+    mirror.step(history, writer(term=9))
 
     async def main() -> None:
         watched = watch()
-        await asyncio.wait_for(run(mirror, history, asyncio.Event(), generation=1, term=8), 20)
+        await asyncio.wait_for(run(mirror, history, asyncio.Event(), lambda: writer(term=8)), 20)
         assert watched.levels == ["WARNING"]
 
     asyncio.run(main())
@@ -595,7 +596,7 @@ def test_cancelling_waits_for_the_step_under_way(history: History, url: str) -> 
             assert go.wait(20)
             return decode(finished)
 
-        task = asyncio.create_task(run(Mirror(url, slow), history, asyncio.Event(), generation=1, term=1))
+        task = asyncio.create_task(run(Mirror(url, slow), history, asyncio.Event(), writer))
         await asyncio.wait_for(inside.wait(), 20)
         task.cancel()
         await asyncio.sleep(0)
@@ -619,8 +620,8 @@ def test_pgbouncer_may_stand_between_in_transaction_mode_and_its_next_client_fin
     try:
         with pgbouncer(postgresql_url) as pool:
             mirror = Mirror(pool, decode)
-            mirror.read_watermark(generation=1)
-            progress = mirror.step(history, generation=1, term=1, batch=2_000)  # more than enough to be prepared
+            mirror.read_watermark(writer())
+            progress = mirror.step(history, writer(), batch=2_000)  # more than enough to be prepared
             assert (progress.mirrored, progress.behind) == (2_000, 0)
             assert query(postgresql_url, "SELECT count(*) FROM prime_runs") == [(2_000,)]
             assert query(pool, "SELECT current_setting('statement_timeout')") == [("0",)]
@@ -650,7 +651,7 @@ def test_a_new_sqlite_file_is_closed_to_others_and_one_that_is_there_keeps_its_m
             if mode != 0o600:
                 path.touch()
             mirror = Mirror(f"sqlite:///{path}", decode)
-            mirror.step(history, generation=1, term=1)
+            mirror.step(history, writer())
             reader = open_database(f"sqlite:///{path}")
             with reader.connection_context():  # while it reads, the other files are there
                 reader.execute_sql("SELECT * FROM prime_runs").fetchall()
@@ -666,7 +667,7 @@ def test_a_new_sqlite_file_is_closed_to_others_and_one_that_is_there_keeps_its_m
 def test_no_part_of_a_password_is_told_however_it_is_written(credentials: str) -> None:
     mirror = Mirror(f"postgresql://{credentials}@127.0.0.1:1/db", decode)
     with pytest.raises(MirrorError) as raised:
-        mirror.read_watermark(generation=1)
+        mirror.read_watermark(writer())
     told = f"{mirror.name} {mirror.status().last_error} {raised.value}"
     assert not re.search("s3|cret", told), told
 

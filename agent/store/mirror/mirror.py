@@ -34,6 +34,7 @@ from peewee import (
     Model,
     PeeweeException,
     PostgresqlDatabase,
+    ProgrammingError,
     SqliteDatabase,
     chunked,
 )
@@ -41,6 +42,7 @@ from peewee import (
 from agent.store.errors import HistoryError, MirrorError
 from agent.store.history.history import START, History, HistoryGap, HistoryRow, Position
 from agent.store.mirror import tables
+from agent.store.mirror.fencing import Claim, FencedOut, Fencing, Writer
 from agent.store.mirror.rows import MirroredAttempt, MirroredInstance, MirroredRun, MirrorStatus
 
 __all__ = [
@@ -74,10 +76,6 @@ _TRANSACTION_LIMITS: Final = """
 SET LOCAL statement_timeout = '60s'; SET LOCAL lock_timeout = '10s';
 SET LOCAL idle_in_transaction_session_timeout = '30s'
 """
-
-
-class FencedOut(MirrorError):
-    """A writer of a later generation or term has written. This writer is deposed and must stop."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,25 +179,28 @@ class Mirror:
         self.name = _redacted(url)
         self._may_reveal_password = _may_reveal_password(url)
         self._status = MirrorStatus(None, None, None)
+        self._may_alter = True
 
     def status(self) -> MirrorStatus:
         """Return the state of the mirror, without access to the database."""
         return self._status
 
-    def step(self, history: History, *, generation: int, term: int, batch: int = 200) -> Progress:
+    def step(self, history: History, writer: Writer, *, batch: int = 200) -> Progress:
         """Write at most `batch` records of `history` into the database, in one transaction.
 
-        generation, term: the writer's, from Raft. If the database has a later one, this writer is deposed. Each step
-        has its own connection, so that a database that was replaced in between is recognized.
+        Each step has its own connection, so that a database that was replaced in between is recognized.
 
-        Raises FencedOut, HistoryError, and MirrorError: unreachable, ahead of the history, or a record that cannot be
-        decoded. In that case nothing was written.
+        Raises FencedOut, HistoryError, and MirrorError: unreachable, owned by another cluster, ahead of the history, or
+        a record that cannot be decoded. In that case nothing was written.
         """
         try:
             with self._database.connection_context():
-                self._migrate()
-                with self._exclusive():
-                    mark, progress = self._write_batch(history, generation, term, batch)
+                schema = self._migrate(tables.FIRST_SCHEMA)
+                with self._exclusive():  # a rejected writer must not migrate the database of an older cluster
+                    if writer.may_migrate and schema < tables.OWNER_SCHEMA:
+                        schema = self._add_owner()
+                    claim = Fencing(self._database, writer, schema).claim(history)
+                    mark, progress = self._write_batch(history, claim, batch)
         except (MirrorError, HistoryError) as error:
             self._failed(str(error))
             raise
@@ -211,18 +212,15 @@ class Mirror:
         self._status = MirrorStatus(mark, progress.behind, missing)
         return progress
 
-    def read_watermark(self, *, generation: int) -> None:
+    def read_watermark(self, writer: Writer) -> None:
         """Update `status` with the database's watermark, for an agent that does not write the database.
 
         All agents must keep records that the database lacks, as any may lead next (P5). Raises MirrorError.
         """
         try:
             with self._database.connection_context(), self._database.atomic():
-                watermark = START
-                if self._database.table_exists("prime_fence"):
-                    for fence in tables.Fence.select().execute(self._database):
-                        if fence.mark_generation == generation:
-                            watermark = (fence.log_index, fence.ordinal)
+                schema = self._version()
+                watermark = Fencing(self._database, writer, schema).watermark() if schema else START
         except Exception as error:  # as in `step`
             raise self._failed(self._text(error)) from error
         self._status = MirrorStatus(watermark, None, None)
@@ -241,7 +239,7 @@ class Mirror:
             self._database = SqliteDatabase(str(path), timeout=_BUSY_S)  # the pragmas would change the file
         try:
             with self._database.connection_context(), self._exclusive() as transaction:
-                self._migrate()
+                self._migrate(len(tables.MIGRATIONS))
                 for statement in tables.TRIAL_WRITES:
                     self._execute(statement)
                 transaction.rollback()
@@ -268,7 +266,22 @@ class Mirror:
     def _is_sqlite(self) -> bool:
         return isinstance(self._database, SqliteDatabase)
 
-    def _migrate(self) -> None:
+    def _add_owner(self) -> int:
+        """Add the owner's columns, unless this role may only change rows. Returns the schema's version."""
+        if self._may_alter:
+            try:
+                return self._migrate(tables.OWNER_SCHEMA)
+            except ProgrammingError as error:
+                self._may_alter = False
+                log.warning(
+                    "the database cannot be migrated, so the mirror may skip runs after a restore; "
+                    "make this role the owner of the prime_ tables, and restart the agent",
+                    extra={"database": self.name, "error": self._text(error)},
+                )
+        return tables.FIRST_SCHEMA
+
+    def _migrate(self, wanted: int) -> int:
+        """Bring the schema to at least this version, and return the version that it has."""
         database = self._database
         found = self._version()
         if found is None:
@@ -281,11 +294,12 @@ class Mirror:
                 "upgrade this agent"
             )
         number = "INTEGER PRIMARY KEY" if self._is_sqlite else "BIGSERIAL PRIMARY KEY"
-        for version in range(found + 1, len(tables.MIGRATIONS) + 1):
+        for version in range(found + 1, wanted + 1):
             with self._exclusive():
                 for statement in tables.MIGRATIONS[version - 1]:
                     self._execute(statement.replace("{id}", number))
                 tables.Schema.insert(version=version).execute(database)
+        return max(found, wanted)
 
     def _version(self) -> int | None:
         """Return the schema's version. None: the database has no table of prime."""
@@ -298,11 +312,8 @@ class Mirror:
     def _execute(self, statement: str, *values: str) -> None:
         self._database.execute_sql(statement, values)  # type: ignore[no-untyped-call]  # untyped in peewee's stubs
 
-    def _write_batch(self, history: History, generation: int, term: int, batch: int) -> tuple[Position, Progress]:
-        fence = self._take_fence(generation, term)
-        stored: Position = (fence.log_index, fence.ordinal)
-        # After a recovery, log positions start again: watermarks of an older generation mean nothing for them.
-        start = stored if fence.mark_generation == generation else START
+    def _write_batch(self, history: History, claim: Claim, batch: int) -> tuple[Position, Progress]:
+        generation, start, copied = claim
         tail = history.tail(start, batch)
         if start > tail.end:
             raise MirrorError(
@@ -311,32 +322,14 @@ class Mirror:
             )
         self._write_rows(generation, tail.runs)
         mark = max(tail.runs[-1].position if tail.runs else start, tail.pruned)
-        if stored < tail.pruned:
-            self._record_gap(generation, stored, tail.pruned)
+        if copied < tail.pruned:
+            self._record_gap(generation, copied, tail.pruned)
         for gap in tail.lost:
             if gap.after <= mark:
                 self._record_gap(generation, max(gap.after, start), gap.to)
                 mark = max(mark, gap.to)
         tables.Fence.update(mark_generation=generation, log_index=mark[0], ordinal=mark[1]).execute(self._database)
         return mark, Progress(len(tail.runs), tail.behind - len(tail.runs), tail.missing)
-
-    def _take_fence(self, generation: int, term: int) -> tables.Fence:
-        """Lock the fence row for this transaction. Raises FencedOut if this writer is deposed."""
-        not_later = (tables.Fence.generation < generation) | (
-            (tables.Fence.generation == generation) & (tables.Fence.term <= term)
-        )
-        taken = tables.Fence.update(generation=generation, term=term).where(not_later).execute(self._database)
-        rows: list[tables.Fence] = list(tables.Fence.select().execute(self._database))
-        if not rows:
-            raise MirrorError(
-                f"database {self.name} has no row in prime_fence: restore it, or drop all prime_ tables to start anew"
-            )
-        if taken != 1:
-            raise FencedOut(
-                f"database {self.name} was written by generation {rows[0].generation}, term {rows[0].term}; this agent "
-                f"has generation {generation}, term {term} and no longer leads"
-            )
-        return rows[0]
 
     def _record_gap(self, generation: int, start: Position, end: Position) -> None:
         fields = {"database": self.name, "after": start, "up_to": end}
@@ -421,9 +414,8 @@ async def run(
     mirror: Mirror,
     history: History,
     wake: asyncio.Event,
+    writer: Callable[[], Writer],
     *,
-    generation: int,
-    term: int,
     batch: int = 200,
     idle_s: float = 60.0,
     backoff_first_s: float = 1.0,
@@ -433,6 +425,7 @@ async def run(
 
     Args:
         wake: set after each append to the history.
+        writer: called before each step, because the feature level can rise within a term.
         idle_s: how often to check the database without that, so that a restored or emptied one is filled again.
         backoff_first_s, backoff_max_s: wait after an error, doubled each time up to the maximum. Nothing is held in
             memory meanwhile (P5, P12).
@@ -440,13 +433,13 @@ async def run(
     Returns when a later writer has taken over. When cancelled, it first completes the current step.
     """
     thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="mirror")
-    step = partial(mirror.step, history, generation=generation, term=term, batch=batch)
     backoff_s = backoff_first_s
     working = None
     missing: HistoryGap | None = None
     try:
         while True:
             wake.clear()  # before the step: appends during it are seen by the next one
+            step = partial(mirror.step, history, writer(), batch=batch)
             try:
                 progress = await asyncio.get_running_loop().run_in_executor(thread, step)
             except FencedOut as error:

@@ -109,6 +109,17 @@ class Fence(Model):
         table_name = "prime_fence"
 
 
+class FenceOwner(Model):
+    """The columns that `OWNER_SCHEMA` adds to the fence: whose log the watermark refers to. cluster "": unknown."""
+
+    id = BigIntegerField(primary_key=True)
+    cluster = _Text()
+    generation_ms = BigIntegerField()
+
+    class Meta:
+        table_name = "prime_fence"
+
+
 class Gap(Model):
     """Records after (from_...) and up to (to_...) that no history had any more when the mirror reached them."""
 
@@ -158,7 +169,13 @@ MIGRATIONS: tuple[tuple[str, ...], ...] = (
             id {id}, generation BIGINT NOT NULL, from_index BIGINT NOT NULL, from_ordinal BIGINT NOT NULL,
             to_index BIGINT NOT NULL, to_ordinal BIGINT NOT NULL)""",
     ),
+    (
+        "ALTER TABLE prime_fence ADD COLUMN cluster TEXT NOT NULL DEFAULT ''",
+        "ALTER TABLE prime_fence ADD COLUMN generation_ms BIGINT NOT NULL DEFAULT -1",
+    ),
 )
+FIRST_SCHEMA: Final = 1
+OWNER_SCHEMA: Final = 2  # agents before 0.27.0 reject it
 
 
 TRIAL_WRITES: Final = (
