@@ -116,9 +116,12 @@ class Planner:
 
     async def _add_job(self, key: JobKey, above: Sequence[PlannedJob]) -> None:
         """Add a job to the plan, if the plan concerns any of its ticks. above: the planned jobs that it reads."""
-        if not has_record(self._table, key) or self._catalog.applied(*key) is None:
+        if not self._exists(key):
             return
-        found = FoundTicks(self._search.selected(key), for_readers_ms=self._tick_for_readers(key, above))
+        selected = await self._search.selected(key)
+        if not self._exists(key):  # it was deleted meanwhile
+            return
+        found = FoundTicks(selected, for_readers_ms=self._tick_for_readers(key, above))
         inclusion = self._inclusion(key, above, found)
         if inclusion is None:
             return
@@ -136,6 +139,9 @@ class Planner:
         self._dbt.note_corrected_models(job)
         if not job.ticks:
             del self._plan.jobs[key]
+
+    def _exists(self, key: JobKey) -> bool:
+        return has_record(self._table, key) and self._catalog.applied(*key) is not None
 
     def _inclusion(self, key: JobKey, above: Sequence[PlannedJob], found: FoundTicks) -> Inclusion | None:
         """Return why a job belongs to the plan, or None if it does not."""

@@ -65,14 +65,15 @@ class TickSearch:
         self._finder = planning.finder
         self._count = 0
 
-    def selected(self, key: JobKey) -> set[int]:
+    async def selected(self, key: JobKey) -> set[int]:
         """Return the selected ticks of a job. A backfill takes all in its periods, and a repair only the open ones."""
         selection = self._planning.selection
         periods = selection.periods.get(key, [])
         ticks_in = self._all_ticks if self._planning.rules.is_backfill else self._open_ticks
         named = selection.named_ticks.get(key, ())
         extra = selection.extra.get(key, ())
-        return set(self._counted(chain(named, extra, ticks_in(key, periods))))
+        ticks = self._counted(chain(named, extra, ticks_in(key, periods)))
+        return {tick_ms async for tick_ms in in_slices(ticks)}
 
     async def add_below(self, found: FoundTicks, job: PlannedJob, reader: Reader, above: Sequence[PlannedJob]) -> None:
         """Add to `found` the ticks of a job that may read a tick of the planned jobs `above` it.

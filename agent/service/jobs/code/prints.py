@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from agent.runtable.rows.code_rows import DIGEST_BYTES
+from agent.service.jobs.code.parsing import syntax_tree
 
 UNPARSABLE: Final = (SyntaxError, ValueError, RecursionError, MemoryError)  # such as the syntax of a newer Python
 _LAYOUT_FIELDS: Final = frozenset({"ctx", "kind", "type_comment", "type_ignores", "str"})  # of nodes
@@ -82,7 +83,7 @@ def of_python(source: bytes, *, is_template: bool) -> str:
     """Return a whole Python file. A template that is no valid Python before it is rendered counts like a script."""
     text = source.decode(errors="surrogateescape")
     try:
-        printed = of_tree(ast.parse(source))
+        printed = of_tree(syntax_tree(source))
     except UNPARSABLE:
         return of_shell(text)
     actions = _ACTION.findall(text) if is_template else []  # also those in comments, such as {{ if }}

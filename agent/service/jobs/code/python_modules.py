@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import ast
 import re
-import symtable
 from collections.abc import Iterator
 from copy import copy
 from functools import cached_property
 from typing import Final
 
-from agent.service.jobs.code import prints
+from agent.service.jobs.code import parsing, prints
 
 ANY: Final = "*"  # among the names that a statement sets: it may change any name
 _DEFINITIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
@@ -39,14 +38,7 @@ class Statement:
     @cached_property
     def uses(self) -> frozenset[str]:
         """The global names that it reads. A parameter does not count, even if a global has its name."""
-        names = set()
-        scopes = [symtable.symtable(ast.unparse(self.node), "", "exec")]
-        for scope in scopes:  # grows in the loop
-            scopes += scope.get_children()
-            for symbol in scope.get_symbols():
-                if symbol.is_referenced() and symbol.is_global():
-                    names.add(symbol.get_name())
-        return frozenset(names)
+        return parsing.globals_read(ast.unparse(self.node).encode())
 
     @cached_property
     def imports(self) -> list[Import]:
@@ -108,7 +100,7 @@ class ModuleParser:
         return module
 
     def _parse(self, source: bytes) -> Module:
-        nodes = [simple for node in ast.parse(source).body for simple in _simplified(node)]
+        nodes = [simple for node in parsing.syntax_tree(source).body for simple in _simplified(node)]
         names_of_prime = frozenset(name for node in nodes if _is_import_of_prime(node) for name in _set_by(node))
         lines = source.splitlines()
         statements = []
