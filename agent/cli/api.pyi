@@ -1471,6 +1471,7 @@ class ProblemsAnswer(TypedDict, closed=True):
     findings: list[FindingView]
     offers_repair_all: bool
     meta: MetaView
+    backup_failure: str | None
 
 Progress: TypeAlias = Literal["approval", "late", "queued", "running", "waiting"]
 

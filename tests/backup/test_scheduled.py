@@ -131,6 +131,8 @@ async def test_an_absent_store_is_reported_and_not_created_and_backups_begin_whe
     async with backed_up(tmp_path / "data", tmp_path / "unmounted") as daemon:
         await fails(daemon, Cause.STORE_UNAVAILABLE)
         assert "store_unavailable" in (await command(daemon, "cluster", "status")).out
+        problems = await command(daemon, "problems", "--strict")
+        assert (problems.code, "store_unavailable" in problems.err) == (0, True)
         measured = await metrics(daemon)
         assert measured['prime_backup_failing{cause="store_unavailable"}'] == 1
         assert measured["prime_backup_age_seconds"] > 0
@@ -138,6 +140,7 @@ async def test_an_absent_store_is_reported_and_not_created_and_backups_begin_whe
         (tmp_path / "unmounted").mkdir()
         await async_until(lambda: daemon.backups.state.failure is None)
         assert last_of(daemon).exists()
+        assert "backup" not in (await command(daemon, "problems")).err
         assert (await metrics(daemon))['prime_backup_failing{cause="store_unavailable"}'] == 0
 
 

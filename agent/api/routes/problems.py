@@ -51,6 +51,7 @@ class ProblemsAnswer(ProblemReport, frozen=True, kw_only=True):
     __doc__ = ProblemReport.__doc__
 
     meta: s.MetaView
+    backup_failure: Annotated[str | None, msgspec.Meta(description="Why backups are failing. Not a finding.")] = None
 
 
 class DismissBody(s.Request, frozen=True):
@@ -118,7 +119,10 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     report = await context.service.findings.report(question)
     meta = views.meta(context)
     meta = msgspec.structs.replace(meta, outdated=report.index < meta.applied_index)
-    return ProblemsAnswer(**msgspec.structs.asdict(report), meta=meta)
+    failure = context.backups.state.failure if context.backups else None
+    return ProblemsAnswer(
+        **msgspec.structs.asdict(report), meta=meta, backup_failure=failure.cause if failure else None
+    )
 
 
 async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:

@@ -115,6 +115,8 @@ def _list(client: api.Client, selection: dict[str, Any], *, check: bool, strict:
         click.echo()
         for command in _commands_for_all(response, asked):
             formatting.advice(f"repair all   {command}")
+    if cause := response.get("backup_failure"):  # older agents do not send it
+        formatting.note(f"note: backups are failing ({cause}); run `prime cluster status` to see the error")
     findings = findings_of(response)
     fails_check = any(finding["fails_check"] for finding in findings)
     if strict and findings:
