@@ -39,6 +39,7 @@ LOOK_S: Final = 300.0  # between the leader's looks at the store, which notice a
 FOLLOW_S: Final = 10.0  # between the other agents' requests to the leader
 ROLE_S: Final = 0.5  # between an agent's looks at its own role
 REQUEST_S: Final = 2.0
+HANDOVER_S: Final = 5.0  # for a former leader to say whether it is still saving
 CALL_S: Final = 300.0  # for one call to the store
 READ_BYTES: Final = 1024 * 1024  # per request; a client of an object store holds several copies of them
 RETRY_S: Final = 1.0  # after a failure; doubled after each further one
@@ -54,6 +55,9 @@ class Cause(StrEnum):
     SNAPSHOT = "snapshot"  # the leader cannot read its own data
     CLEANUP = "cleanup"  # the last snapshot counts, but older ones cannot be deleted
     SETTINGS = "settings"  # the leader does not make backups
+
+
+_SAVE_FAILURES: Final = frozenset(Cause) - {Cause.CLEANUP}
 
 
 class Plan(msgspec.Struct, array_like=True, frozen=True):
@@ -109,6 +113,16 @@ class BackupState(Response, frozen=True):
     is_from_store: bool = False
 
 
+class AskSaving(Request, frozen=True):
+    """A new leader's question whether the receiver is still saving a backup."""
+
+
+class SavingState(Response, frozen=True):
+    """The response to `AskSaving`."""
+
+    is_saving: bool
+
+
 def due_in_s(last: LastBackup | None, every_s: float, now_ms: int) -> float:
     """Return the time until the next backup, 0 if it is due."""
     if last is None:
@@ -132,7 +146,9 @@ class Backups:
         self._plan = plan
         self._saver = None if plan is None else Saver(context, plan, version)
         self._since_s: float | None = None  # when the loop began
+        self._is_saving = False
         calls.serve(AskBackups, self._serve)
+        calls.serve(AskSaving, self._serve_saving)
 
     def age_s(self) -> float | None:
         """Return the age of the last backup, or the time for which this agent has waited for one.
@@ -159,6 +175,9 @@ class Backups:
 
     async def _serve(self, _sender: Sender, _request: AskBackups) -> BackupState:
         return self._own_state()
+
+    async def _serve_saving(self, _sender: Sender, _request: AskSaving) -> SavingState:
+        return SavingState(self._is_saving)
 
     async def _ask(self, leader: int) -> None:
         try:
@@ -199,20 +218,47 @@ class Backups:
             await asyncio.sleep(ROLE_S)
 
     async def _lead(self, saver: Saver, term: int) -> None:
-        """Make backups until this agent no longer leads in that term."""
+        """Make backups until this agent no longer leads in that term, and finish the one in progress."""
         self.state = self._own_state()
         self._forget_failure(Cause.SETTINGS)
         async with asyncio.TaskGroup() as group:
             saving = group.create_task(self._save_forever(saver, term), name="backup")
-            while self._replica.leads and self._replica.term == term:
+            while self._leads_in(term):
                 await asyncio.wait((self._replica.leader_changed(),), timeout=ROLE_S)
-            saving.cancel()
+            if self._is_saving:
+                log.info("finishing the backup that was started before the election")
+            else:
+                saving.cancel()
+
+    def _leads_in(self, term: int) -> bool:
+        return self._replica.leads and self._replica.term == term
+
+    async def _wait_for_former_leader(self) -> bool:
+        """Wait until no reachable agent is saving a backup. Returns whether one was."""
+        own = self._replica.driver.node.id
+        agents = self._replica.table.rows.agents.values()
+        others = [agent.node for agent in agents if agent.node != own and not agent.ephemeral]
+        return any(await asyncio.gather(*map(self._wait_for_backup_of, others)))
+
+    async def _wait_for_backup_of(self, node: int) -> bool:
+        """Wait until an agent is not saving a backup. Returns whether it was."""
+        was_saving = False
+        try:
+            while (await self._calls.request(node, AskSaving(), SavingState, timeout_s=HANDOVER_S)).is_saving:
+                was_saving = True
+                await asyncio.sleep(ROLE_S)
+        except Refusal as refusal:  # it is down, or has an earlier release
+            if was_saving:
+                fields = {"former_leader": self._replica.name_of(node), "error": str(refusal)}
+                log.warning("backup abandoned, because the former leader does not respond", extra=fields)
+        return was_saving
 
     async def _save_forever(self, saver: Saver, term: int) -> None:
+        inherits = await self._wait_for_former_leader()
         retry_s = RETRY_S
         while True:
             try:
-                wait_s = await self._turn(saver, term)
+                wait_s = await self._turn(saver, inherits=inherits)
             except _Deposed:
                 return
             except Exception as error:  # no failure of a backup may stop the agent
@@ -221,27 +267,43 @@ class Backups:
                 retry_s = min(2 * retry_s, RETRY_MAX_S, saver.plan.every_s)
             else:
                 retry_s = RETRY_S
+            if not self._leads_in(term):
+                return
+            inherits = False
             await asyncio.sleep(wait_s)
 
-    async def _turn(self, saver: Saver, term: int) -> float:
-        """Look at the store, and make a backup if one is due. Returns the time until the next turn."""
+    async def _turn(self, saver: Saver, *, inherits: bool) -> float:
+        """Look at the store, and make a backup if one is due. Returns the time until the next turn.
+
+        inherits: a former leader has just finished a backup, and left the cleanup to this one.
+        """
         plan = saver.plan
         folder = catalog.folder_of(self._replica.table.rows)
         entries = await saver.entries(folder)
-        last = await saver.last_of(folder, entries)
+        name, last = await saver.last_of(folder, entries) or (None, None)
         self.state = replace(self.state, last=last, is_from_store=True)
+        if inherits and name is not None:
+            await self._clean_up(saver, folder, name)
         if due_in_s(last, plan.every_s, self._context.now_ms()):
-            self._forget_failure(*(set(Cause) - {Cause.CLEANUP}))  # only the next backup deletes again
+            self._forget_failure(*_SAVE_FAILURES)  # only the next backup deletes again
         else:
-            name, last = await saver.save(folder, entries, term)
-            self.state = replace(self.state, last=last)
+            self._is_saving = True  # before `save` confirms the lead, so that every later leader sees it
             try:
-                await saver.clean_up(folder, name, term)
-            except BackupStoreAway as error:
-                self._note_failure(Failure(Cause.CLEANUP, f"old snapshots cannot be deleted: {error}"))
-            else:
-                self.state = replace(self.state, failure=None)
+                name, last = await saver.save(folder, entries)
+            finally:
+                self._is_saving = False
+            self.state = replace(self.state, last=last)
+            self._forget_failure(*_SAVE_FAILURES)
+            await self._clean_up(saver, folder, name)
         return min(LOOK_S, due_in_s(last, plan.every_s, self._context.now_ms()))
+
+    async def _clean_up(self, saver: Saver, folder: str, verified: Name) -> None:
+        try:
+            await saver.clean_up(folder, verified)
+        except BackupStoreAway as error:
+            self._note_failure(Failure(Cause.CLEANUP, f"old snapshots cannot be deleted: {error}"))
+        else:
+            self._forget_failure(Cause.CLEANUP)
 
     def _forget_failure(self, *causes: Cause) -> None:
         if self.state.failure is not None and self.state.failure.cause in causes:
@@ -253,7 +315,7 @@ class Backups:
 
 
 class _Deposed(Exception):
-    """This agent no longer leads in the term in which it began a backup."""
+    """This agent no longer leads, so it may neither start a backup nor delete one."""
 
 
 class _ReadBackError(SnapshotError):
@@ -292,17 +354,17 @@ class Saver:
         """Return the scheduled snapshots of a folder, oldest first."""
         return catalog.scheduled(await self._call(self._store.entries, folder))
 
-    async def last_of(self, folder: str, entries: list[Entry]) -> LastBackup | None:
+    async def last_of(self, folder: str, entries: list[Entry]) -> tuple[Name, LastBackup] | None:
         """Return the newest of these snapshots that counts, and still has its size."""
         for entry in reversed(entries):
             path = f"{folder}/{entry.name}"
             if entry.counts and (receipt := await self._call(self._store.receipt, path)):
-                return LastBackup(self._store.url_of(path), entry.name.time_ms, receipt.lacking)
+                return entry.name, LastBackup(self._store.url_of(path), entry.name.time_ms, receipt.lacking)
         return None
 
-    async def save(self, folder: str, entries: list[Entry], term: int) -> tuple[Name, LastBackup]:
+    async def save(self, folder: str, entries: list[Entry]) -> tuple[Name, LastBackup]:
         """Write a snapshot after these entries, read it back and let it count."""
-        await self._confirm_lead(term)
+        await self._confirm_lead()
         if (doubt := self._context.replica.paused_reason) is not None:  # its table may be wrong (P9)
             raise SnapshotError(doubt)
         began_s = loop_time()
@@ -311,21 +373,29 @@ class Saver:
         path = f"{folder}/{name}"
         with suppress(BackupStoreAway):  # `clean_up` tries again, and reports it
             await self._delete(folder, catalog.remains(entries, name))
-        sent = await self._upload(path, saving)
+        url = self._store.url_of(path)
+        try:
+            sent = await self._upload(path, saving)
+            await self._verify(path, sent, saving.lacking)
+        except asyncio.CancelledError:
+            log.warning("backup abandoned, because the agent is stopping", extra={"snapshot": url})
+            raise
+        log.info("backup saved", extra={"snapshot": url, "bytes": sent.size, "s": round(loop_time() - began_s, 1)})
+        return name, LastBackup(url, name.time_ms, saving.lacking)
+
+    async def _verify(self, path: str, sent: Tally, lacking: int) -> None:
+        """Read an upload back, and write its receipt."""
         try:
             await self._read_back(path, sent)
-            await self._call(self._store.write_receipt, path, sent, saving.lacking)
+            await self._call(self._store.write_receipt, path, sent, lacking)
         except (BackupStoreAway, SnapshotError):
             with suppress(BackupStoreAway):  # else each further try would add a snapshot that does not count
                 await self._call(self._store.delete, path)
             raise
-        url = self._store.url_of(path)
-        log.info("backup saved", extra={"snapshot": url, "bytes": sent.size, "s": round(loop_time() - began_s, 1)})
-        return name, LastBackup(url, name.time_ms, saving.lacking)
 
-    async def clean_up(self, folder: str, verified: Name, term: int) -> None:
+    async def clean_up(self, folder: str, verified: Name) -> None:
         """Delete the snapshots that are no longer needed now that one was read back."""
-        await self._confirm_lead(term)
+        await self._confirm_lead()
         entries = await self.entries(folder)
         spared = await self._newest_with_all_files(folder, entries)
         surplus = catalog.surplus(entries, verified, self.plan.keep)
@@ -340,11 +410,11 @@ class Saver:
                     return entry
         return None
 
-    async def _confirm_lead(self, term: int) -> None:
-        """Return when a majority has confirmed that this agent still leads in the term. Raises _Deposed."""
+    async def _confirm_lead(self) -> None:
+        """Return when a majority has confirmed that this agent leads. Raises _Deposed."""
         replica = self._context.replica
         await replica.caught_up()
-        if not replica.leads or replica.term != term:
+        if not replica.leads:
             raise _Deposed
 
     async def _upload(self, path: str, saving: Saving) -> Tally:
@@ -383,6 +453,10 @@ class Saver:
 
     async def _delete(self, folder: str, entries: Iterable[Entry]) -> None:
         for entry in entries:
+            await self._confirm_lead()
+            if not entry.counts:
+                url = self._store.url_of(f"{folder}/{entry.name}")
+                log.warning("deleting an abandoned backup", extra={"snapshot": url})
             for file in entry.files:
                 await self._call(self._store.delete, f"{folder}/{file}")
 

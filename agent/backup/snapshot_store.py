@@ -108,6 +108,10 @@ class SnapshotStore(UrlStore):
                 return str(self._fs.info(self._root)["type"])
             except FileNotFoundError:
                 return ""
+            except PermissionError:  # credentials for `backups/*` cannot ask whether `backups` is an object
+                if self._fs.isdir(self._root):
+                    return "directory"
+                raise
 
     def names(self, folder: str) -> list[str]:
         """Return the names in a folder, sorted. A missing folder has none, but a missing store is an error."""
@@ -203,9 +207,16 @@ class SnapshotStore(UrlStore):
             return self._fs.open(self._at(path + UNFINISHED), "wb")
 
     def append(self, file: Any, piece: bytes) -> None:
-        """Write the next piece of a file."""
+        """Write the next piece of a file.
+
+        fsspec uploads its whole buffer as one part once it holds a block. Splitting the piece at block boundaries makes
+        all parts equally large, which Cloudflare R2 requires.
+        """
         with self._errors():
-            file.write(piece)
+            while piece:
+                room = BLOCK_BYTES - file.tell() % BLOCK_BYTES if self._flat else len(piece)
+                file.write(piece[:room])
+                piece = piece[room:]
 
     def finish_file(self, path: str, file: Any) -> None:
         """Make a file durable under its name."""

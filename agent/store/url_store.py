@@ -53,7 +53,9 @@ class UrlStore(ABC):
 
             fs, root = fsspec.core.url_to_fs(url, **_options(url, fsspec.config.conf))
         except ImportError as error:
-            raise ValueError(f"{error}: install prime with [archive] or [archive-s3], or the package for it") from error
+            raise ValueError(
+                f"{error}: install prime with [archive-s3] for S3, or the store's fsspec driver"
+            ) from error
         except Exception as error:  # third-party file systems raise errors of any type
             raise ValueError(_text(error)) from error
         self.url = url.rstrip("/")
@@ -62,6 +64,7 @@ class UrlStore(ABC):
         protocols = {fs.protocol} if isinstance(fs.protocol, str) else set(fs.protocol)
         self._flat = not _FLAT.isdisjoint(protocols)
         self._local = "file" in protocols
+        self._s3 = not protocols.isdisjoint(_S3)
 
     @abstractmethod
     def _away(self, text: str) -> StoreError:
@@ -81,8 +84,19 @@ class UrlStore(ABC):
         Otherwise it would look like an empty one.
         """
         home = self._root.split("/", 1)[0] if self._flat else self._root
-        if not self._fs.exists(home):
+        if not self._can_list_prefix() and not self._fs.exists(home):
             raise FileNotFoundError(f"{home} does not exist: create or mount it")
+
+    def _can_list_prefix(self) -> bool:
+        """Return whether S3 lists the store's prefix. Credentials for only that prefix cannot ask about the bucket."""
+        bucket, _slash, prefix = self._root.partition("/")
+        if not self._s3 or not prefix:
+            return False
+        try:
+            self._fs.call_s3("list_objects_v2", Bucket=bucket, Prefix=f"{prefix}/", Delimiter="/", MaxKeys=1)
+        except (FileNotFoundError, PermissionError):
+            return False
+        return True
 
     def _make_folder(self, path: str) -> None:
         """Create a folder and those above it, if the store has folders."""

@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl, urlsplit
 
 import urllib3
 
@@ -25,12 +26,22 @@ class Gateway:
         refused: the error codes with which it refuses requests, by their method.
         flips_bits: whether it changes the snapshots that are read.
         holds: for each next read of a snapshot that must wait: the events of its arrival and of its release.
+        prefix: it denies requests outside this prefix of the bucket, like an IAM policy.
+        part_sizes: of all multipart uploads so far.
     """
 
     url: str = ""
     refused: dict[str, str] = field(default_factory=dict)
     flips_bits: bool = False
     holds: list[tuple[threading.Event, threading.Event]] = field(default_factory=list)
+    prefix: str = ""
+    part_sizes: list[int] = field(default_factory=list)
+
+    def refusal(self, method: str, path: str) -> str | None:
+        """Return the error code for a request, if it is refused."""
+        url = urlsplit(path)
+        key = url.path[1:].partition("/")[2] or dict(parse_qsl(url.query)).get("prefix", "")
+        return self.refused.get(method) if key.startswith(self.prefix) else "AccessDenied"
 
     @contextmanager
     def holding_a_read(self) -> Iterator[None]:
@@ -59,9 +70,11 @@ def gateway(endpoint: str) -> Iterator[Gateway]:
 
         def forward(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            if code := state.refused.get(self.command):
+            if code := state.refusal(self.command, self.path):
                 self.respond(HTTPStatus.FORBIDDEN, {}, _ERROR.format(code).encode())
                 return
+            if "partNumber=" in self.path:
+                state.part_sizes.append(len(body))
             reads_snapshot = self.command == "GET" and self.path.endswith(".snapshot")
             if reads_snapshot and state.holds:
                 arrived, released = state.holds.pop()

@@ -82,6 +82,21 @@ def test_a_large_object_exists_only_when_it_is_complete_and_no_bucket_is_created
     assert not server.files().exists("mistyped")
 
 
+def test_all_parts_but_the_last_have_the_same_size(server: S3, front: Gateway) -> None:
+    pieces = [os.urandom(size) for size in (7, 2 * BLOCK_BYTES, BLOCK_BYTES - 1, 5)]
+    SnapshotStore(f"s3://{server.bucket}/parts").write_verified("whole", pieces)
+    assert front.part_sizes == [BLOCK_BYTES] * 3 + [11]
+
+
+def test_credentials_for_another_prefix_are_reported_as_denied(server: S3, front: Gateway) -> None:
+    front.prefix = "ours/"
+    SnapshotStore(f"s3://{server.bucket}/ours").check()
+    theirs = SnapshotStore(f"s3://{server.bucket}/theirs")
+    for call in (theirs.check, theirs.is_file):
+        with pytest.raises(BackupStoreAway, match="PermissionError"):
+            call()
+
+
 @dataclass
 class Story:
     """The parts of the story. today: the day of the restore; the first cluster lives `LOST_DAYS` earlier."""
@@ -126,6 +141,7 @@ def test_a_cluster_that_has_lost_all_disks_comes_back_from_its_store_and_loads_t
     server: S3, front: Gateway, tmp_path: Path
 ) -> None:
     story = Story(tmp_path, f"s3://{server.bucket}/backups", front, datetime.now(UTC).date())
+    front.prefix = "backups/"
     key = tmp_path / "secret.key"
     first = story.cluster("first")
     noon = datetime.fromisoformat(f"{story.day(LOST_DAYS)}T12:00:00Z")
@@ -193,13 +209,20 @@ def _replace_the_leader_during_backups(story: Story, cluster: Cluster) -> None:
     def depose(leader: Member) -> None:
         cluster.transfer(cluster.others(leader)[0], through=leader)
 
+    def has_saved(name: catalog.Name) -> bool:
+        return any(re.search(f"backup saved.*{name}", member.text) for member in cluster.members)
+
     for replace in (depose, Member.kill):
         until(lambda: len(story.counting()) == 2, "two backups count")
         with story.front.holding_a_read():
             *_, unread = story.entries()
             assert (unread.is_complete, unread.counts, len(story.counting())) == (True, False, 2)
-            replace(cluster.leader())
+            leader = cluster.leader()
+            replace(leader)
+        if leader.runs:
+            until(partial(has_saved, unread.name), "the deposed leader finishes its backup")
         until(partial(story.has_only_later, unread.name), "the next leader replaces all snapshots")
+    assert any(re.search(f"abandoned.*{unread.name}", member.text) for member in cluster.up)
 
 
 def _let_the_store_fail(story: Story, cluster: Cluster) -> None:
