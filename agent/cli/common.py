@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from agent.cli import api
     from agent.cli.connection.target import Target
     from agent.jobspec.errors import Problem
+    from agent.jobspec.files.project import ProjectConfig
     from agent.project.environments import Environment
     from agent.project.folder import Folder
 
@@ -286,7 +287,25 @@ def _has_only_namespaces(project: str) -> bool:
         return False
 
 
+def _valid_project_here() -> ProjectConfig | None:
+    """Return the current optimus.yaml without importing the code that reads jobs. None: ask `folder_here` instead."""
+    from agent.jobspec.errors import has_errors
+    from agent.project.layout import PROJECT_FILE, find_folder
+
+    meta = click.get_current_context().meta
+    if FOLDER in meta or (root := find_folder(meta.get(START) or Path.cwd())) is None:
+        return None
+    from agent.jobspec.files.project import parse_project
+    from agent.project.disk import Reader
+
+    reader = Reader(root)
+    project, problems = parse_project(reader.read(root / PROJECT_FILE), PROJECT_FILE)
+    return None if reader.problems or has_errors(problems) else project
+
+
 def _host_of_folder() -> str:
+    if (project := _valid_project_here()) is not None:
+        return project.host
     folder = folder_here()
     return folder.project.host if folder is not None and folder.project is not None else ""
 
@@ -424,6 +443,8 @@ def project_name(name: str | None) -> str:
     """Return the named project, or the project of the current folder."""
     if name:
         return name
+    if (project := _valid_project_here()) is not None:
+        return project.name
     folder = folder_here()
     if folder is None:
         fail(f"{no_project('.')}; change to a project folder, or name the project with --project", USAGE)
