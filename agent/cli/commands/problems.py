@@ -64,33 +64,35 @@ _HAPPENED: Final = {
 
 
 @click.group(cls=LazyGroup, invoke_without_command=True)
-@click.option("-p", "--project", help="Only problems of this project.")
+@click.option("-p", "--project", help="Filter by project.")
 @click.option(
     "--job",
     "jobs",
     multiple=True,
     shell_complete=applied_jobs,
-    help="Only problems of this job or pattern, also those that hold it up. Can be repeated.",
+    help="Filter by job or pattern, including problems that block it. Can be repeated.",
     metavar="JOB",
 )
 @choice_options
 @period_options
 @one_day_option
 @click.option("--problem", help="Show one problem with all its jobs.", metavar="ID")
-@click.option("-L", "--limit", default=10, show_default=True, type=click.IntRange(1, 200), help="Problems, at most.")
+@click.option(
+    "-L", "--limit", default=10, show_default=True, type=click.IntRange(1, 200), help="Maximum number of results."
+)
 @click.option(
     "--check",
     is_flag=True,
-    help="Exit with code 1 if a day is missing, an event has failed or a list of times has ended.",
+    help="Exit with code 1 if a day is missing, an event failed or a schedule ran out of times.",
 )
 @click.option("--strict", is_flag=True, help="Exit with code 1 if anything is listed.")
 @format_option
 @click.pass_context
 def problems(context: click.Context, /, *, check: bool, strict: bool, **selection: Any) -> None:
-    """Show the days whose data is missing or stale: their causes, what they block, and what repairs them.
+    """Show missing and stale days, their causes, what they block, and how to repair them.
 
-    It also shows gaps, which no run has covered, doubtful days, which have far fewer rows than usual, out-of-date
-    dbt models, the failed runs of events and callbacks, and lists of times that end.
+    Also shows gaps that no run covered, unusually low row counts, out-of-date dbt models, failed event and callback
+    runs, and schedules that are running out of times.
     """
     if context.invoked_subcommand is not None:
         given = [name for name in selection if name != "limit" and selection[name]]
@@ -530,35 +532,41 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
 
 @problems.command()
 @click.argument("jobs", nargs=-1, metavar="[JOB...]", shell_complete=applied_jobs)
-@click.option("--problem", "ids", multiple=True, help="A problem with what only it holds up. Repeatable.", metavar="ID")
-@click.option("--namespace", help="Only jobs of this namespace.")
+@click.option(
+    "--problem",
+    "ids",
+    multiple=True,
+    help="Dismiss this problem and anything blocked only by it. Repeatable.",
+    metavar="ID",
+)
+@click.option("--namespace", help="Filter by namespace.")
 @period_options
 @one_day_option
 @click.option("--at", help="Only the run due at this time, or those due on this date.", metavar="TIME")
 @click.option("--since", help="Only runs due from this time on: RFC 3339, a date, or an age (2d).", metavar="TIME")
 @click.option("--until", help="Only runs due up to this time. A date includes that day.", metavar="TIME")
 @click.option("--stale", is_flag=True, help="Dismiss the days that are stale because of these days.")
-@click.option("--doubtful", is_flag=True, help="Accept the row counts of the doubtful days of these jobs.")
-@click.option("--uncovered", is_flag=True, help="Accept the gaps of these jobs: the time that no run has covered.")
-@click.option("--run", "runs", multiple=True, help="The failed run of an event. Repeatable.", metavar="RUN")
-@click.option("--events", is_flag=True, help="Dismiss the failed events of these jobs, in place of days.")
+@click.option("--doubtful", is_flag=True, help="Accept these jobs' low row counts.")
+@click.option("--uncovered", is_flag=True, help="Accept these jobs' gaps (periods that no run covered).")
+@click.option("--run", "runs", multiple=True, help="A failed event-triggered run. Repeatable.", metavar="RUN")
+@click.option("--events", is_flag=True, help="Dismiss these jobs' failed events instead of days.")
 @click.option(
     "--model",
     "models",
     multiple=True,
-    help="A dbt model of JOB that is out of date or has old code. Repeatable.",
+    help="A dbt model in JOB that is out of date or built by older code. Repeatable.",
     metavar="[+]MODEL[+]",
 )
-@click.option("--callbacks", is_flag=True, help="Dismiss the failed callbacks of these DAGs, in place of days.")
-@click.option("--reason", default="", help="Why they need no repair. It is kept in the audit log.", metavar="TEXT")
+@click.option("--callbacks", is_flag=True, help="Dismiss these DAGs' failed callbacks instead of days.")
+@click.option("--reason", default="", help="Why no repair is needed, for the audit log.", metavar="TEXT")
 @click.option("--dry-run", is_flag=True, help="Only show the days.")
-@click.option("-p", "--project", help="Only jobs of this project. Default: from optimus.yaml; with --problem, all.")
+@click.option("-p", "--project", help="Filter by project. Default: from optimus.yaml; with --problem, all.")
 @format_option
 @online
 def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project: str | None, **options: Any) -> None:
-    """Close days that need no repair: those of a problem, or of jobs in a period. Or close gaps or failed events.
+    """Dismiss days that need no repair, by problem or by job and period. Also dismisses gaps and failed events.
 
-    This is no success, so runs that depend on these days go on waiting. A new result of a day ends its dismissal.
+    A dismissed day does not count as successful, so dependent runs keep waiting. A new result clears the dismissal.
     """
     if not options["reason"].strip() and not options["dry_run"]:
         fail("expected --reason TEXT, which says why no repair is needed", USAGE)
