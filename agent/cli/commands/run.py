@@ -490,8 +490,8 @@ def mark(
 ) -> None:
     """Set the result of a run's unfinished instances, including hooks. Running attempts are stopped first.
 
-    A run that has ended without success can be marked as success with --reason, and what waits for it goes on.
-    A successful run with bad data can be marked as failed with --reason, and the days of its readers become stale.
+    With --reason, you can also mark a finished run. Marking it as success unblocks anything waiting for it.
+    Marking a successful run with bad data as failed makes its downstream days stale.
     If a run with bad data is still active, or has failed or been cancelled, add --discard-steps.
     """
     pipelines.only_runs(run_id, "mark")
