@@ -99,8 +99,7 @@ def _plan(name: str, kind: InstanceKind, after: tuple[str, ...], fields: dict[st
         weight,
         latest_only=latest_only,
         at_once=at_once,
-        memory_bytes=memory_bytes,
-    )
+    ).with_memory(memory_bytes)
 
 
 def of_next_release(monkeypatch: pytest.MonkeyPatch, command: type[c.Command]) -> None:

@@ -12,6 +12,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import IntEnum, StrEnum
 
+import msgspec
+
 from agent.enums import OnAgentLost as OnAgentLost
 from agent.enums import Overlap as Overlap
 from agent.runtable import levels
@@ -217,6 +219,10 @@ A plan can get no further field: the rules of earlier releases encode it again, 
 """
 LIMIT_MARK = 2**32
 """In the same way, this number plus `max_active` is the last of these codes."""
+DISCARD_MARKS = {True: 1001, False: 1002}
+"""Among these codes if the job sets a hook's `discards_steps`."""
+MEMORY_MARK = -(2**32)
+"""Likewise, this number minus `memory_bytes` is the first of these codes."""
 GENERATED = "(prime)"  # as the plugin of an instance that no job describes. No plugin can have this name
 
 
@@ -240,8 +246,6 @@ class InstancePlan(FrozenRow, frozen=True):
         decides: False = later steps see its failure, but the run and its hooks do not.
         active_max: of a task or an item: it starts only while fewer of these are unfinished and not pending; 0 = any.
         upstream_failed_exit_code: the exit code that ends the instance as upstream_failed.
-        memory_bytes: the memory that each attempt reserves on its agent.
-        discards_steps: whether a teardown hook removes the output of the steps; None = its job does not say.
     """
 
     name: str
@@ -267,8 +271,6 @@ class InstancePlan(FrozenRow, frozen=True):
     decides: bool = True
     active_max: Count = 0
     upstream_failed_exit_code: Count | None = None
-    memory_bytes: Count = 0
-    discards_steps: bool | None = None
 
     @property
     def in_job(self) -> str:
@@ -285,6 +287,28 @@ class InstancePlan(FrozenRow, frozen=True):
         """How many attempts of its step may be open over all runs of the job; 0 = any. Listing items does not count."""
         codes = self.skip_exit_codes
         return max(0, codes[-1] - LIMIT_MARK) if codes and self.at_once is None else 0
+
+    @property
+    def discards_steps(self) -> bool | None:
+        """Whether a teardown hook removes the output of the steps; None = its job does not say."""
+        return next((value for value, mark in DISCARD_MARKS.items() if mark in self.skip_exit_codes), None)
+
+    @property
+    def memory_bytes(self) -> int:
+        """The memory that each attempt reserves on its agent.
+
+        It is not a field, because earlier releases re-encode a replay's plans on a rename and must get the same bytes.
+        """
+        codes = self.skip_exit_codes
+        return max(0, MEMORY_MARK - codes[0]) if codes else 0
+
+    def with_memory(self, size_bytes: int) -> InstancePlan:
+        """Return this plan with another memory request; 0 = none."""
+        if size_bytes == self.memory_bytes:
+            return self
+        codes = self.skip_exit_codes[1:] if self.memory_bytes else self.skip_exit_codes
+        request = (MEMORY_MARK - size_bytes,) if size_bytes else ()
+        return msgspec.structs.replace(self, skip_exit_codes=(*request, *codes))
 
     @property
     def is_generated(self) -> bool:

@@ -24,6 +24,7 @@ from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
 from agent.jobspec.python_calls import has_sources, with_no_retry
 from agent.runtable import levels
 from agent.runtable.rows.model import (
+    DISCARD_MARKS,
     LIMIT_MARK,
     RESULT_MARK,
     InstanceKind,
@@ -75,7 +76,12 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
         labels,
         planned.rule,
         planned.allow_failure,
-        (*planned.skip_exit_codes, *([RESULT_MARK] if _is_result(bundle.job, planned) else []), *limit),
+        (
+            *planned.skip_exit_codes,
+            *([RESULT_MARK] if _is_result(bundle.job, planned) else []),
+            *_discard_mark(spec),
+            *limit,
+        ),
         pool_of(scheduler, scope.pools),
         scheduler.pool_slots,
         scheduler.priority_weight,
@@ -84,9 +90,13 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
         decides=planned.decides,
         active_max=bundle.job.behavior.max_active_steps or 0,
         upstream_failed_exit_code=spec.upstream_failed_exit_code if isinstance(spec, StepSpec) else None,
-        discards_steps=spec.discards_steps if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET else None,
-        memory_bytes=reserved_bytes(bundle.job, scope.executor_of(planned)) if level >= levels.MEMORY else 0,
-    )
+    ).with_memory(reserved_bytes(bundle.job, scope.executor_of(planned)) if level >= levels.MEMORY else 0)
+
+
+def _discard_mark(spec: TaskSpec | HookSpec) -> tuple[int, ...]:
+    if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET:
+        return (DISCARD_MARKS[spec.discards_steps],)
+    return ()
 
 
 def _is_result(job: JobSpec, planned: Planned) -> bool:
