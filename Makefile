@@ -77,7 +77,7 @@ chaos: setup ## real agents under load and real faults, then the whole history i
 	.venv/bin/python -m tests.e2e.chaos --seconds $(or $(SECONDS),600) --agents $(or $(AGENTS),3) --leases $(or $(LEASES),default) $(if $(SEED),--seed $(SEED)) $(ARGS)
 kill: setup ## SIGKILL agents at random moments, many times: KILLS=100
 	KILLS=$${KILLS:-100} .venv/bin/pytest -q tests/e2e/test_kill.py
-soak: setup ## 200 schedules on three agents whose leader is killed every 40 s, with backups and the mirror: SOAK=1800 seconds, SCHEDULES=200
+soak: setup ## 200 schedules on three agents whose leader is killed every 40 s, with backups and the mirror: SOAK=1800 seconds, SCHEDULES=200, LATE=1 second
 	SOAK=$${SOAK:-1800} .venv/bin/pytest -q -s tests/e2e/test_schedules.py
 
 ##@ Integrations

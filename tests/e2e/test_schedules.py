@@ -39,7 +39,7 @@ BACKUPS_KEPT = 3
 AWAY_S = 8  # a killed agent
 INTERVALS_S = (5, 6, 10, 15, 20, 30, 45, 60)  # parts of a day, so the ticks are their multiples
 CALM_S = 2.0  # after a new leader was seen, until it has given what was due meanwhile
-LATE_S = 1.0 if IS_SOAK else 5.0  # the 99th percentile; other tests run beside this one in CI
+LATE_S = float(os.environ.get("LATE", "1")) if IS_SOAK else 5.0  # the 99th percentile; CI runs other tests meanwhile
 JOB = """
 version: 3
 name: {name}
