@@ -48,7 +48,7 @@ class Api:
         vars(service)["outlooks"] = SimpleNamespace(of=_nothing)  # no check reads them, and they cost the most
         gossip = SimpleNamespace(provisional=lambda _run: {})
         context = SimpleNamespace(
-            service=service, agent_id="a3", gossip=gossip, leader_view=_nothing, wait_reasons=_no_waits
+            backups=None, service=service, agent_id="a3", gossip=gossip, leader_view=_nothing, wait_reasons=_no_waits
         )
         self._app = {CONTEXT: context, runs.LISTS: Shares(runs.LISTS_MAX)}
         self._counts = counts
