@@ -60,7 +60,9 @@ def _throughput(options):
     with _real_agents() as fleet:
         few, many = real.throughput(fleet, 3), real.throughput(fleet, options.workers)
     print(f"Real agents: {real.SLEEP_S}-second sleeps completed per second, with {real.SLOTS} slots per worker")
-    print(f"  3 workers: {few:.2f}, {options.workers} workers: {many:.2f}, {many / few:.2f} x", flush=True)
+    for rate in few:
+        figures = f"3 workers: {few[rate]:.2f}, {options.workers} workers: {many[rate]:.2f}"
+        print(f"  {rate}: {figures}, {many[rate] / few[rate]:.2f} x", flush=True)
 
 
 PARTS = {"simulated": _simulated, "packets": _packets, "throughput": _throughput}

@@ -6,6 +6,7 @@ import re
 import subprocess
 import time
 from collections import Counter
+from statistics import mean
 
 from tests.framework.waiting import until
 
@@ -13,7 +14,7 @@ SETTLE_S = 31  # a new agent keeps its connections to the `join` addresses for 3
 COUNT_S = 15
 SLEEP_S = 10
 SLOTS = 2  # of each agent
-ROUNDS = 3  # of tasks in each slot
+ROUNDS = 6  # of tasks in each slot
 ON_WORKERS = "metadata: {scheduler: {constraints: {kind: worker}}}\n"
 
 
@@ -28,7 +29,7 @@ def extra_packets(fleet, agents):
     sent, took_s = _packets_by_pid(fleet) - before, time.monotonic() - began_s
     assert fleet.leader(among=fleet.voters) is leader, "the leader changed; use a quieter machine"
     followers = [sent[voter.pid] for voter in fleet.voters if voter is not leader]
-    return (sent[leader.pid] - sum(followers) / len(followers)) / took_s
+    return (sent[leader.pid] - mean(followers)) / took_s
 
 
 def _packets_by_pid(fleet):
@@ -42,17 +43,26 @@ def _packets_by_pid(fleet):
 
 
 def throughput(fleet, workers):
-    """Return the tasks per second from the first start to the last end, by the times that the tasks wrote."""
+    """Return two rates in tasks per second, from the times that the tasks wrote.
+
+    The sustained rate counts from the end of the first round. The overall rate also includes the ramp-up, in which the
+    runs are submitted and every new worker starts its supervisor.
+    """
     fleet.grow_to(workers)
     fleet.wait_ready()
-    job, runs = f"sleep-{workers}", workers * SLOTS * ROUNDS
-    written = fleet.root / job
-    written.touch()
-    note = f"date +%s.%N >> {written}"
+    slots = workers * SLOTS
+    job, runs = f"sleep-{workers}", slots * ROUNDS
+    starts, ends = fleet.root / f"{job}.starts", fleet.root / f"{job}.ends"
+    ends.touch()
     leader = fleet.leader(among=fleet.voters)
-    leader.apply(job, f"{note}\nsleep {SLEEP_S}\n{note}", extra=ON_WORKERS)
+    leader.apply(job, f"date +%s.%N >> {starts}\nsleep {SLEEP_S}\ndate +%s.%N >> {ends}", extra=ON_WORKERS)
     for number in range(runs):
         leader.submit(job, f"{job}-{number}")
-    until(lambda: len(written.read_text().split()) >= 2 * runs, "all tasks end", 300, every_s=0.5)
-    times_s = [float(line) for line in written.read_text().split()]
-    return runs / (max(times_s) - min(times_s))
+    until(lambda: len(_times(ends)) >= runs, "all tasks end", 300, every_s=0.5)
+    ends_s = _times(ends)
+    sustained = (runs - slots) / (mean(ends_s[-slots:]) - mean(ends_s[:slots]))
+    return {"sustained": sustained, "overall": runs / (ends_s[-1] - _times(starts)[0])}
+
+
+def _times(file):
+    return sorted(map(float, file.read_text().split()))
