@@ -7,8 +7,8 @@ import shutil
 
 import pytest
 
+from agent.worker.spare_programs import SPARES_MAX, ProgramFolder, SparePrograms
 from agent.worker.start.attempt_folder import AttemptFolder
-from agent.worker.start.spare_programs import SPARES_MAX, ProgramFolder, SparePrograms
 
 PROGRAMS = {"start.py": b"import lib.a", "lib/a.py": b"A = 1"}
 
