@@ -8,13 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from agent.jobspec.errors import Code
 from agent.jobspec.yaml_document import nearest
-
-if TYPE_CHECKING:
-    from agent.jobspec.bundle import Precedence
 
 MASK: Final = "***"
 
@@ -116,6 +113,18 @@ class TemplateAccessLog:
     guessed: bool = False
 
 
+class InstanceOrder(Protocol):
+    """The order of a run's instances, as `bundle.Precedence` implements it."""
+
+    names: frozenset[str]
+
+    def is_before(self, earlier: str, name: str) -> bool:
+        """Return whether `earlier` is decided before the instance `name`."""
+
+    def before(self, name: str) -> frozenset[str]:
+        """Return everything that is decided before an instance."""
+
+
 class Tasks(Mapping[str, object]):
     """`.tasks` as one instance sees it: the earlier instances of its run, each with its outputs.
 
@@ -126,7 +135,7 @@ class Tasks(Mapping[str, object]):
     def __init__(
         self,
         name: str,
-        precedence: Callable[[], Precedence],
+        precedence: Callable[[], InstanceOrder],
         outputs: Mapping[str, TaskOutputs] | None,
         for_each: Callable[[str], bool] = lambda _name: False,
     ) -> None:
@@ -147,7 +156,7 @@ class Tasks(Mapping[str, object]):
         self.reads = TemplateAccessLog()
 
     @cached_property
-    def _precedence(self) -> Precedence:
+    def _precedence(self) -> InstanceOrder:
         return self._get_precedence()
 
     @cached_property
