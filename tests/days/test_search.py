@@ -192,6 +192,12 @@ def test_prime_is_silent_when_the_data_is_right_and_only_then_p13(seed):
     assert not outcome.check, outcome
 
 
+@pytest.mark.parametrize("seed", range(effort(short=4, long=100)))
+def test_a_user_who_acts_only_on_notifications_ends_with_correct_data(seed):
+    outcome = outcome_of(seed, "on-call")
+    assert not outcome.check, outcome
+
+
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_story_fails_without_each_mend_and_passes_with_it(name):
     check, story = OF_MUTANTS[name]

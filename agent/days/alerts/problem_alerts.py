@@ -4,6 +4,8 @@ An endpoint gets the problems that include an open tick of a job which names it.
 does. The id of a problem follows its cause, so it changes during a retry, or while a log is out of reach. An
 announcement therefore has an anchor too, one root tick. It stands for the problem with that id, or with that root.
 
+A job that also has `on: stale` gets a follow-up when the command in the message no longer repairs the problem.
+
 A list of times is a problem of its own, once when its end is near and once when it has ended.
 """
 
@@ -12,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import shlex
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -31,7 +34,7 @@ from agent.days.alerts.doubt_alerts import DoubtAlerts
 from agent.days.problems.census.open_kinds import OpenKind
 from agent.days.problems.census.queued_ticks import is_of_backfill
 from agent.days.problems.problem_views import JobTicksView, ProblemGroupView
-from agent.days.problems.problems import Problems
+from agent.days.problems.problems import REUSE_TIME_FACTOR, Problems
 from agent.days.problems.scopes import ALL_JOBS, JOBS_MAX
 from agent.days.problems.survey.excluded_ticks import Excluded
 from agent.days.problems.survey.groups import UNFINISHED_KIND, Group
@@ -86,6 +89,9 @@ class ProblemAlerts:
         self._subscriptions = Subscriptions(catalog, EventKind.PROBLEM)
         self._doubts = DoubtAlerts(context, catalog, problems, alerts, judge)
         self._seen: set[str] = set()  # the keys of the messages that the last look would have sent
+        self._with_follow_ups = Subscriptions(catalog, EventKind.STALE)
+        self._new_commands: dict[str, str] = {}  # by key, of the follow-ups that the last check would have sent
+        self._follow_up_s = 0.0  # the earliest time of the next check
 
     async def run_forever(self) -> None:
         """Announce problems while this agent leads. Ends when cancelled."""
@@ -96,7 +102,7 @@ class ProblemAlerts:
             await asyncio.sleep(LOOK_S)
             if not replica.leads_in_time or not replica.is_recent:
                 self._seen = set()
-            elif self._seen or replica.applied_index != index or loop_time() > looked_s + IDLE_S:
+            elif self._seen or self._new_commands or replica.applied_index != index or loop_time() > looked_s + IDLE_S:
                 index = replica.applied_index
                 looked_s = loop_time()
                 try:
@@ -115,17 +121,59 @@ class ProblemAlerts:
         places = {place: jobs for place, jobs in subscribers.items() if not census.open.keys().isdisjoint(jobs)}
         announced: dict[Place, dict[str, Announcement]] = {place: {} for place in places}
         for key, row in replica.table.rows.announced.items():
-            if row.facts.event is EventKind.PROBLEM and row.facts.kind not in _ENDING:
+            if _is_about_ticks(row):
                 announced.setdefault((row.project, row.namespace), {})[key] = row
+        surveys = {}
         for place, rows in announced.items():
             try:
                 survey = await self._problems.survey(reach=reach_of_alerts(*place))
                 await self._reconcile(survey, places.get(place, {}), rows, seen, term)
+                surveys[place] = survey
             except (Refusal, StoreError) as error:
                 log.warning("a problem was not announced", extra={"namespace": "/".join(place), "error": str(error)})
         self._seen = seen
         await self._reconcile_lists(ending, subscribers, term)
         await self._doubts.reconcile(census.doubts, term)
+        if loop_time() >= self._follow_up_s:
+            began_s = time.thread_time()
+            await self._follow_up(surveys, term)
+            self._follow_up_s = loop_time() + REUSE_TIME_FACTOR * (time.thread_time() - began_s)
+
+    async def _follow_up(self, surveys: dict[Place, Survey], term: int) -> None:
+        """Send the new command of each announced problem whose old one no longer works, if two checks agree on it."""
+        table = self._context.replica.table
+        rows = {key: row for key, row in table.rows.announced.items() if _is_about_ticks(row)}
+        job_by_key = {key: job_names.meant(table, f"{row.project}/{row.job}") for key, row in rows.items()}
+        subscribers = await self._with_follow_ups.among(job_by_key.values())
+        indexes = {place: await paced(_Index.of(surveys[place])) for place in subscribers if place in surveys}
+        confirmed, self._new_commands = self._new_commands, {}
+        async for key, row in in_slices(rows.items()):
+            place = (row.project, row.namespace)
+            if place not in indexes or job_by_key[key] not in subscribers[place]:
+                continue
+            try:
+                if updated := await self._with_new_command(indexes[place], row):
+                    self._new_commands[key] = updated.facts.command
+                    if confirmed.get(key) == updated.facts.command:
+                        await announce(self._context, key, updated, term)
+            except (Refusal, StoreError) as error:
+                log.warning("a follow-up was not sent", extra={"job": job_by_key[key], "error": str(error)})
+
+    async def _with_new_command(self, index: _Index, row: Announcement) -> Announcement | None:
+        """Return an announcement with its current facts, or None if its command is still the next thing to type."""
+        survey = index.survey
+        groups = index.groups_of(row)
+        if survey.unread or not groups or any(group.kind == OpenKind.REPAIRING for group in groups):
+            return None
+        group = groups[-1]  # the one with its anchor
+        if group.excluded is Excluded.SILENTLY:
+            return None
+        (view,) = (await self._problems.reports.of(survey, ALL_JOBS, group.id, 1)).problems
+        facts = _facts(view, row.facts.key)
+        if facts.command in ("", row.facts.command) or (not group.closed and _has_only_grown(row, facts)):
+            return None
+        root = _anchor(survey, group)
+        return replace(row, facts=facts, root=root.path, root_ms=root.first_ms)
 
     async def _reconcile_lists(
         self, ending: dict[str, EndingScheduleView], subscribers: dict[Place, Subscribers], term: int
@@ -253,6 +301,18 @@ class _Index:
 
     def _job(self, row: Announcement) -> str:
         return job_names.meant(self.survey.census.finder.table, row.root)
+
+
+def _is_about_ticks(row: Announcement) -> bool:
+    return row.facts.event is EventKind.PROBLEM and row.facts.kind not in _ENDING
+
+
+def _has_only_grown(row: Announcement, now: ProblemFacts) -> bool:
+    """Return whether the oldest tick in a message is still missing, and its repair needs no further option."""
+    sent = row.facts
+    options = {word for word in now.command.split() if word.startswith("--")} - {"--problem"}
+    has_same_anchor = row.root_ms == sent.since_ms and row.root in sent.jobs
+    return has_same_anchor and options.issubset(sent.command.split())
 
 
 def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:

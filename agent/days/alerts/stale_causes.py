@@ -190,6 +190,7 @@ class StaleCauses:
                     detail=view.cause,
                     jobs=() if self.work.is_in_repair(root) else (root, *view.readers),
                     message=stale_messages.of_gaps(view),
+                    involved=[root] if view.command else [],
                     oldest_ms=milliseconds(view.gaps[0].start) if has_fixed_start else 0,
                 )
 

@@ -36,7 +36,9 @@ def announce(table: Table, cmd: c.AnnounceProblem) -> str:
 
 
 def _is_follow_up(before: Announcement, row: Announcement) -> bool:
-    return row.facts.event is EventKind.STALE and row.root_ms > before.root_ms
+    if row.facts.event is EventKind.STALE:
+        return row.root_ms > before.root_ms
+    return row.facts.command != before.facts.command
 
 
 def _notify(table: Table, key: str, row: Announcement, state: str) -> None:

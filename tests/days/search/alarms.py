@@ -107,6 +107,12 @@ class Alarms:
             if not self._may_stay_stale(self._warehouse.jobs[name]):
                 raise Broken(FALSE_ALARM, f"after a quiet night, {name} is stale")
 
+    def check_silence(self, alerts: Iterable[set[str]], stale: Collection[str]) -> None:
+        """Raise Broken if a night without trouble sent an alert, except about a job that still needs an operator."""
+        for jobs in alerts:
+            if jobs.isdisjoint(stale):
+                raise Broken(FALSE_ALARM, f"an alert about {min(jobs)} in a quiet night")
+
     def _may_stay_stale(self, job: Job) -> bool:
         above = [self._warehouse.jobs[name] for name in job.above]
         if job.kind == "mail" or not any(map(self._is_reloaded, above)):
@@ -131,9 +137,11 @@ class Alarms:
             if (job.name, tick) in self._dismissed:
                 raise Broken(FALSE_ALARM, f"{_named(job, tick)} was dismissed, and is missing again")
 
-    def check_alert(self, job: Job, tick: float, at: float) -> None:
+    def check_alert(self, job: Job, tick: float, at: float, *, is_follow_up: bool) -> None:
         """Raise Broken if an alert about a tick of the past has no cause in the last day, or is about a closed one."""
         if self._superseded.get((job.name, tick), at) < at - 1:
             raise Broken(FALSE_ALARM, f"an alert about {_named(job, tick)}, which a later success has closed")
+        if is_follow_up:  # it corrects the command of an alert that the user has left open
+            return
         if tick < at - DAY and self.is_quiet(at - DAY, at):
             raise Broken(FALSE_ALARM, f"an alert about {_named(job, tick)} after a quiet day")

@@ -18,6 +18,7 @@ from tests.days.data import (
 from tests.days.project import hours, window_in
 from tests.days.search.gap_oracle import Tables
 from tests.days.search.gap_stories import BEGIN, TIMETABLES, Event, GapStory
+from tests.days.search.on_call import OnCall
 from tests.days.search.simulation import ROUNDS, Simulation
 from tests.days.search.stories import ADVICE, MINUTE, Broken, date_of
 from tests.days.warehouse.tasks import Attempt
@@ -31,7 +32,7 @@ class GapPlayer:
 
     def __init__(self, story: GapStory) -> None:
         self._story = story
-        self.simulation = Simulation(BEGIN, self._begin)
+        self.simulation = (OnCall if story.on_call else Simulation)(BEGIN, self._begin)
         self._rows = Tables()
         self._timetable = story.timetable
         self._zone = story.zone

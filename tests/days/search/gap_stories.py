@@ -83,6 +83,7 @@ class GapStory(Plain):
     zone: str = "UTC"
     lookback: bool = False
     repairs_all: bool = False
+    on_call: bool = False
     daily_files: bool = False
 
     @property

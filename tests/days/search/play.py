@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from agent.runtable.rows.notification_rows import PROBLEM_OPEN
+from agent.runtable.rows.notification_rows import PROBLEM_OPEN, EventKind
 from tests.days.data import (
     DAY,
 )
 from tests.days.project import FIRST_MS, hours, text_of
 from tests.days.search.alarms import Alarms
+from tests.days.search.on_call import OnCall
 from tests.days.search.oracle import Arrival, Warehouse
 from tests.days.search.simulation import ROUNDS, Simulation
 from tests.days.search.specs import files_of
@@ -32,7 +33,8 @@ class Player:
         self._warehouse = Warehouse(story.jobs)
         self._alarms = Alarms(self._warehouse)
         self._tasks = Tasks(self._warehouse, self._alarms)
-        self.simulation = self._tasks.simulation = Simulation(story.begin * DAY + NOON, self._tasks.begin)
+        kind = OnCall if story.on_call else Simulation
+        self.simulation = self._tasks.simulation = kind(story.begin * DAY + NOON, self._tasks.begin)
         self._judged_alerts: set[str] = set()
         self._well_at: float | None = None  # of the last look, if it has found no problem and no command has followed
 
@@ -73,6 +75,8 @@ class Player:
     def _follow_advice(self) -> None:
         for _round in range(ROUNDS):
             self._until_rest_by_day()
+            if self._story.on_call:
+                self._excuse_excluded_days()
             if self._is_well():
                 return
             self._before_a_command()
@@ -85,6 +89,14 @@ class Player:
             self.simulation.printed_commands()
             raise Broken(ADVICE, f"problems or unfinished runs are left after {ROUNDS} rounds of printed commands")
 
+    def _excuse_excluded_days(self) -> None:
+        """Dismiss the mails that the first backfill left out. No alert names them, so their data stays missing."""
+        excluded = [problem for problem in self.simulation.problems()["problems"] if problem["exclusion"]]
+        for problem in excluded:
+            assert {root["job"] for root in problem["roots"]} == {"mail"}
+            self.simulation.type(problem["dismiss_command"])
+            self._warehouse.excused |= {("mail", day) for day in range(self._story.begin)}
+
     def _until_rest_by_day(self) -> None:
         simulation = self.simulation
         simulation.until_rest()
@@ -94,7 +106,7 @@ class Player:
 
     def _is_well(self) -> bool:
         """Check the alerts, the list of problems and the tables. Return whether prime calls all data right."""
-        self._check_alerts()
+        alerts = self._check_alerts()
         found = self.simulation.problems()
         for job, ticks in self._missing(found):
             self._alarms.check_listed(job, ticks)
@@ -103,6 +115,7 @@ class Player:
         if was_quiet and not self.simulation.has_runs:
             stale = {entry["job"] for group in found["stale"] for entry in group["ticks"]}
             self._alarms.check_quiet_night({job.name for job, _ticks in self._missing(found)}, stale)
+            self._alarms.check_silence(alerts, stale)
         is_well = not (found["findings"] or self.simulation.has_runs)
         self._well_at = now if is_well else None
         if is_well:
@@ -116,16 +129,26 @@ class Player:
         """Return the document of `prime job code`."""
         return self.simulation.document(f"prime job code {name} -p shop")
 
-    def _check_alerts(self) -> None:
-        for event in self.simulation.cluster.table.rows.events.values():
-            if event.problem is None or event.state != PROBLEM_OPEN or event.id in self._judged_alerts:
+    def _check_alerts(self) -> list[set[str]]:
+        """Check the new alerts, and return the jobs that each one names."""
+        named = []
+        open_commands = {}
+        for event in self.simulation.alerts():
+            previous = open_commands.pop(event.problem.key, None)
+            if event.state == PROBLEM_OPEN:
+                open_commands[event.problem.key] = event.problem.command
+            if event.state != PROBLEM_OPEN or event.id in self._judged_alerts:
                 continue
             self._judged_alerts.add(event.id)
             facts = event.problem
             at, tick = (event.at_ms - FIRST_MS) / HOUR, (facts.since_ms - FIRST_MS) / HOUR
             self.simulation.note(f"at {text_of(at)} an alert was sent: {facts.jobs} {facts.kind}: {facts.why}")
-            if facts.job_count == 1:
-                self._alarms.check_alert(self._warehouse.jobs[facts.jobs[0].partition("/")[2]], tick, at)
+            named.append({path.partition("/")[2] for path in (*facts.jobs, *facts.blocked)})
+            if facts.job_count == 1 and event.kind is EventKind.PROBLEM:
+                job = self._warehouse.jobs[facts.jobs[0].partition("/")[2]]
+                is_follow_up = self._story.on_call and previous not in (None, facts.command)
+                self._alarms.check_alert(job, tick, at, is_follow_up=is_follow_up)
+        return named
 
     def _missing(self, found: Any) -> Iterator[tuple[Job, list[float]]]:
         """Yield the ticks that a list of problems shows as missing. Of a range with holes, only its ends are known."""
@@ -248,7 +271,7 @@ class Player:
 
     def repair(self, action: Action) -> None:
         """The user types the printed commands, for all jobs or one. how: only the `first`, or `repair --all`."""
-        if action.how == "all":
+        if action.how == "all" and not self._story.on_call:
             self.simulation.confirm(f"prime repair --all {f'shop/{action.job} --upstream' if action.job else ''}")
             return
         commands = self.simulation.printed_commands(f"--job shop/{action.job}" if action.job else "")

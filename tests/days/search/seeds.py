@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import time
 import traceback
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 from typing import Final
 
 from tests.days.search.draw import story_of
@@ -14,7 +15,22 @@ from tests.days.search.play import Player
 from tests.days.search.stories import FALSE_ALARM, Broken, Story
 
 ERROR: Final = "error"  # the check of an outcome in which prime or the simulation has raised an exception
-DRAWS: Final = {"days": story_of, "gaps": gap_story_of}
+
+
+def _on_call_story_of(seed: int) -> Story | GapStory:
+    """Return the usual story of a seed, with a user who acts only on notifications."""
+    return replace(DRAWS[_usual_kind(seed)](seed), on_call=True)
+
+
+def _usual_kind(seed: int) -> str:
+    return "gaps" if seed % 4 == 3 else "days"
+
+
+DRAWS: Final[dict[str, Callable[[int], Story | GapStory]]] = {
+    "days": story_of,
+    "gaps": gap_story_of,
+    "on-call": _on_call_story_of,
+}
 
 
 @dataclass(frozen=True)
@@ -52,7 +68,7 @@ def played(story: Story | GapStory) -> Outcome:
 
 def outcome_of(seed: int, kind: str | None = None) -> Outcome:
     """Return the result of a seed's story. kind: a key of DRAWS. By default, each fourth is about gaps."""
-    kind = kind or ("gaps" if seed % 4 == 3 else "days")
+    kind = kind or _usual_kind(seed)
     return played(DRAWS[kind](seed))
 
 

@@ -24,6 +24,7 @@ from agent.api.server import routing
 from agent.cli import common
 from agent.cli.main import cli
 from agent.days.alerts import problem_alerts
+from agent.runtable.rows.notification_rows import Event
 from tests.chaos.mutants import Patch, patched
 from tests.days.data import (
     DAY,
@@ -161,6 +162,12 @@ class Simulation:
     def problems(self) -> Any:
         """Return the document of `prime problems`."""
         return self.call("listProblems", {"consistent": True, "limit": 200})
+
+    def alerts(self) -> list[Event]:
+        """Return the notifications about problems so far, oldest first. None is delivered, so all stay in the table."""
+        rows = self.cluster.table.rows
+        events = [event for event in (*rows.given_up.values(), *rows.events.values()) if event.problem is not None]
+        return sorted(events, key=lambda event: event.at_ms)
 
     def follow_advice(self, *, repairs_all: bool = False) -> list[str]:
         """Type each printed command, wait for its work, and return the commands. A problem can be gone by then.

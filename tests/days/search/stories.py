@@ -130,6 +130,7 @@ class Story(Plain):
         alerts: all jobs notify of problems.
         spares_mail: the first backfill leaves out the mail.
         repairs_all: at the end, the user types `prime repair --all` instead of the command of each problem.
+        on_call: the user acts only on notifications.
     """
 
     jobs: tuple[Job, ...]
@@ -139,6 +140,7 @@ class Story(Plain):
     alerts: bool = False
     spares_mail: bool = False
     repairs_all: bool = False
+    on_call: bool = False
 
     def smaller(self) -> Iterator[Story]:
         """Yield the stories that lack one part of this one, the largest parts first."""

@@ -33,7 +33,7 @@ def test_announcements_are_bounded_p12(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("kind", "sent"), [("uncovered", ["stale"] * 2), ("doubtful", ["doubtful"]), ("failed", ["problem"])]
 )
-def test_only_the_stale_event_has_follow_ups(kind: str, sent: list[str]) -> None:
+def test_a_later_time_is_a_follow_up_only_for_the_stale_event(kind: str, sent: list[str]) -> None:
     driver = Scheduling().found()
     row = announcement("k")
     for root_ms in (1, 1, 2):
