@@ -832,6 +832,7 @@ class RunTableMachine(RuleBasedStateMachine):
         assert not driver.table.awaiting.of_runs
         assert not driver.table.awaiting.of_jobs
         assert all(replay.final for replay in driver.table.rows.replays.values())
+        driver.now_ms = max(driver.now_ms, driver.table.rows.time_ms)  # a clock that was set back can trail the table
         driver.pass_time(24 * HOUR_MS)
         assert driver.table.rows.events == {}
 
