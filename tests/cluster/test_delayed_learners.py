@@ -199,13 +199,14 @@ async def test_removed_learners_leave_in_one_change_and_learn_of_their_removal_p
         assert not leader.replica.driver.node.config.learners
 
 
+@pytest.mark.parametrize("count", [1, 10], ids=["turns begin", "turns move"])
 @in_virtual_time
-async def test_learners_know_at_once_that_a_newcomer_has_made_them_take_turns_p6(tmp_path):
-    async with fleet(tmp_path, 5) as (agents, leader, learners):
+async def test_all_learners_know_at_once_that_a_newcomer_has_changed_their_turns_p6(tmp_path, slow_turns, count):
+    async with fleet(tmp_path, count) as (agents, leader, learners):
         await start_learners(agents, leader, 1)
         await controller_of(leader).check()
         await asyncio.sleep(MOMENT_S)
-        assert all(learner.replica.has_delayed_learners for learner in learners)
+        assert {len(learner.replica.driver.node.delayed_learners) for learner in learners} == {count + 1}
 
 
 @in_virtual_time
