@@ -50,12 +50,19 @@ def why_no_room(table: Table, need: SchedulingKey, key: InstanceKey) -> str | No
     reservations = reservations_of(table)
     pool = reservations.capacity.full(need)
     kept = reservations.against(need)
+    project = table.rows.runs[key[0]].project
     if pool is None:
-        return None if kept is None else f"waits for {_name(kept.pool)}: {_kept_for(kept)}"
+        return None if kept is None else f"waits for {_name(kept.pool)}: {_kept_for(kept, table, project)}"
     why = _why_full(table, need, pool)
     if reservations.has_turn(need) and reservations.queue.head(need) == key:
         return f"{why}; it is next, and free slots are kept for it"
-    return f"{why}; {_kept_for(kept)}" if kept is not None and kept.pool == pool else why
+    return f"{why}; {_kept_for(kept, table, project)}" if kept is not None and kept.pool == pool else why
+
+
+def visible_name(table: Table, key: InstanceKey, project: str) -> str:
+    """Name an instance for a reader of this project, who sees only the run ids of other projects (P8)."""
+    run_id, name = key
+    return f"{run_id}/{name}" if table.rows.runs[run_id].project == project else run_id
 
 
 def _name(pool: PoolKey) -> str:
@@ -63,8 +70,9 @@ def _name(pool: PoolKey) -> str:
     return {ALL_REPLAYS: "a slot for replays", ALL_TESTS: "a slot for tests"}.get(pool, named)
 
 
-def _kept_for(kept: Reservation) -> str:
-    return f"free slots are kept for {'/'.join(kept.instance)}, which is next and needs {kept.slots}"
+def _kept_for(kept: Reservation, table: Table, project: str) -> str:
+    instance = visible_name(table, kept.instance, project)
+    return f"free slots are kept for {instance}, which is next and needs {kept.slots}"
 
 
 def _why_full(table: Table, need: SchedulingKey, pool: PoolKey) -> str:

@@ -9,7 +9,7 @@ from agent.runtable.assignment.placement import fits
 from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
-from agent.runtable.views.explain_limits import HOLDERS_MAX, reservations_of
+from agent.runtable.views.explain_limits import HOLDERS_MAX, reservations_of, visible_name
 from agent.util.sizes import memory_text
 from agent.util.text import listed
 
@@ -42,7 +42,7 @@ def why_no_memory(table: Table, agents: Sequence[Agent], need: SchedulingKey, ke
     if not can_make_room(table, agent, need):
         parts.append("tasks keep their memory while they wait, so it cannot start there until one of those ends")
     elif (keeper := memory.keeper_against(agent, need)) is not None:
-        name = _name(table, reservations.queue.head(keeper), project)
+        name = visible_name(table, reservations.queue.head(keeper), project)
         parts.append(f"free memory is kept for {name}, which needs {memory_text(keeper.memory_bytes)}")
     elif awaited is not None and reservations.queue.head(need) == key:
         parts.append("free memory is kept for it")
@@ -62,12 +62,6 @@ def _usage(table: Table, agent: Agent, project: str) -> str:
     holders = []
     for key in sorted(sizes, key=lambda key: -sizes[key]):
         waiting = ", waiting" if key in table.lenders.get(agent.id, ()) else ""
-        holders.append(f"{_name(table, key, project)} ({memory_text(sizes[key])}{waiting})")
+        holders.append(f"{visible_name(table, key, project)} ({memory_text(sizes[key])}{waiting})")
     usage = f"agent {agent.id} has {memory_text(sum(sizes.values()))} of {memory_text(agent.memory_bytes)} reserved"
     return f"{usage}, by {listed(holders, HOLDERS_MAX)}" if holders else usage
-
-
-def _name(table: Table, key: InstanceKey, project: str) -> str:
-    """Name an instance for a reader of this project, who sees only the run ids of other projects (P8)."""
-    run_id, name = key
-    return f"{run_id}/{name}" if table.rows.runs[run_id].project == project else run_id

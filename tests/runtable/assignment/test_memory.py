@@ -214,6 +214,18 @@ def test_explanations_hide_the_step_names_of_other_projects_p8():
     assert not mentions(driver.why(run_id="ours0"), "bq2bq")
 
 
+def test_a_reserved_replay_slot_hides_the_step_name_of_another_project_p8():
+    driver = cluster(4, slots=2)
+    driver.say(c.PutProject(START_MS, "other"))
+    ask(driver, "holder", 1)
+    assigned(driver)
+    ask(driver, "theirs", 4, project="other", origin=Origin.REPLAY)
+    ask(driver, "ours", 0, origin=Origin.REPLAY)
+    assert assigned(driver) == []
+    assert mentions(driver.why(run_id="ours0"), "kept", "theirs0")
+    assert not mentions(driver.why(run_id="ours0"), "bq2bq")
+
+
 @pytest.mark.parametrize(("choice", "left_gi"), [(OnAgentLost.RERUN, 0), (OnAgentLost.WAIT, 3)])
 def test_a_lost_agent_holds_memory_only_for_work_that_may_continue(choice, left_gi):
     driver = cluster(4, 1)
