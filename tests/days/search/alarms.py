@@ -52,6 +52,10 @@ class Alarms:
         """Note that the user has dismissed a tick whose run had ended."""
         self._dismissed.add((job.name, tick))
 
+    def marked(self, job: Job, tick: float) -> None:
+        """Note that the user has marked a tick as failed. Like any new result, that overrides its dismissal."""
+        self._dismissed.discard((job.name, tick))
+
     def started(self, job: Job, tick: float, now: float) -> None:
         """Note that a task starts. Raises Broken if it sends a mail that the user does not want."""
         if job.kind == "mail" and job.name not in self.named:

@@ -255,6 +255,8 @@ class Player:
         command = f"prime run mark shop/{job.name} failed --day {day} --discard-steps --reason wrong"
         code, _output = self.simulation.type(command)
         self._arrive(job.name, action.day, is_reported=code == 0)
+        if code == 0:
+            self._alarms.marked(job, job.tick_of(action.day))
         self._alarms.decided_anew(job, [job.tick_of(action.day)], self.simulation.now)
 
     def reload(self, action: Action) -> None:
