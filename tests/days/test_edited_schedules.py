@@ -3,7 +3,7 @@
 import pytest
 
 from tests.days.data import Period, loaded, source_times
-from tests.days.row_project import DAILY, RowProject, day
+from tests.days.row_project import DAILY, WEEKDAYS, RowProject, day
 
 pytestmark = pytest.mark.system
 
@@ -68,6 +68,26 @@ def test_a_job_without_gap_detection_restates_all_its_rows_as_in_0_26():
         await edited(p, (DAILY, "3d"), (LATER, "1d"), needs_ticks="", revision=2)
         await p.repair(stale=True, older=True)
         assert p.tables["load"].read() == dict.fromkeys(source_times(day(7), day(15)), loaded("load", 2))
+
+    RowProject().play(story)
+
+
+@pytest.mark.parametrize("revision", [1, 2])
+def test_a_day_before_the_start_date_can_still_be_reloaded_as_in_0_26(revision):
+    async def story(p):
+        await edited(p, (DAILY, "3d"), (LATER, "1d"), revision=revision, dates={"start_date": "2026-03-09"})
+        await p.load("load", 9, 12, again=True)
+        assert await p.load("load", 7, again=True) == [("load", day(7), day(10))]
+        assert await p.load("load", 10, again=True) == one_day(10)
+        await p.check_complete(day(7), day(15))
+
+    RowProject().play(story)
+
+
+def test_a_weekend_that_the_new_window_leaves_out_can_still_be_reloaded_as_in_0_26():
+    async def story(p):
+        await edited(p, (WEEKDAYS, "3d"), ("0 3 * * MON-FRI", "1d"), expect_gaps=True)
+        assert await p.load("load", 7, again=True) == [("load", day(7), day(10))]
 
     RowProject().play(story)
 

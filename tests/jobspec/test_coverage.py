@@ -14,7 +14,7 @@ from agent.jobspec.checks.lookback_checks import is_rolling, lookback_problems
 from agent.jobspec.coverage import advice, gaps
 from agent.jobspec.coverage.gaps import Coverage, GapCause, Gaps, data_days
 from agent.jobspec.coverage.missing_ticks import missing_ticks
-from agent.jobspec.coverage.present_windows import ALL_TICKS, corrected_spans, for_new_runs
+from agent.jobspec.coverage.present_windows import ALL_TICKS, corrected_spans, for_new_runs, irreplaceable_spans
 from agent.jobspec.coverage.seams import WEEK_MS, cover_of, pattern_of
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.jobspec import WindowSpec
@@ -167,6 +167,21 @@ def test_only_a_reload_corrects_the_windows_of_a_shifted_schedule(old, new, move
 def test_a_shifted_schedule_keeps_a_window_that_shares_no_time_with_the_new_one() -> None:
     timeline = changed(schedule("59 23 * * *"), TODAY, schedule(DAILY))
     assert corrected_spans(timeline, DAY, ALL_TICKS, ALL_TICKS) == ()
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "start", "kept"),
+    [
+        (DAILY, "0 3 * * *", "2026-03-09", ((march(9), march(10, 2)),)),
+        (DAILY, "0 3 * * *", "2026-03-01", ()),
+        (DAILY, "0 3 * * *", "", ()),
+        (DAILY, DAILY, "2026-03-09", ()),
+        (WEEKDAYS, "0 3 * * MON-FRI", "2026-03-01", ((march(9), march(19, 12)),)),
+    ],
+)
+def test_a_shifted_schedule_keeps_the_only_windows_that_can_reload_a_day(old, new, start, kept) -> None:
+    timeline = changed(schedule(old, start=start), THREE_DAYS, schedule(new, start=start))
+    assert irreplaceable_spans(timeline, DAY, ((march(9), march(25)),)) == kept
 
 
 def test_a_job_is_judged_from_the_start_of_its_oldest_replaced_window() -> None:

@@ -10,7 +10,7 @@ from typing import Final
 
 from agent.jobspec import intervals
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.coverage.seams import window_of
+from agent.jobspec.coverage.seams import DAY_MS, WEEK_MS, pattern_of, window_of
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, FormerWindow, Part, Timeline, WindowRule
 from agent.jobspec.timing import cron
 from agent.util.time_sets import Period, Periods, common, union, without
@@ -18,6 +18,7 @@ from agent.util.time_sets import Period, Periods, common, union, without
 ALL_TICKS: Periods = ((BEGINNING_MS, END_MS),)
 _SAMPLE_START: Final = datetime(2001, 1, 5, tzinfo=UTC)  # a Friday, so an hourly sample includes a weekend
 _SAMPLE_TICKS: Final = 64
+_SEAM_SAMPLE_MS: Final = 5 * WEEK_MS  # includes a tick of a monthly schedule
 
 
 def with_past(bundle: Bundle, timeline: Timeline) -> Bundle:
@@ -53,6 +54,47 @@ def corrected_spans(
             elif (wanted := common(whole, at_other_times)) and _fits(timeline, part, era.rule, present):
                 spans += wanted
     return union(spans)
+
+
+def irreplaceable_spans(timeline: Timeline, present: WindowRule, loaded: Periods) -> Periods:
+    """Return the spans of the `loaded` ticks of a shifted schedule without whose windows a day could not be reloaded.
+
+    When `3d` becomes `1d`, only the oldest tick's former window reaches back three days before `start_date`. If the job
+    runs on weekdays, only the former windows include Saturdays, so all of them are kept.
+    """
+    spans: list[Period] = []
+    for era in timeline.eras(present):
+        if era.rule == present:
+            continue
+        for part in timeline.cut(era.after_ms, era.through_ms):
+            is_shifted = part.spec.interval != timeline.parts[-1].spec.interval
+            own = [span for span in common(((part.after_ms, part.through_ms),), loaded) if part.bounds(*span)]
+            if not (is_shifted and own and _fits(timeline, part, era.rule, present)):
+                continue
+            after_ms, through_ms = own[0]
+            oldest_ms = part.first_ms(after_ms) or through_ms
+            start_ms, _end_ms = window_of(timeline, era.rule, oldest_ms)
+            if _skips_days(timeline, part, era.rule, present):
+                spans += own
+            elif start_ms + DAY_MS <= _earliest_start_ms(timeline, present):
+                spans.append((after_ms, oldest_ms))
+    return union(spans)
+
+
+def _skips_days(timeline: Timeline, part: Part, former: WindowRule, present: WindowRule) -> bool:
+    """Return whether the present schedule and window regularly leave out a day that the former ones loaded."""
+    sample = part.through_ms - _SEAM_SAMPLE_MS, part.through_ms
+    seams = pattern_of(timeline.parts[-1].spec, present).seams(*sample)
+    new_seams = without(seams, pattern_of(part.spec, former).seams(*sample))
+    return any(end_ms - start_ms >= DAY_MS for start_ms, end_ms in new_seams)
+
+
+def _earliest_start_ms(timeline: Timeline, present: WindowRule) -> int:
+    """Return the earliest time that the present window can load, with a past tick or one that a backfill adds."""
+    starts: list[int] = []
+    for ticks in (timeline.regular, Timeline.of(timeline.parts[-1].spec)):
+        starts += (window_of(ticks, present, at_ms)[0] for at_ms in islice(ticks.within(BEGINNING_MS, END_MS), 1))
+    return min(starts)
 
 
 def _fits(timeline: Timeline, part: Part, former: WindowRule, present: WindowRule) -> bool:

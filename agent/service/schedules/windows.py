@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from agent.jobspec.bundle import Bundle, timing_bundle
 from agent.jobspec.coverage.gaps import has_window
-from agent.jobspec.coverage.present_windows import ALL_TICKS, corrected_spans, for_new_runs
+from agent.jobspec.coverage.present_windows import ALL_TICKS, corrected_spans, for_new_runs, irreplaceable_spans
 from agent.jobspec.intervals import rule_of
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.revisions import kept_through_ms
@@ -65,7 +65,9 @@ def corrected_ticks(
     before_schedule = record.states.within(NEVER, table.rows.schedules[path].since_ms)
     never_run = union((span.after_ms, span.through_ms) for span in before_schedule if span.state is TickState.NONE)
     reloaded = ALL_TICKS if again else union(never_run, _revised(record, timeline))
-    return corrected_spans(timeline, present, reloaded, reloaded if finds_gaps else never_run)
+    loaded = without(reloaded, never_run)
+    kept = irreplaceable_spans(timeline, present, loaded) if finds_gaps else loaded
+    return corrected_spans(timeline, present, reloaded, without(reloaded, kept))
 
 
 def _revised(record: TickRecord, timeline: Timeline) -> Periods:
