@@ -10,6 +10,7 @@ import asyncio
 from typing import NamedTuple
 
 from agent.replication.replica import Replica
+from agent.runtable import levels
 from agent.runtable.indexes.change_list import Follower
 from agent.runtable.rows.model import Run, Slot
 from agent.runtable.table import Table
@@ -56,6 +57,13 @@ def _orders_of(run: Run) -> set[_Order]:
     }
 
 
+def _unable_to_catch_up(table: Table) -> set[str]:
+    """Return the agents of earlier releases. They need every entry promptly, or their clients would see old data."""
+    if table.rows.level >= levels.CATCH_UP:
+        return set()
+    return {agent.id for agent in table.rows.agents.values() if agent.level < levels.CATCH_UP}
+
+
 async def run_worker_updates(replica: Replica) -> None:
     """Update workers while this agent leads a cluster with delayed learners. Ends when cancelled."""
 
@@ -67,7 +75,8 @@ async def run_worker_updates(replica: Replica) -> None:
         changed = replica.changed_if(is_needed)
         if is_needed():
             agents = replica.table.rows.agents
-            for name in sorted(orders.changed_agents(replica.table) & agents.keys()):
+            due = orders.changed_agents(replica.table) | _unable_to_catch_up(replica.table)
+            for name in sorted(due & agents.keys()):
                 replica.update_learner(agents[name].node)
         else:
             orders = _Orders()

@@ -23,6 +23,7 @@ COVERED: Final = 22  # tick records have former windows, added ticks and dismiss
 CODES: Final = 22  # tick records say which code wrote each tick
 ORIGINS: Final = 22  # ledgers know old code, and gaps that only `--full-refresh` mends
 COMPARE_DATA: Final = 22  # runs have hashes, and stale ticks can be cleared
+CATCH_UP: Final = 23  # a delayed learner catches up before it answers a request
 MEMORY: Final = 23  # agents declare their memory, and instances reserve it
 EXCLUDED_TICKS: Final = 23  # tick records say which ticks `backfill --except` left out
 STALE_ALERTS: Final = 23  # the notification event `stale`
