@@ -82,7 +82,7 @@ def test_a_repair_that_has_waited_for_a_replay_says_to_repair_again(
     monkeypatch.setattr(replay, "until_ended", lambda *_: {**ended, "repair": None})
     client = SimpleNamespace(get=lambda _path: {"replay": {"repair": None}})
     for reason in ("in_repair", "below"):
-        goals._wait_for_others(client, {"others": ["r-1"], "left_out": [{"reason": reason}]})
+        goals._wait_for_others(client, {}, {"others": ["r-1"], "left_out": [{"reason": reason}]})
         assert ("repair again" in capsys.readouterr().err) == (reason == "below")
 
 

@@ -29,6 +29,7 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     "params.NAME.choices": "as params.NAME.pattern",
     "task.version": _PLUGINS,
     "hooks[].version": _PLUGINS,
+    "hooks[].discards_steps": "tests/days/search generates teardown hooks",
     "task.allow_failure": "the job itself asks for a success without data, so the model could check nothing",
     "behavior.wait_for_window": "it only adds ticks to a gate, and the tasks here read no more than Optimus awaits",
     "behavior.starts_disabled": "it gives a new job the state of `job disable`, which the seeds use",

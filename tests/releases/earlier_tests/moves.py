@@ -81,6 +81,7 @@ class Moves:
         if name in self._names_of(self._changed[module]):
             return f"{self._changed[module]}.{name}"
         homes = [one for one in self._changed.values() if self._defines(one, name)]
+        homes = homes or [one for one in self._submodules(module) if self._defines(one, name)]  # a former re-export
         return f"{homes[0]}.{name}" if len(homes) == 1 else None
 
     def _new_path(self, path: str) -> str:
@@ -96,6 +97,10 @@ class Moves:
             place = self._place(module, name)
             return path if place is None else ".".join((place, *attributes))
         return path
+
+    def _submodules(self, package: str) -> list[str]:
+        files = self._root.joinpath(*package.split(".")).rglob("*.py")
+        return [_module_of(file.relative_to(self._root).as_posix()) for file in files]
 
     def _defines(self, module: str, name: str) -> bool:
         names = self._names_of(module)
