@@ -188,7 +188,9 @@ class Backups:
             reported = BackupState()
         if self._replica.leader != leader:
             return
-        if reported.plan is None:
+        if reported.plan is None and self._plan is None:
+            self.state = BackupState()
+        elif reported.plan is None:
             text = f"the leader, {self._replica.name_of(leader)}, makes no backups: give it --backup-to, or upgrade it"
             self.state = BackupState(self._plan, self.state.last, Failure(Cause.SETTINGS, text))
         elif reported.is_from_store:

@@ -2231,6 +2231,7 @@ class WarningPlanBody(TypedDict):
 
 class WarningPlanView(TypedDict, closed=True):
     warnings: list[ProblemView]
+    notes: list[str]
     downstreams: dict[str, list[str]]
 
 class WindowBody(TypedDict):

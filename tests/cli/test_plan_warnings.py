@@ -67,6 +67,13 @@ def test_a_warning_that_a_later_request_resolves_is_not_printed(applied, folder,
     assert deploy(applied) == []
 
 
+def test_a_plan_notes_a_memory_request_that_no_agent_will_honour(applied, folder):
+    write_job(folder, "large", metadata={"resource": {"request": {"memory": "1Gi"}}})
+    (note,) = applied("job", "plan", "-o", "json").json()["notes"]
+    assert note in applied("job", "plan", "-o", "markdown").out
+    assert note in applied("job", "apply").err
+
+
 def test_the_markdown_plan_of_a_new_project_contains_the_warnings_and_stores_nothing(ask, folder):
     write_job(folder, "load", behavior=LOOKBACK)
     write_job(folder, "report", upstream="load")

@@ -228,7 +228,7 @@ async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.War
     found = await plan.warnings(
         sent.previews, settings, applied=sent.applied, unchanged=sent.unchanged, downstream_of=sent.downstream_of
     )
-    return c.WarningPlanView(warnings=views.problems(found.warnings), downstreams=found.downstreams)
+    return c.WarningPlanView(warnings=views.problems(found.warnings), notes=found.notes, downstreams=found.downstreams)
 
 
 async def _delete_job(request: web.Request) -> c.JobsAppliedView:

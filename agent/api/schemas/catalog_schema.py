@@ -151,6 +151,7 @@ class WarningPlanView(View, frozen=True):
     """The warnings for a set of jobs. `downstreams` lists the direct dependents of each job in `downstream_of`."""
 
     warnings: list[ProblemView]
+    notes: list[str]
     downstreams: dict[str, list[str]]
 
 

@@ -90,7 +90,8 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     planned = _planned(client, selection)
     missing = _not_in_folder(client, selection, where)
     between = _between_jobs(client, project, planned, missing if prune else {})
-    warnings = placed(planned_warnings(client, selection, planned), folder)
+    warnings, job_notes = planned_warnings(client, selection, planned)
+    warnings = placed(warnings, folder)
     further = _not_among(between["warnings"], warnings)
     formatting.problems(warnings)
     _warn(further)
@@ -101,11 +102,12 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     view = {"project": project, "changed": changed, "settings": settings, "jobs": _views(selection, planned, between)}
     if selection.unchecked:
         view["unchecked"] = {name: dags.unchecked for name, dags in selection.unchecked.items()}
-    notes = [f"! {plain(text)}" for text in selection.unchecked_notes()]
+    notes = [f"! {plain(text)}" for text in (*selection.unchecked_notes(), *job_notes)]
     unused = unused_state_in([*planned, between])
     view["unused_state"] = [without(one, "note") for one in unused]
     notes += [f"! {plain(one['note'])}" for one in unused]
     view["warnings"] = warnings
+    view["notes"] = job_notes
     if _is_markdown():  # a pull request shows only stdout
         notes += _warning_lines(warnings, further)
     view["old_code"] = list(_old_code(project, planned))

@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 
 def planned_warnings(
     client: api.Client, selection: Selection, planned: Sequence[api.PlannedJobView]
-) -> list[api.ProblemView]:
-    """Return the warnings that applying the planned jobs would print."""
+) -> tuple[list[api.ProblemView], list[str]]:
+    """Return the warnings and notes that applying the planned jobs would print."""
     warnings = list(missing_input_warnings(selection))
     if not all("preview" in job for job in planned):
         formatting.note("note: this agent is older than the CLI, so `job apply` may print more warnings")
-        return warnings
+        return warnings, []
     settings = own_settings(selection.folder, selection.own)
     body: api.WarningPlanBody = {
         "previews": [job["preview"] for job in planned],
@@ -35,9 +35,9 @@ def planned_warnings(
     }
     response = _request(client, selection, body)
     if response is None:
-        return warnings
+        return warnings, []
     skips = skip_warnings(selection, response["downstreams"])
-    return [*response["warnings"], *warnings, *map(problem_view, skips)]
+    return [*response["warnings"], *warnings, *map(problem_view, skips)], response["notes"]
 
 
 def recheck_across_requests(client: api.Client, selection: Selection, responses: Sequence[api.JobsAppliedView]) -> None:

@@ -1,4 +1,4 @@
-"""The notes that `job apply` prints about memory requests that no agent will honour."""
+"""The notes that `job plan` and `job apply` print about memory requests that no agent will honour."""
 
 from __future__ import annotations
 

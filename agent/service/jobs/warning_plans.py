@@ -31,7 +31,9 @@ from agent.service.jobs.dependency_plans import as_graph_reads
 from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, unstored_blobs
 from agent.service.jobs.job_commands import JobRows, job_row, put_command
 from agent.service.jobs.job_parser import parser_of
+from agent.service.jobs.job_validation import scope_of
 from agent.service.jobs.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
+from agent.service.jobs.memory_notes import memory_notes
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.unchanged_jobs import stored_warnings
 from agent.service.schedules.terms import terms_of
@@ -53,9 +55,10 @@ _previews: Final = msgspec.msgpack.Decoder(Preview)
 
 
 class PlannedWarnings(NamedTuple):
-    """The warnings, and the jobs directly downstream of each job that the request asked about."""
+    """The warnings and notes, and the jobs directly downstream of each job that the request asked about."""
 
     warnings: list[Problem]
+    notes: list[str]
     downstreams: dict[str, list[str]]
 
 
@@ -128,7 +131,19 @@ class WarningPlan:
             name: [relative_name(project, key) for key in catalog.table.graph.downstreams((project, name))]
             for name in visible.keys() & downstream_of
         }
-        return PlannedWarnings(list(dict.fromkeys(warnings)), downstreams)
+        notes = await self._memory_notes(planned, parsed, settings)
+        return PlannedWarnings(list(dict.fromkeys(warnings)), notes, downstreams)
+
+    async def _memory_notes(self, planned: Sequence[Preview], blobs: Sequence[JobBlob], settings: Project) -> list[str]:
+        by_namespace: dict[str, list[JobBlob]] = {}
+        for preview, blob in zip(planned, blobs, strict=True):
+            by_namespace.setdefault(preview.namespace, []).append(blob)
+        plugins = self._catalog.plugins(self._project)
+        notes: list[str] = []
+        for namespace, jobs in by_namespace.items():
+            scope = scope_of(self._context, self._project, namespace, plugins, settings)
+            notes += await memory_notes(self._catalog.table, scope, jobs)
+        return notes
 
     async def _parse(self, files: Sequence[JobFile]) -> list[JobBlob]:
         parse = parser_of(self._catalog.table, self._project, files, self._caller)
