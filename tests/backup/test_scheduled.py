@@ -7,12 +7,13 @@ import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from agent.backup import catalog
-from agent.backup.scheduled import Cause
+from agent.backup.scheduled import Backups, Cause
 from agent.backup.snapshot import read
 from agent.backup.snapshot_store import SnapshotStore, Tally
 from agent.client import Client
@@ -21,9 +22,11 @@ from agent.config.task_environment import passed
 from agent.daemon.components import Components
 from tests.api.harness import in_loop
 from tests.cli.terminal import Answer, prime
+from tests.cluster.replicas import cluster
 from tests.daemon.whole_agent import running
 from tests.framework.blobs import lose
 from tests.framework.small_disk import fill, small_disk
+from tests.framework.virtual_time import in_virtual_time
 from tests.framework.waiting import async_until
 
 
@@ -259,3 +262,12 @@ def test_settings_that_cannot_work_or_would_store_the_key_are_refused(given: dic
 def test_p8_no_pattern_gives_tasks_the_credentials_of_the_store(place: str, is_passed: bool) -> None:
     config = AgentConfig(data_dir=Path("/var/lib/prime"), backup_to=place, task_environment=("AWS_*",))
     assert bool(passed(config, {"AWS_SECRET_ACCESS_KEY": "x"})) == is_passed
+
+
+@in_virtual_time
+async def test_a_follower_reports_no_failure_if_no_agent_makes_backups(tmp_path):
+    async with cluster(tmp_path, 3) as agents:
+        await agents.leader()
+        everyone = [Backups(SimpleNamespace(replica=member.replica), member.calls, None, "") for member in agents.up]
+        await asyncio.sleep(1)
+        assert [(await backups.current_state()).failure for backups in everyone] == [None] * 3

@@ -101,7 +101,8 @@ OF_MUTANTS = {
     "an unchanged run is no change for an overlapping one": (
         FALSE_GREEN,
         Story(
-            (Job("load", "load", 2, deletes=True, compares=True), BUILD), (Action(74.992, "reload_equal", "load", 1),)
+            (Job("load", "load", 2, deletes=True, compares=True), BUILD),
+            (Action(72, "slow", "load", hours=1.5, how="old"), Action(74.992, "reload_equal", "load", 1)),
         ),
     ),
 }

@@ -141,6 +141,7 @@ class _Plots:
         if load.lookback and self._luck.random() < 0.6:
             yield Action(midnight, "fail", load.name, hours=8, how="old")
         else:
+            yield Action(midnight, "slow", load.name, hours=1.5, how="old")  # the rebuild waits for only an hour
             yield Action(midnight + build.at - MINUTE / 2, "reload_equal", load.name, self._past_day(midnight))
 
     def _past_day(self, midnight: int) -> int:
