@@ -34,6 +34,7 @@ from agent.runtable.rows.gate_rows import TriggerRule as TriggerRule
 from agent.runtable.rows.grant_rows import Token
 from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.rows.notification_rows import Announcement, Endpoint, Event, NotificationRule, Unsent
+from agent.runtable.rows.plan_options import pack_options, unpack_options
 from agent.runtable.rows.question_rows import Question
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Dag, MissedReason, Schedule
@@ -212,17 +213,6 @@ class SensorPlan(FrozenRow, frozen=True):
     tries_max: Count = 0
 
 
-RESULT_MARK = 1000
-"""Among the `skip_exit_codes` of a plan that `is_result`. No process ends with it, so earlier releases ignore it.
-
-A plan can get no further field: the rules of earlier releases encode it again, and the tables would then differ.
-"""
-LIMIT_MARK = 2**32
-"""In the same way, this number plus `max_active` is the last of these codes."""
-DISCARD_MARKS = {True: 1001, False: 1002}
-"""Among these codes if the job sets a hook's `discards_steps`."""
-MEMORY_MARK = -(2**32)
-"""Likewise, this number minus `memory_bytes` is the first of these codes."""
 GENERATED = "(prime)"  # as the plugin of an instance that no job describes. No plugin can have this name
 
 
@@ -280,35 +270,27 @@ class InstancePlan(FrozenRow, frozen=True):
     @property
     def is_result(self) -> bool:
         """Whether it is the own function of a job with steps. If that is skipped, so is the run."""
-        return RESULT_MARK in self.skip_exit_codes
+        return unpack_options(self.skip_exit_codes).is_result
 
     @property
     def max_active(self) -> int:
         """How many attempts of its step may be open over all runs of the job; 0 = any. Listing items does not count."""
-        codes = self.skip_exit_codes
-        return max(0, codes[-1] - LIMIT_MARK) if codes and self.at_once is None else 0
+        return unpack_options(self.skip_exit_codes).max_active if self.at_once is None else 0
 
     @property
     def discards_steps(self) -> bool | None:
         """Whether a teardown hook removes the output of the steps; None = its job does not say."""
-        return next((value for value, mark in DISCARD_MARKS.items() if mark in self.skip_exit_codes), None)
+        return unpack_options(self.skip_exit_codes).discards_steps
 
     @property
     def memory_bytes(self) -> int:
-        """The memory that each attempt reserves on its agent.
-
-        It is not a field, because earlier releases re-encode a replay's plans on a rename and must get the same bytes.
-        """
-        codes = self.skip_exit_codes
-        return max(0, MEMORY_MARK - codes[0]) if codes else 0
+        """The memory that each attempt reserves on its agent."""
+        return unpack_options(self.skip_exit_codes).memory_bytes
 
     def with_memory(self, size_bytes: int) -> InstancePlan:
         """Return this plan with another memory request; 0 = none."""
-        if size_bytes == self.memory_bytes:
-            return self
-        codes = self.skip_exit_codes[1:] if self.memory_bytes else self.skip_exit_codes
-        request = (MEMORY_MARK - size_bytes,) if size_bytes else ()
-        return msgspec.structs.replace(self, skip_exit_codes=(*request, *codes))
+        options = unpack_options(self.skip_exit_codes)._replace(memory_bytes=size_bytes)
+        return msgspec.structs.replace(self, skip_exit_codes=pack_options(self.skip_exit_codes, options))
 
     @property
     def is_generated(self) -> bool:

@@ -24,15 +24,13 @@ from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
 from agent.jobspec.python_calls import has_sources, with_no_retry
 from agent.runtable import levels
 from agent.runtable.rows.model import (
-    DISCARD_MARKS,
-    LIMIT_MARK,
-    RESULT_MARK,
     InstanceKind,
     InstancePlan,
     RetryPolicy,
     RetryRule,
     SensorPlan,
 )
+from agent.runtable.rows.plan_options import PlanOptions, pack_options
 from agent.service.jobs.job_validation import Scope
 from agent.service.jobs.memory_requests import reserved_bytes
 from agent.service.jobs.pod_templates import EXECUTOR, template_of
@@ -50,7 +48,12 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
     scheduler = bundle.job.metadata.scheduler
     spec = spec_of(bundle.job, planned.name)
     scheduler = of_step(scheduler, spec) if isinstance(spec, StepSpec) else scheduler
-    limit = [LIMIT_MARK + spec.max_active] if isinstance(spec, StepSpec) and spec.max_active else []
+    options = PlanOptions(
+        is_result=_is_result(bundle.job, planned),
+        max_active=(spec.max_active or 0) if isinstance(spec, StepSpec) else 0,
+        memory_bytes=reserved_bytes(bundle.job, scope.executor_of(planned)) if level >= levels.MEMORY else 0,
+        discards_steps=spec.discards_steps if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET else None,
+    )
     labels = _labels(bundle.job, scheduler, scope.executor_of(planned))
     if KEEP in spec.config:
         labels = tuple(sorted({*labels, _keep_label(bundle, scope.executor_of(planned))}))
@@ -76,12 +79,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
         labels,
         planned.rule,
         planned.allow_failure,
-        (
-            *planned.skip_exit_codes,
-            *([RESULT_MARK] if _is_result(bundle.job, planned) else []),
-            *_discard_mark(spec),
-            *limit,
-        ),
+        pack_options(planned.skip_exit_codes, options),
         pool_of(scheduler, scope.pools),
         scheduler.pool_slots,
         scheduler.priority_weight,
@@ -90,13 +88,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
         decides=planned.decides,
         active_max=bundle.job.behavior.max_active_steps or 0,
         upstream_failed_exit_code=spec.upstream_failed_exit_code if isinstance(spec, StepSpec) else None,
-    ).with_memory(reserved_bytes(bundle.job, scope.executor_of(planned)) if level >= levels.MEMORY else 0)
-
-
-def _discard_mark(spec: TaskSpec | HookSpec) -> tuple[int, ...]:
-    if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET:
-        return (DISCARD_MARKS[spec.discards_steps],)
-    return ()
+    )
 
 
 def _is_result(job: JobSpec, planned: Planned) -> bool:

@@ -11,7 +11,8 @@ from msgspec.structs import replace
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.assignment.planner import plan
-from agent.runtable.rows.model import LIMIT_MARK, OnAgentLost, Origin, Reason, Slot
+from agent.runtable.rows.model import OnAgentLost, Origin, Reason, Slot
+from agent.runtable.rows.plan_options import LIMIT_MARK
 from agent.runtable.table import Table
 from agent.runtable.views import statistics
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, mentions, table_at, task

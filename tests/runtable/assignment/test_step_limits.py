@@ -1,7 +1,8 @@
 """`max_active` limits the open attempts of a step over all runs of its job."""
 
 from agent.runtable import commands as c
-from agent.runtable.rows.model import LIMIT_MARK, InstancePlan, Origin, Slot
+from agent.runtable.rows.model import InstancePlan, Origin, Slot
+from agent.runtable.rows.plan_options import LIMIT_MARK
 from agent.runtable.table import Table
 from tests.runtable.builders import START_MS, Driver, mentions, task
 

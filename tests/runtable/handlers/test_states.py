@@ -10,7 +10,6 @@ from agent.runtable.handlers import states
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import (
-    RESULT_MARK,
     InstanceKind,
     InstancePlan,
     InstanceState,
@@ -18,6 +17,7 @@ from agent.runtable.rows.model import (
     Reason,
     TriggerRule,
 )
+from agent.runtable.rows.plan_options import RESULT_MARK
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
 from agent.runtable.runs.state_hooks import around
 from agent.runtable.table import Table

@@ -6,7 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.runtable.rows.model import RESULT_MARK, InstanceKind, Reason, RetryPolicy, TriggerRule
+from agent.runtable.rows.model import InstanceKind, Reason, RetryPolicy, TriggerRule
+from agent.runtable.rows.plan_options import RESULT_MARK
 from tests.runtable.builders import Driver, hook, task
 
 
