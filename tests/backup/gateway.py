@@ -93,7 +93,8 @@ def gateway(endpoint: str) -> Iterator[Gateway]:
                     self.send_header(name, value)
             self.send_header("Content-Length", headers.get("Content-Length", str(len(data))))
             self.end_headers()
-            self.wfile.write(data)
+            if self.command != "HEAD":  # the client would take a body for the next response
+                self.wfile.write(data)
 
         def log_message(self, *_arguments: object) -> None:
             """Log nothing."""
