@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from itertools import product
 
-from tests.days.data import (
-    DAY,
-)
+from tests.days.data import DAY
 from tests.days.search.oracle import Warehouse
 from tests.days.search.stories import FALSE_ALARM, Broken, Job, date_of
 

@@ -9,9 +9,7 @@ import random
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from tests.days.data import (
-    DAY,
-)
+from tests.days.data import DAY
 from tests.days.search.stories import ITEMS, MINUTE, Action, Job, Story
 
 

@@ -4,15 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from tests.days.data import (
-    DAY,
-    Period,
-    Rows,
-    Table,
-    derived,
-    loaded,
-    source_times,
-)
+from tests.days.data import DAY, Period, Rows, Table, derived, loaded, source_times
 from tests.days.search.stories import FALSE_ALARM, FALSE_GREEN, Broken, date_of
 
 

@@ -7,14 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from tests.days.data import (
-    DAY,
-    WEEK,
-    Period,
-    copied,
-    from_output,
-    to_output,
-)
+from tests.days.data import DAY, WEEK, Period, copied, from_output, to_output
 from tests.days.project import hours, window_in
 from tests.days.search.gap_oracle import Tables
 from tests.days.search.gap_stories import BEGIN, TIMETABLES, Event, GapStory

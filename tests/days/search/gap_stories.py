@@ -7,9 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from tests.days.data import (
-    DAY,
-)
+from tests.days.data import DAY
 from tests.days.search.stories import Plain, without
 
 BEGIN: Final = 20 * DAY + 10.2  # a Sunday, one week before Berlin's clocks change

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.repair.reuse import new_input
 from agent.days.repair.selection.gap_ticks import GapTicks
 from agent.days.stale.inherited_marks import InheritedMarks
@@ -89,7 +90,9 @@ MUTANTS: Final = {
             (tick_record, "_undismissed", lambda _record, span: [span]),
         ]
     ),
-    "a rebuild that runs again opens old failures": Mutant([(repeated_ticks, "note", _note_except_rebuilds)]),
+    "a rebuild that runs again opens old failures": Mutant(
+        [(repeated_ticks, "note", _note_except_rebuilds), (OpenTickFinder, "superseding_repair", _returning(None))]
+    ),
     "a past tick gets the present window": Mutant([(former_windows, "ended", _returning(None))], "gaps"),
     "a backfill adds no tick for a gap": Mutant([(GapTicks, "change_selection", _nothing)], "gaps"),
     "first data leaves an earlier reader fresh": Mutant([(reads, "_late_windows", _returning(None))], "gaps"),

@@ -9,12 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from tests.days.data import (
-    DAY,
-    Table,
-    derived,
-    loaded,
-)
+from tests.days.data import DAY, Table, derived, loaded
 from tests.days.search.stories import FALSE_ALARM, FALSE_GREEN, ITEMS, Broken, Job, date_of
 
 

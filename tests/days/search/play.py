@@ -6,9 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from agent.runtable.rows.notification_rows import PROBLEM_OPEN, EventKind
-from tests.days.data import (
-    DAY,
-)
+from tests.days.data import DAY
 from tests.days.project import FIRST_MS, hours, text_of
 from tests.days.search.alarms import Alarms
 from tests.days.search.on_call import OnCall

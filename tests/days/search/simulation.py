@@ -26,9 +26,7 @@ from agent.cli.main import cli
 from agent.days.alerts import problem_alerts
 from agent.runtable.rows.notification_rows import Event
 from tests.chaos.mutants import Patch, patched
-from tests.days.data import (
-    DAY,
-)
+from tests.days.data import DAY
 from tests.days.project import FIRST_MS, text_of
 from tests.days.search.stories import ADVICE, MINUTE, Broken
 from tests.days.warehouse.api import Api, Refused

@@ -8,13 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from tests.days.compared import report_of
-from tests.days.data import (
-    DAY,
-    Rows,
-    Table,
-    from_output,
-    to_output,
-)
+from tests.days.data import DAY, Rows, Table, from_output, to_output
 from tests.days.project import hours
 from tests.days.search.alarms import Alarms
 from tests.days.search.oracle import Code, Warehouse
