@@ -36,7 +36,7 @@ def test_an_apply_judges_after_by_the_job_that_it_applies_in_a_later_namespace(a
     for schedule, reported in ((DAILY, False), ("", True), (DAILY, False)):
         shell_job(folder / "more", "upload", "true", schedule)
         done = applied("job", "apply")
-        assert (done.code, "schedule.after" in done.err, "--downstream" in done.err) == (0, False, reported)
+        assert (done.code, "schedule.after" in done.err, "--downstream" in done.err) == (0, reported, reported)
     (folder / "more/jobs/upload/job.yaml").unlink()
     shell_job(folder, "manual", "true")
     shell_job(folder, "convert", "true", "schedule: {after: manual}\n")
