@@ -63,9 +63,10 @@ async def test_a_backfill_loads_the_days_that_a_correction_has_skipped_before_th
     await p.job("load", DAILY, "1d", dates=dates).apply()
     await p.load("load", 9, 10, again=True)
     assert p.windows == days("load", 7, 10)
-    assert await p.gaps() == {("load", "schedule"): [(day(7), day(10))]}  # the job now begins with the 10th
-    await p.job("load", DAILY, "1d", dates={"start_date": "2026-03-07"}).apply()
+    assert await p.gaps() == {}  # the job now begins with the 10th
+    await p.job("load", DAILY, "3d", dates=dates).apply()
     await p.until(day(12, 12))
+    assert await p.gaps() == {("load", "changed"): [(day(8), day(9))]}
     await p.follow_advice()
     assert await p.gaps() == {}
     assert not p.lacking("load", day(7), day(12))
@@ -93,8 +94,6 @@ async def test_a_corrected_window_serves_new_runs_and_the_record_keeps_it(p):
     await p.until(day(13, 12))
     assert await p.gaps() == {("load", "changed"): [(day(11), day(12))]}
     assert await p.load("load", 9, 11, again=True) == days("load", 9, 10, 11)
-    assert await p.gaps() == {("load", "earlier"): [(day(8), day(9))]}  # its tick now covers the 9th
-    await p.follow_advice()
     await p.check_complete(day(8), day(13))
 
 

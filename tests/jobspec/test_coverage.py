@@ -184,6 +184,26 @@ def test_a_shifted_schedule_keeps_the_only_windows_that_can_reload_a_day(old, ne
     assert irreplaceable_spans(timeline, DAY, ((march(9), march(25)),)) == kept
 
 
+@pytest.mark.parametrize(
+    ("shift", "last_day", "start", "skipped"),
+    [
+        ("-3d", 10, "2026-03-01", ((march(7), march(9)),)),
+        ("-3d", 11, "2026-03-01", ((march(8), march(9)),)),
+        ("-3d", 12, "2026-03-01", ()),  # three ticks have loaded the three days
+        ("-3d", 10, "2026-03-08", ((march(8), march(9)),)),  # the present schedule never had the 7th
+        ("-1d", 10, "2026-03-01", ()),
+        ("1d", 10, "2026-03-01", ()),
+    ],
+)
+def test_a_correction_can_skip_time_before_the_first_window(shift, last_day, start, skipped) -> None:
+    timeline = Timeline.of(schedule(DAILY, start=start))
+    former = Era(march(9, 2), march(last_day, 2), WindowRule(3, WindowSpec(size="1d", shift_by=shift)))
+    coverage = Coverage(timeline, timeline, DAY, replaced=(former,))
+    assert coverage.skipped_before(march(10, 2), march(9)) == skipped
+    assert coverage.skipped_before(march(20, 2), march(19)) == ()  # as when the record has forgotten older ticks
+    assert Coverage(timeline, timeline, DAY).skipped_before(march(10, 2), march(9)) == ()
+
+
 def test_a_job_is_judged_from_the_start_of_its_oldest_replaced_window() -> None:
     timeline = Timeline.of(schedule(DAILY))
     coverage = Coverage(timeline, timeline, DAY, replaced=(Era(march(9, 2), march(11, 2), THREE_DAYS),))

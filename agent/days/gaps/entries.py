@@ -18,6 +18,8 @@ from agent.util.time_sets import Periods, union, without
 
 log: Final = logging.getLogger("agent.service.gaps.entries")
 
+_CAUSES: Final = tuple(GapCause)
+
 
 @dataclass(frozen=True, slots=True)
 class JudgedJob:
@@ -59,8 +61,16 @@ def _uncovered(job: JudgedJob, seams_from_ms: int, until_ms: int = 0) -> tuple[U
         return job.batches
     first_ms, newest_ms = job.ticks
     coverage = job.coverage
-    judged = coverage.between(first_ms, max(newest_ms, until_ms))
-    return coverage.uncovered(judged, seams_from_ms)
+    ticks = first_ms, max(newest_ms, until_ms)
+    of_present_windows = replace(coverage, replaced=()).between(*ticks)
+    judged = coverage.between(*ticks) if coverage.is_revised else of_present_windows
+    found = coverage.uncovered(judged, seams_from_ms)
+    skipped = coverage.skipped_before(first_ms, of_present_windows[0])
+    skipped = without(skipped, union(*(part.periods for part in found)))
+    if not skipped:
+        return found
+    before = Uncovered(GapCause.CHANGED, coverage.zone_of(coverage.present), skipped)
+    return tuple(sorted((before, *found), key=lambda part: _CAUSES.index(part.cause)))
 
 
 @lru_cache(maxsize=1024)
@@ -85,7 +95,7 @@ def _entry(job: JudgedJob, cause: GapCause, parts: list[Uncovered]) -> Gaps:
     gaps = Gaps(cause, periods, data_days(min(days), max(days)), newest.zone, by_tick=coverage is None)
     if coverage is None:
         return gaps
-    if coverage.replaced:
+    if coverage.replaced and coverage.is_revised:
         first_window_ms, _newest_ms = replace(coverage, replaced=()).between(*job.ticks)
         gaps = replace(gaps, is_vacated=periods[-1][1] <= first_window_ms)
     if cause is not GapCause.SCHEDULE:

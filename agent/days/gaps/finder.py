@@ -156,7 +156,7 @@ def _judged(table: Table, path: str, declarations: Mapping[str, Declaration]) ->
             return None
         first_ms, newest_ms = ticks
         # A replaced window can reach back into the time of ticks before the first success.
-        after_ms = judged_after_ms(table, path) if record.replaced_windows else first_ms
+        after_ms = judged_after_ms(table, path) if record.replaced_windows and record.revised_index else first_ms
         idle = idle_ticks(table, path, after_ms, newest_ms, is_incremental=declared.window.is_incremental)
         coverage = coverage_of(table, path, timeline, declared.window, idle)
     except ValueError as error:  # such as a former time zone that this host does not know

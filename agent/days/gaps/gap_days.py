@@ -26,11 +26,13 @@ class GapDays:
     Attributes:
         known: the time from the job's first window that is known to its next one, or to the end of its schedule.
         days: the period of the days.
+        skipped: the time before its first window that a correction has left out.
     """
 
     coverage: Coverage
     known: Period
     days: Period
+    skipped: Periods
 
     @staticmethod
     def of(table: Table, windows: DataWindows, first: date, last: date, now_ms: int) -> GapDays | None:
@@ -44,11 +46,13 @@ class GapDays:
         idle = idle_ticks(table, path, NEVER, now_ms, is_incremental=rule.is_incremental)
         coverage = coverage_of(table, path, timeline, rule, idle, finds_gaps=is_judged(bundle))
         first_ms = judged_after_ms(table, path) + 1
-        start_ms, end_ms = coverage.between(first_ms, timeline.next_ms(now_ms) or now_ms)
+        ticks = first_ms, timeline.next_ms(now_ms) or now_ms
+        start_ms, end_ms = coverage.between(*ticks)
         known = start_ms, max(end_ms, coverage.loadable_until_ms(now_ms))
         if not start_ms:  # none of its ticks has a known window
             return None
-        return GapDays(coverage, known, windows.period(first, last))
+        first_window_ms, _newest_ms = replace(coverage, replaced=()).between(*ticks)
+        return GapDays(coverage, known, windows.period(first, last), coverage.skipped_before(first_ms, first_window_ms))
 
     def after_reload(self, reloaded: Timeline) -> GapDays:
         """Return the gaps that these days have once the ticks get the windows of another timeline."""
@@ -58,7 +62,7 @@ class GapDays:
     def periods(self, *causes: GapCause, within: Period | None = None) -> Periods:
         """Return the gaps with some causes, within the days or within another period."""
         asked = (within or self.days,)
-        found = []
+        found = [common(self.skipped, asked)] if GapCause.CHANGED in causes else []
         for period in common(union((self.known,)), asked):
             found += [part.periods for part in self.coverage.uncovered(period, NEVER) if part.cause in causes]
         return union(*found)

@@ -28,7 +28,8 @@ def coverage_of(
 ) -> Coverage:
     """Return all that decides about the gaps of a job with a window. Raises ValueError."""
     for_new_runs = timeline_for_new_runs(table, path, timeline, present, again=False, finds_gaps=finds_gaps)
-    return Coverage(timeline, for_new_runs, present, idle, replaced_eras(table.rows.records[path]))
+    record = table.rows.records[path]
+    return Coverage(timeline, for_new_runs, present, idle, replaced_eras(record), is_revised=bool(record.revised_index))
 
 
 def judged_ticks(table: Table, path: str, timeline: Timeline) -> tuple[int, int] | None:

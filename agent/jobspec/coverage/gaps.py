@@ -16,7 +16,7 @@ from agent.jobspec.coverage.seams import cover_of, pattern_of, window_of
 from agent.jobspec.data_windows import DataDays
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, OnStale, ScheduleSpec
 from agent.jobspec.python_calls import is_dag
-from agent.jobspec.timeline import BEGINNING_MS, END_MS, Era, Timeline, WindowRule
+from agent.jobspec.timeline import BEGINNING_MS, END_MS, Era, Part, Timeline, WindowRule
 from agent.jobspec.timing.cron import load_location
 from agent.util.time_sets import Period, Periods, common, union, without
 from agent.util.timestamps import moment
@@ -113,6 +113,7 @@ class Coverage:
         present: its window now.
         idle: by cause, the spans (after, through) of the ticks that cover nothing.
         replaced: the windows with which ticks had succeeded before a correction.
+        is_revised: a revision has outdated past rows, so those that replaced windows loaded cannot be trusted.
     """
 
     timeline: Timeline
@@ -120,6 +121,7 @@ class Coverage:
     present: WindowRule
     idle: tuple[tuple[GapCause, Periods], ...] = ()
     replaced: tuple[Era, ...] = ()
+    is_revised: bool = False
 
     @property
     def schedule(self) -> ScheduleSpec | None:
@@ -155,6 +157,29 @@ class Coverage:
     def uncovered(self, period: Period, seams_from_ms: int) -> tuple[Uncovered, ...]:
         """Return the gaps within a period, in the order of their causes. Seams count only from a time on."""
         return _uncovered(self, period, max(period[0], seams_from_ms))
+
+    def skipped_before(self, first_ms: int, start_ms: int) -> Periods:
+        """Return the time that a correction has left out between the first loaded data and the first window.
+
+        A job's only tick has loaded 21 March, and loads 23 March after a correction. The result is then the 22nd,
+        unless the present schedule and window begin later.
+
+        Args:
+            first_ms: the time from which ticks are judged.
+            start_ms: where the first of their windows begins.
+        """
+        if not self.replaced or self.schedule is None:
+            return ()
+        has_unjudged_ticks = self.timeline.bounds(self.replaced[0].after_ms, first_ms - 1) is not None
+        if has_unjudged_ticks:  # these may have loaded the time
+            return ()
+        loaded = union(*(_cover_in(self.timeline.parts, era, (BEGINNING_MS, start_ms)) for era in self.replaced))
+        if not loaded or loaded[0][0] >= start_ms:
+            return ()
+        before = loaded[0][0], start_ms
+        all_ticks = Era(BEGINNING_MS, start_ms + _AHEAD_MS, self.present)
+        loadable = _cover_in(Timeline.of(self.schedule).parts, all_ticks, before)
+        return common(without((before,), loaded), loadable)
 
     def _replaced_starts(self, first_ms: int) -> Iterator[int]:
         """Yield where the replaced windows of the ticks from a time on began. Their rows are still in the table."""
@@ -192,6 +217,13 @@ def _uncovered(coverage: Coverage, period: Period, seams_from_ms: int) -> tuple[
             found.append(claim._replace(periods=own))
             rest = without(rest, own)
     return tuple(found)
+
+
+def _cover_in(parts: tuple[Part, ...], era: Era, seams_within: Period) -> Periods:
+    """Return what the ticks of some timetables cover in one era."""
+    timeline = Timeline(parts)
+    search = _Search(Coverage(timeline, timeline, era.rule), seams_within)
+    return union(*(periods for _rule, periods in search.covers(timeline, ((era.after_ms, era.through_ms),))))
 
 
 def _of_added(timeline: Timeline, spans: Periods) -> Periods:
