@@ -93,7 +93,8 @@ async def _latest_successes(context: Context, key: JobKey) -> list[Run]:
     project, name = key
     table = context.replica.table
     record = record_of(table, key)
-    runs = []
+    unwritten = context.replica.history_writer.runs.values()  # read first, so that none is missed on its way to disk
+    runs = [run for run in unwritten if run.state is RunState.SUCCESS and run.origin in TICK_ORIGINS]
     for job in {name, *(former.name for former in record.names)}:
         runs += await asyncio.to_thread(_successes, context.replica.history, project, job)
     runs.sort(key=lambda run: run.finished_at_ms or 0)

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from agent.runtable.rows.plan_options import PlanOptions, pack_options
+from agent.runtable.rows.plan_options import PlanOptions, pack_options, unpack_options
 from tests.runtable.builders import task
 
 
@@ -20,3 +20,8 @@ def test_each_setting_reads_back_alongside_the_others(discards_steps, memory_byt
 def test_released_options_keep_their_encoding():
     assert pack_options([99], PlanOptions()) == (99,)
     assert pack_options([99], PlanOptions(is_result=True, max_active=3)) == (99, 1000, 2**32 + 3)
+
+
+def test_a_plan_without_exit_codes_has_the_default_options():
+    unpack_options.cache_clear()
+    assert unpack_options(()) == PlanOptions()
