@@ -79,6 +79,10 @@ TAILS = (16, 256, 4096)  # records requested from the log's end; one of these ne
 OUT_OF_MEMORY_CODE = 137
 RESTART_CODES = frozenset({137, 143, 255})  # of a container that a daemon has killed, stopped or lost
 RESTARTED = "the Docker daemon was restarted while it ran"
+MAY_HAVE_FINISHED = (
+    f"{RESTARTED}. It exited with code 0 after the stop signal, so its work may or may not be complete. "
+    "Check its output, then use `prime run retry` or `prime run mark`"
+)
 
 _log = logging.getLogger(__name__)
 P = ParamSpec("P")
@@ -359,10 +363,12 @@ class DockerExecutor:
         outcome = outcome_of(found)
         if outcome is None or not self._may_be_interrupted(found, outcome, watched=watched):
             return outcome
-        if await self._call(self._client.restarted_since, found):
-            ending = outcome.message or "it exited with code 0 after the stop signal"
-            return replace(outcome, exit_code=None, reason="agent_lost", message=f"{RESTARTED}: {ending}")
-        return outcome
+        if not await self._call(self._client.restarted_since, found):
+            return outcome
+        if outcome.succeeded:
+            facts = {**outcome.facts, "result": "unknown"}
+            return replace(outcome, reason="executor_error", message=MAY_HAVE_FINISHED, facts=facts)
+        return replace(outcome, exit_code=None, reason="agent_lost", message=f"{RESTARTED}: {outcome.message}")
 
     def _may_be_interrupted(self, container: Container, outcome: Outcome, *, watched: bool) -> bool:
         """Return whether a daemon restart would explain an outcome.

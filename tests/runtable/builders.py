@@ -335,7 +335,7 @@ class Driver:
                 attempt.started_at_ms,
                 self.now_ms,
                 None,
-                {},
+                more.pop("facts", {}),
                 items=self.values if finds else None,
                 **more,
             )

@@ -360,6 +360,11 @@ class Attempt(Row):
         """Whether it never started because something is missing that only a person can fix."""
         return self.reason is Reason.BLOCKED and self.started_at_ms is None
 
+    @property
+    def may_have_finished(self) -> bool:
+        """Whether its executor cannot tell if it was interrupted or completed its work."""
+        return self.facts.get("result") == "unknown"
+
 
 class Kept(FrozenRow, frozen=True):
     """The work of an earlier run of the tick, which a repair has not repeated.

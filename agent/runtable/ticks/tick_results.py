@@ -58,8 +58,12 @@ def _drops_data(table: Table, run: Run) -> bool:
 
 def _was_lost(instance: Instance) -> bool:
     """Return whether an instance that must not be repeated automatically has failed with work of unknown result."""
-    if instance.plan.rerun or instance.state is not InstanceState.FAILED:
+    if instance.state is not InstanceState.FAILED:
         return False
     last = instance.last
+    if last is not None and last.may_have_finished:
+        return True
+    if instance.plan.rerun:
+        return False
     by_engine = instance.reason is Reason.EXECUTOR_ERROR and last is not None and last.started_at_ms is not None
     return instance.unproven or by_engine or instance.reason in {Reason.AGENT_LOST, Reason.FENCED}

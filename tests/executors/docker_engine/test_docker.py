@@ -780,7 +780,7 @@ def test_an_engine_that_is_started_again_ends_the_work_and_the_wait_says_so(
 
 @pytest.mark.system
 @in_loop
-async def test_exit_code_0_is_a_loss_only_if_a_daemon_shutdown_stopped_the_container_p13(
+async def test_exit_code_0_is_in_doubt_only_if_a_daemon_shutdown_stopped_the_container_p13(
     docker_engine: OwnEngine, tmp_path: Path
 ) -> None:
     graceful = Work("trap 'exit 0' TERM\necho ready\nwhile :; do sleep 0.05; done", {})
@@ -802,7 +802,7 @@ async def test_exit_code_0_is_a_loss_only_if_a_daemon_shutdown_stopped_the_conta
         await asyncio.to_thread(docker_engine.stop, keep_data=True)
         await asyncio.to_thread(docker_engine.start)
         outcome = await waiting
-        assert (outcome.reason, outcome.exit_code) == ("agent_lost", None)
+        assert (outcome.reason, outcome.exit_code, outcome.facts["result"]) == ("executor_error", 0, "unknown")
         assert (await executor.wait(finished.name, finished.directory)).succeeded
         for spec in specs:
             await executor.remove(spec.name, spec.directory)

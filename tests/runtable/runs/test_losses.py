@@ -22,7 +22,10 @@ from agent.runtable.rows.model import (
     RetryPolicy,
     RunState,
 )
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs.lifecycle import small_row
 from agent.runtable.table import Table
+from agent.runtable.ticks.tick_results import result_of
 from tests.framework.effort import effort
 from tests.runtable.builders import HOUR_MS, NO_RETRY, START_MS, Driver, hook, mentions, task
 
@@ -92,6 +95,14 @@ def test_a_failure_that_the_owner_tells_late_is_retried_like_any_other(driver: D
     driver.lose()
     driver.end("bq2bq", Reason.EXIT_CODE)
     assert driver.states()["bq2bq"] is S.UP_FOR_RETRY
+
+
+def test_work_that_may_have_finished_is_neither_a_success_nor_repeated_p13(driver: Driver) -> None:
+    running(driver, RERUN, retry=RetryPolicy(9, 1))
+    driver.end("bq2bq", Reason.EXECUTOR_ERROR, exit_code=0, facts={"result": "unknown"})
+    run = driver.run()
+    assert (run.state, len(driver.instance("bq2bq").attempts)) == (RunState.FAILED, 1)
+    assert result_of(driver.table, run, small_row(driver.table, run)) is TickState.LOST
 
 
 def test_a_task_that_loses_every_agent_ends_p1_p12(driver: Driver) -> None:
