@@ -84,6 +84,19 @@ def test_a_day_before_the_start_date_can_still_be_reloaded_as_in_0_26(revision):
     RowProject().play(story)
 
 
+@pytest.mark.parametrize(("size", "first"), [("2d", 8), ("1d", 9)])
+def test_the_first_day_can_still_be_reloaded_if_a_new_zone_moves_its_tick_past_midnight(size, first):
+    async def story(p):
+        await p.job("load", "0 22 * * *", size, dates={"start_date": "2026-03-09"}).apply()
+        await p.until(day(13, 12))
+        await p.job("load", "0 23 * * *", "1d", zone=JAKARTA, dates={"start_date": "2026-03-11"}).apply()
+        await p.until(day(15, 12))
+        assert await p.load("load", first, again=True) == [("load", day(first), day(10))]
+        assert ("load", day(first + 1), day(11)) in await p.load("load", 10, again=True)
+
+    RowProject().play(story)
+
+
 def test_a_weekend_that_the_new_window_leaves_out_can_still_be_reloaded_as_in_0_26():
     async def story(p):
         await edited(p, (WEEKDAYS, "3d"), ("0 3 * * MON-FRI", "1d"), expect_gaps=True)

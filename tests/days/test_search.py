@@ -108,7 +108,10 @@ OF_MUTANTS = {
 }
 FOUND = {
     "a window that overlaps two old ones needs five rounds": GapStory(
-        "a day later", "after", (Event(35, "slow", how="load", hours=30), Event(41, "timetable", how="24 hours"))
+        "a day later",
+        "after",
+        (Event(35, "slow", how="load", hours=30), Event(41, "timetable", how="24 hours")),
+        extra_rounds=2,
     ),
     "repair --all names a dismissed day that had waited for its own input": Story(
         (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from functools import lru_cache
 from itertools import islice, pairwise
 from typing import Final
@@ -11,9 +11,11 @@ from typing import Final
 from agent.jobspec import intervals
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.coverage.seams import DAY_MS, WEEK_MS, pattern_of, window_of
+from agent.jobspec.jobspec import ScheduleSpec
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, FormerWindow, Part, Timeline, WindowRule
 from agent.jobspec.timing import cron
 from agent.util.time_sets import Period, Periods, common, union, without
+from agent.util.timestamps import moment
 
 ALL_TICKS: Periods = ((BEGINNING_MS, END_MS),)
 _SAMPLE_START: Final = datetime(2001, 1, 5, tzinfo=UTC)  # a Friday, so an hourly sample includes a weekend
@@ -57,11 +59,7 @@ def corrected_spans(
 
 
 def irreplaceable_spans(timeline: Timeline, present: WindowRule, loaded: Periods) -> Periods:
-    """Return the spans of the `loaded` ticks of a shifted schedule without whose windows a day could not be reloaded.
-
-    When `3d` becomes `1d`, only the oldest tick's former window reaches back three days before `start_date`. If the job
-    runs on weekdays, only the former windows include Saturdays, so all of them are kept.
-    """
+    """Return the spans of the `loaded` ticks of a shifted schedule whose windows are needed to reload a day."""
     spans: list[Period] = []
     for era in timeline.eras(present):
         if era.rule == present:
@@ -69,16 +67,29 @@ def irreplaceable_spans(timeline: Timeline, present: WindowRule, loaded: Periods
         for part in timeline.cut(era.after_ms, era.through_ms):
             is_shifted = part.spec.interval != timeline.parts[-1].spec.interval
             own = [span for span in common(((part.after_ms, part.through_ms),), loaded) if part.bounds(*span)]
-            if not (is_shifted and own and _fits(timeline, part, era.rule, present)):
-                continue
-            after_ms, through_ms = own[0]
-            oldest_ms = part.first_ms(after_ms) or through_ms
-            start_ms, _end_ms = window_of(timeline, era.rule, oldest_ms)
-            if _skips_days(timeline, part, era.rule, present):
-                spans += own
-            elif start_ms + DAY_MS <= _earliest_start_ms(timeline, present):
-                spans.append((after_ms, oldest_ms))
+            if is_shifted and own and _fits(timeline, part, era.rule, present):
+                spans += _irreplaceable(timeline, part, era.rule, present, own)
     return union(spans)
+
+
+def _irreplaceable(
+    timeline: Timeline, part: Part, former: WindowRule, present: WindowRule, loaded: list[Period]
+) -> list[Period]:
+    """Return none of the `loaded` ticks of one former schedule, the oldest, or all.
+
+    When `3d` becomes `1d`, only the oldest tick's former window reaches back three days before `start_date`. If the job
+    runs on weekdays, only the former windows include Saturdays, so all of them are kept.
+    """
+    if _skips_days(timeline, part, former, present):
+        return loaded
+    after_ms, through_ms = loaded[0]
+    oldest_ms = part.first_ms(after_ms) or through_ms
+    first_day, last_day = _days(timeline, former, oldest_ms, part.spec)
+    if first_day >= _earliest_day(timeline, present):
+        return []
+    new_first_day, _new_last_day = _days(timeline, present, oldest_ms, timeline.parts[-1].spec)
+    # In a new time zone, every tick may move to the next date. Keeping only the oldest would then lose the second day.
+    return loaded if new_first_day > last_day else [(after_ms, oldest_ms)]
 
 
 def _skips_days(timeline: Timeline, part: Part, former: WindowRule, present: WindowRule) -> bool:
@@ -89,12 +100,20 @@ def _skips_days(timeline: Timeline, part: Part, former: WindowRule, present: Win
     return any(end_ms - start_ms >= DAY_MS for start_ms, end_ms in new_seams)
 
 
-def _earliest_start_ms(timeline: Timeline, present: WindowRule) -> int:
-    """Return the earliest time that the present window can load, with a past tick or one that a backfill adds."""
-    starts: list[int] = []
-    for ticks in (timeline.regular, Timeline.of(timeline.parts[-1].spec)):
-        starts += (window_of(ticks, present, at_ms)[0] for at_ms in islice(ticks.within(BEGINNING_MS, END_MS), 1))
-    return min(starts)
+def _earliest_day(timeline: Timeline, present: WindowRule) -> date:
+    """Return the earliest day that the present window can load, with a past tick or one that a backfill adds."""
+    schedule = timeline.parts[-1].spec
+    days: list[date] = []
+    for ticks in (timeline.regular, Timeline.of(schedule)):
+        days += (_days(ticks, present, at_ms, schedule)[0] for at_ms in islice(ticks.within(BEGINNING_MS, END_MS), 1))
+    return min(days)
+
+
+def _days(timeline: Timeline, rule: WindowRule, tick_ms: int, schedule: ScheduleSpec) -> tuple[date, date]:
+    """Return the first and last date of a tick's window, in the time zone that `--day` uses for that window."""
+    zone = cron.load_location(schedule.location if rule.is_incremental else rule.spec.location)
+    start_ms, end_ms = window_of(timeline, rule, tick_ms)
+    return moment(start_ms).astimezone(zone).date(), moment(end_ms - 1).astimezone(zone).date()
 
 
 def _fits(timeline: Timeline, part: Part, former: WindowRule, present: WindowRule) -> bool:

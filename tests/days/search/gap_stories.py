@@ -73,6 +73,7 @@ class GapStory(Plain):
         lookback: the load has one whenever its timetable allows that, and the report has `on_stale: run`.
         repairs_all: as in `Story`.
         daily_files: the load overwrites one file per `run.day`, instead of the rows in its window.
+        extra_rounds: how many more rounds of advice it may need than usual.
     """
 
     timetable: str
@@ -83,17 +84,12 @@ class GapStory(Plain):
     repairs_all: bool = False
     on_call: bool = False
     daily_files: bool = False
+    extra_rounds: int = 0
 
     @property
     def has_weeks(self) -> bool:
         """Whether any job is weekly at some time."""
         return "weekly" in (self.timetable, self.reader, *(event.how for event in self.events))
-
-    @property
-    def extra_rounds(self) -> int:
-        """How many more rounds of advice it may need. A window that starts at another hour uncovers its neighbour."""
-        timetables = {self.timetable, *(event.how for event in self.events if event.what == "timetable")}
-        return 2 if "24 hours" in timetables and len(timetables) > 1 else 0
 
     def smaller(self) -> Iterator[GapStory]:
         """Yield the stories that lack one part of this one."""
