@@ -214,7 +214,7 @@ class ProblemAlerts:
         index = await paced(_Index.of(survey))
         async for key, row in in_slices(rows.items()):
             groups = index.groups_of(row)
-            known |= {(row.endpoint, group.id) for group in groups}
+            known |= {(row.endpoint, group.alert_id) for group in groups}
             if groups and (moved := index.moved(row, groups)) != row:
                 await announce(self._context, key, moved, term)
             elif not (groups or survey.unread or index.is_open(row)):
@@ -222,7 +222,7 @@ class ProblemAlerts:
                 if key in self._seen:
                     await announce(self._context, key, None, term)
         for wanted in await paced(_wanted(survey, subscribers)):
-            if (wanted.endpoint, wanted.group.id) not in known:
+            if (wanted.endpoint, wanted.group.alert_id) not in known:
                 root = _anchor(survey, wanted.group)
                 key = announcement_key(wanted.endpoint, wanted.group.id, root.path, root.first_ms)
                 seen.add(key)
@@ -320,14 +320,14 @@ def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:
     graph = survey.graph
     found = dict[tuple[str, str], _Wanted]()
     if subscribers:
-        for group in survey.groups.values():
+        for group in sorted(survey.groups.values(), key=lambda group: group.id != group.alert_id):
             if group.kind == OpenKind.REPAIRING or general_cause(graph, group.roots[0]).why == UNREAD:
                 continue
             roots = () if group.excluded is Excluded.SILENTLY else group.roots
             nodes = (graph.nodes[number] for number in (*roots, *(yield from open_below(graph, group.roots))))
             for key in dict.fromkeys(node.ticks.path for node in nodes if _suffers(node, group)):
                 for endpoint, place in endpoints_of(survey.census.finder.table, key, subscribers.get(key, ())):
-                    found.setdefault((group.id, endpoint), _Wanted(group, endpoint, key, place))
+                    found.setdefault((group.alert_id, endpoint), _Wanted(group, endpoint, key, place))
                 yield
     return list(found.values())
 

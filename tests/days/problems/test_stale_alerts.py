@@ -188,7 +188,22 @@ async def test_excluded_days_stay_listed_and_are_silent_only_with_on_stale_ignor
     project.fails = lambda *_task: False
     await project.repair(jobs=["load"], **{"except": ["mail"]})  # only a backfill excludes days for good
     assert await listed() == [("copy", 1, True, True), ("mail", 1, False, False), ("mail", 3, True, True)]
-    assert await project.news() == [("missed", "open")]
+    assert await project.news() == []  # the open alert has the same cause
+    await project.backfill(2, 2, jobs=["copy"])
+    assert ("missed", "open") in await project.news()
+    assert project.sent[-1].problem.jobs == ("shop/mail",)
+
+
+@story_of(LOAD, replace(MAIL, on_stale=""), start=Subscribed.apply, events=("problem",))
+async def test_excluded_days_share_the_alert_of_other_missed_days_as_in_0_26(project):
+    project.fails = lambda *_task: True
+    await project.backfill(3, 3, jobs=["load"])
+    project.fails = lambda *_task: False
+    await project.repair(jobs=["load"], **{"except": ["mail"]})
+    assert ("missed", "open") in await project.news()
+    await project.backfill(0, 1, **{"except": ["mail"]})
+    assert len((await project.api("listProblems", {"consistent": True}))["problems"]) == 2
+    assert await project.news() == []
 
 
 @pytest.mark.parametrize(("events", "follow_ups"), [(("problem",), []), (("problem", "stale"), [("failed", "open")])])

@@ -34,6 +34,7 @@ class Group:
     """The roots with one cause, or those that one repair or replay has.
 
     Attributes:
+        alert_id: the same as `id`, unless the group is the excluded part of another one, whose alert it then shares.
         kind: why they are open, or would be; UNFINISHED_KIND if they only take their time.
         closed: they have ended and are not open, but hold up open ticks.
         excluded: whether `backfill --except` left them out.
@@ -41,6 +42,7 @@ class Group:
     """
 
     id: str
+    alert_id: str
     kind: str
     closed: bool
     excluded: Excluded = Excluded.NO
@@ -89,13 +91,14 @@ def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Gro
     groups: dict[str, Group] = {}
     group_of = {}
     causes = yield from _with_exclusions(graph, roots, cause_ids)
-    for number, (cause_id, excluded) in zip(roots, causes, strict=True):
+    for number, shared_id, (cause_id, excluded) in zip(roots, cause_ids, causes, strict=True):
         node = graph.nodes[number]
         repair = _repair_of(graph, node)
         group_id = cause_id if repair is None else id_of(OpenKind.REPAIRING, repair)
-        if group_id not in groups:
-            kind = kind_of(node) if repair is None else OpenKind.REPAIRING
-            groups[group_id] = Group(group_id, kind, node.is_closed, excluded if repair is None else Excluded.NO)
+        if group_id not in groups and repair is None:
+            groups[group_id] = Group(group_id, shared_id, kind_of(node), node.is_closed, excluded)
+        elif group_id not in groups:
+            groups[group_id] = Group(group_id, group_id, OpenKind.REPAIRING, node.is_closed)
 
         group = groups[group_id]
         group.roots.append(number)
