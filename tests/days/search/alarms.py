@@ -30,6 +30,7 @@ class Alarms:
         self._dismissed: set[tuple[str, float]] = set()
         self._troubles: list[tuple[float, float]] = []
         self._superseded: dict[tuple[str, float], float] = {}  # when a rebuild's tick got a later success
+        self._first_successes: dict[tuple[str, float], float] = {}  # when each tick first succeeded
         self._failed_reloads: set[tuple[str, float]] = set()
         self._failed_retries: dict[tuple[str, int], set[float]] = {}  # by load and night
         self._unlimited_until = 0.0  # up to this time, all failed reloads may get a try
@@ -83,6 +84,7 @@ class Alarms:
         if (job.name, tick) in self._failed_reloads:
             self._failed_reloads.remove((job.name, tick))
             self._unlimited_until = max(self._unlimited_until, now + DAY)
+        self._first_successes.setdefault((job.name, tick), now)
         ticks = {tick}
         if job.kind == "build":  # its success stands for all earlier ticks
             earlier = {day * DAY + job.at for day in range(int(tick // DAY))}
@@ -145,5 +147,7 @@ class Alarms:
             raise Broken(FALSE_ALARM, f"an alert about {_named(job, tick)}, which a later success has closed")
         if is_follow_up:  # it corrects the command of an alert that the user has left open
             return
+        if job.after and self._first_successes.get((job.above[0], tick), 0) > at - DAY:
+            return  # an automatic repair has just loaded its input, but never sends a mail
         if tick < at - DAY and self.is_quiet(at - DAY, at):
             raise Broken(FALSE_ALARM, f"an alert about {_named(job, tick)} after a quiet day")

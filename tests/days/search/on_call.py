@@ -31,7 +31,10 @@ class OnCall(Simulation):
         alerts = self.open_alerts()
         for facts in alerts:
             self.note(f"open alert: {facts.jobs} {facts.kind}: {facts.why} {facts.advice}")
-        return list(dict.fromkeys(facts.command for facts in alerts if facts.command))
+        commands = list(dict.fromkeys(facts.command for facts in alerts if facts.command))
+        if not commands and any("ask its owner" in facts.why for facts in alerts):
+            return super().printed_commands(options)  # the owner of a dismissed day looks it up
+        return commands
 
     def follow_advice(self, *, repairs_all=False):
         """Wait for a message, unless prime lists nothing, and type the commands of the open alerts."""
