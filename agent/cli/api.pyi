@@ -863,6 +863,7 @@ class JobView(TypedDict, closed=True):
     schedule: str
     dag: bool
     paused: PauseView | None
+    zones: dict[str, str]
 
 class JobsAppliedView(TypedDict, closed=True):
     index: int
@@ -2118,6 +2119,7 @@ class TicksAnswer(TypedDict, closed=True):
     meta: MetaView
     next_data: list[DataDays | None]
     of_day: list[DayTickView]
+    on_demand_at: str | None
 
 class TicksToReplayView(TypedDict, closed=True):
     first: str
@@ -2306,6 +2308,7 @@ ListProjectJobsQuery = TypedDict("ListProjectJobsQuery", {
     "except": NotRequired[str | None],
     "upstream": NotRequired[bool | None],
     "downstream": NotRequired[bool | None],
+    "zones": NotRequired[bool | None],
 })
 
 class ShowJobQuery(TypedDict):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import getpass
 import os
-import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -20,8 +19,6 @@ from agent.cli.terminal.suggestions import REPEATED
 from agent.client_errors import Refused, Unreachable
 
 if TYPE_CHECKING:
-    from datetime import datetime
-
     from agent.cli import api
     from agent.cli.connection.target import Target
     from agent.jobspec.errors import Problem
@@ -37,7 +34,6 @@ START: Final = "prime.start"
 AWAITS_RENAME: Final = "prime.awaits_rename"  # `prime dev` holds a job back, so an apply is the wrong advice
 TARGET: Final = "prime.target"
 UNAUTHORIZED: Final = 401
-AGO: Final = re.compile(r"(?=.)(?:(?P<days>[0-9]+)d)?(?P<rest>(?:[0-9.]+(?:h|m|s|ms))*)")
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -451,53 +447,6 @@ def project_name(name: str | None) -> str:
     project = checked(folder).project
     assert project is not None
     return project.name
-
-
-def moment(text: str, flag: str) -> str:
-    """Return a time from the command line as RFC 3339. It may be `2026-03-08T07:30:00Z`, a date, or an age (`2d`)."""
-    return read_moment(text, flag).isoformat().replace("+00:00", "Z")
-
-
-def period_of_ticks(since: str | None, until: str | None, at: str | None = None) -> Any:
-    """Return `since` and `until` of some ticks as RFC 3339, both included. A date stands for its whole day."""
-    if at is not None and (since is not None or until is not None):
-        fail("expected either --at, or --since and --until", USAGE)
-    period = {}
-    for name, text in (("since", at or since), ("until", at or until)):
-        if text is not None:
-            flag = f"--{'at' if at else name}"
-            whole_day = name == "until" and len(text) == len("2026-03-08") and text[4] == "-"
-            period[name] = read_moment(text, flag)  # first as it was typed, for the error message
-            period[name] = read_moment(f"{text}T23:59:59.999Z", flag) if whole_day else period[name]
-    if len(period) == 2 and period["since"] > period["until"]:
-        fail(f"expected --since before --until, got {since} and {until}", USAGE)
-    return {name: value.isoformat().replace("+00:00", "Z") for name, value in period.items()}
-
-
-def read_moment(text: str, flag: str) -> datetime:
-    """Parse a time as `moment` does. The default time zone is UTC. Exits with code 2 if the text is not a time."""
-    from datetime import UTC
-
-    at = read_clock(text, flag)
-    try:
-        return (at if at.tzinfo is not None else at.replace(tzinfo=UTC)).astimezone(UTC)
-    except OverflowError:
-        fail(f"{flag} {text!r}: expected a time in the years 1 to 9999 in UTC", USAGE)
-
-
-def read_clock(text: str, flag: str) -> datetime:
-    """Parse a time as `read_moment`, but leave one without an offset as it is."""
-    from datetime import UTC, datetime, timedelta
-
-    from agent.jobspec.timing import duration
-
-    try:
-        if age := AGO.fullmatch(text):
-            return datetime.now(UTC) - timedelta(days=int(age["days"] or 0)) - duration.parse(age["rest"] or "0")
-        return datetime.fromisoformat(text)
-    except (ValueError, OverflowError):
-        such = "such as 2026-03-08T07:30:00Z, 2026-03-08, or an age (90m or 2d)"
-        fail(f"{flag} {text!r}: expected a time, {such}", USAGE)
 
 
 def project_option(command: F) -> F:

@@ -278,9 +278,8 @@ def _example(setting: Setting) -> str:
     if list in setting.kind.types:
         texts = [f"{name[0]}={name[1]}" if isinstance(name, tuple) else name for name in value]
         return json.dumps(texts)
-    return json.dumps(
-        value if isinstance(value, (bool, int)) and str not in setting.kind.types else setting.kind.write(value)
-    )
+    is_bare = isinstance(value, bool) or str not in setting.kind.types
+    return json.dumps(value if is_bare else setting.kind.write(value))
 
 
 def sample() -> Iterator[str]:

@@ -10,17 +10,8 @@ from typing import Any, Final
 
 from agent.jobspec.quantity import size_bytes
 from agent.jobspec.timing import duration
+from agent.util import booleans
 
-_YES_OR_NO: Final = {
-    "true": True,
-    "yes": True,
-    "on": True,
-    "1": True,
-    "false": False,
-    "no": False,
-    "off": False,
-    "0": False,
-}
 _UNITS: Final = ("Gi", "Mi", "Ki")
 
 
@@ -80,12 +71,6 @@ def text_of(value: object) -> str | None:
     return None
 
 
-def _yes(text: str) -> bool:
-    if text.lower() not in _YES_OR_NO:
-        raise ValueError("expected true or false")
-    return _YES_OR_NO[text.lower()]
-
-
 def _number(text: str) -> int:
     if not text.isdecimal():
         raise ValueError("expected a whole number, 0 or more")
@@ -115,20 +100,10 @@ def _size_text(value: int) -> str:
 
 
 def _time(text: str) -> float:
-    try:
-        found_s = duration.parse(text).total_seconds()
-    except ValueError:
-        found_s = 0.0
+    found_s = duration.parse(text).total_seconds()
     if found_s <= 0:
-        raise ValueError("expected a time, such as 90s, 15m or 720h")
+        raise ValueError("expected a duration above zero, such as 90s, 15m or 30d")
     return found_s
-
-
-def _time_text(value_s: float) -> str:
-    text = duration.format(timedelta(seconds=value_s))
-    for zeros in ("m0s", "h0m"):
-        text = text[:-2] if text.endswith(zeros) else text
-    return text
 
 
 def _pairs_text(value: Mapping[str, str] | tuple[tuple[str, str], ...]) -> str:
@@ -141,11 +116,11 @@ DIRECTORY: Final = Kind("DIRECTORY", Path)
 ADDRESS: Final = Kind("HOST:PORT")
 URL: Final = Kind("URL")
 STORE: Final = Kind("FOLDER|URL")
-YES: Final = Kind("true|false", _yes, text_of, (bool,))  # type: ignore[arg-type]
+YES: Final = Kind("true|false", booleans.parse, text_of, (bool, str, int))  # type: ignore[arg-type]
 NUMBER: Final = Kind("NUMBER", _number, types=(int,))
 SIZE: Final = Kind("SIZE", _size, _size_text, (str, int))
 SIZE_OR_ZERO: Final = Kind("SIZE", _size_or_zero, _size_text, (str, int))
-TIME: Final = Kind("TIME", _time, _time_text)
+TIME: Final = Kind("TIME", _time, lambda value_s: duration.short(timedelta(seconds=value_s)))
 LIST: Final = Kind("A,B,...", parts, ",".join, (list, str))
 ADDRESSES: Final = Kind("HOST:PORT,...", parts, ",".join, (list, str))
 PAIRS: Final = Kind("NAME=VALUE,...", pairs, _pairs_text, (dict, list, str))

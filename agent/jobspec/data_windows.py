@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -122,9 +123,26 @@ class DataWindows:
         return tuple(islice(chain.from_iterable(ticks), DAY_TICKS_MAX))
 
     def one_tick(self, day: date) -> int:
-        """Return the only tick with data of a day."""
+        """Return the only tick with data of a day. For a job without a schedule, return `on_demand_time`."""
         ticks = [(at_ms, data.label if (data := self.data(at_ms)) else "") for at_ms in self.ticks_of_day(day)]
-        return one_tick_of(self.bundle.job.name, day, ticks)
+        if ticks or self.bundle.job.schedule.text:
+            return one_tick_of(self.bundle.job.name, day, ticks)
+        if (at_ms := self.on_demand_time(day)) is None:
+            raise ValueError(no_window_for(self.bundle.job.name, day))
+        return at_ms
+
+    def on_demand_time(self, day: date) -> int | None:
+        """Return the earliest time whose window contains a whole day. None if there is none, or the job has a schedule.
+
+        With `size: 1d`, that of 1 March is 2 March at 00:00.
+        """
+        if self.bundle.job.schedule.text:
+            return None
+        start_ms, end_ms = self.period(day, day)
+        times_ms = range(*times_around(self, day, day), 1000)
+        at_ms = times_ms.start + 1000 * bisect_left(times_ms, end_ms, key=lambda at_ms: self.at(at_ms)[1])
+        window_start_ms, window_end_ms = self.at(at_ms)
+        return at_ms if window_start_ms <= start_ms and end_ms <= window_end_ms else None
 
     def period(self, first: date, last: date) -> tuple[int, int]:
         """Return the period from one day to another, both included."""
@@ -189,6 +207,11 @@ def one_tick_of(job: str, day: date | str, ticks: Sequence[tuple[int, str]]) -> 
         raise ValueError(f"{job} has no tick with the data of {day}; check its schedule, or give a time with --at")
     names = [f"{timestamp(tick_ms)} ({label})" if label else timestamp(tick_ms) for tick_ms, label in ticks]
     raise ValueError(f"{job} has {len(ticks)} ticks with the data of {day}; choose one with --at: {listed(names, 25)}")
+
+
+def no_window_for(job: str, day: date) -> str:
+    """Return why a job without a schedule cannot run for a day."""
+    return f"{job} has no schedule, and no window that covers all of {day}; give the period with --from and --to"
 
 
 def times_around(windows: DataWindows | None, first: date, last: date) -> Bounds:

@@ -16,25 +16,21 @@ DAYS_MAX: Final = 28
 TICKS_MAX: Final = 31  # that one new tick outdates (P12)
 DAY_MS: Final = 86_400_000
 AGE_MAX_MS: Final = 31 * DAY_MS  # older stale ticks are left to an operator (P12)
-_DAYS_AND_REST: Final = re.compile(r"([0-9]{1,6})([dw])([0-9].*)?")
+_STORED: Final = re.compile(r"[0-9]{1,6}[dw](?P<rest>[0-9].*)?")  # or a Go duration; every release reads these
 
 
-def period_of(text: str) -> timedelta:
-    """Return the length of a period such as `3d`, `1w`, `6h` or `1d12h`. Raises ValueError."""
-    days = 0
-    rest = text
-    if match := _DAYS_AND_REST.fullmatch(text):
-        count, unit, rest = match.groups(default="0")
-        days = int(count) * (7 if unit == "w" else 1)
-    try:
-        return timedelta(days=days) + duration.parse(rest)
-    except ValueError:
-        raise ValueError(f'expected a duration such as "3d" or "6h", got {text!r}') from None
+def normalised(text: str) -> str:
+    """Return a lookback as jobs store it. Raises ValueError."""
+    days, rest_ms = divmod(length_ms(text), DAY_MS)
+    stored = _STORED.fullmatch(text)
+    if duration.is_go((stored["rest"] or "0") if stored else text):
+        return text
+    return duration.normalised(text) if rest_ms else f"{days}d"
 
 
 def length_ms(text: str) -> int:
     """Return the length of a lookback. Raises ValueError."""
-    length = period_of(text)
+    length = duration.parse(text)
     if length < timedelta(seconds=1):
         raise ValueError(f"expected at least 1s, got {text}; remove the key to load each tick once")
     if length > timedelta(days=DAYS_MAX):

@@ -232,7 +232,7 @@ def _policy(scope: str, reader: Reader, users: dict[str, str]) -> Policy:
         unfinished_runs=reader.integer("unfinished_runs", None, minimum=1),
         max_priority=reader.integer("max_priority", None, minimum=1),
         writes=_texts(reader, "writes", _PATTERN, "at most 300 characters") if reader.has("writes") else None,
-        max_memory=reader.string("max_memory", "", pattern=_MEMORY, expected="a whole amount such as 512Mi or 2Gi"),
+        max_memory=reader.size("max_memory", _MEMORY, "a whole amount such as 512Mi or 2Gi"),
     )
     if not reader.has("executors"):
         reader.missing("executors", "expected a list such as [docker], or [] for none")

@@ -6,7 +6,6 @@ this file, in Markdown, under the program that defines the key. Links there star
 
 from __future__ import annotations
 
-import re
 import tomllib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -23,6 +22,7 @@ from agent.jobspec.timing import duration
 from agent.jobspec.yaml_document import MappingNode, Node
 from agent.project import access_file, environments
 from agent.testing import case_reader
+from agent.util.booleans import FALSE_WORDS, TRUE_WORDS
 
 D = TypeVar("D")
 E = TypeVar("E", bound=StrEnum)
@@ -35,14 +35,19 @@ TEXTS: Final[Schema] = {"type": ["array", "null"], "items": TEXT}
 TEXT_OR_TEXTS: Final[Schema] = {**TEXTS, "type": ["array", *TEXT["type"]]}
 TEXTS_BY_NAME: Final[Schema] = {"type": ["object", "null"], "additionalProperties": TEXT}
 _WORDS: Final = "|".join(
-    "".join(f"[{letter}{letter.upper()}]" for letter in word) for word in ("yes", "no", "on", "off", "y", "n")
+    "".join(f"[{letter}{letter.upper()}]" for letter in word) for word in (*TRUE_WORDS, *FALSE_WORDS)
 )
-_BOOLEAN: Final[Schema] = {"type": ["boolean", "string", "null"], "pattern": f"^({_WORDS})$"}  # as in YAML 1.1
+_BOOLEAN: Final[Schema] = {
+    "type": ["boolean", "string", "integer", "null"],
+    "pattern": f"^({_WORDS})$",
+    "minimum": 0,
+    "maximum": 1,
+}
 _DURATION: Final[Schema] = {
     "type": ["string", "integer", "null"],
-    "pattern": r"^[+-]?(0|([0-9.]+(ns|us|µs|μs|ms|s|m|h))+)$",
+    "pattern": r"^[+-]?(0|([Pp][Tt]?)?([0-9.]+ *[nuµμmshdwNUMSHDW][A-Za-z]*,? *)+)$",
     "maximum": 0,
-    "patternErrorMessage": "expected a duration such as 90s, 15m or 1h30m",
+    "patternErrorMessage": "expected a duration such as 90s, 1h30m or 3d",
 }
 _NOWHERE: Final = Position("", 1, 1)
 _IMPLIED: Final = frozenset({"dependencies[].type"})  # what is left out follows from the keys beside it
@@ -131,8 +136,8 @@ class _Asked(Reader):
         return default
 
     def duration(self, key: str, default: D, **_checks: Any) -> float | D:
-        shown = duration.format(timedelta(seconds=default)) if isinstance(default, float) else ""
-        self._note(key, "duration", _DURATION, re.sub("(?<=[hm])0[ms]", "", shown))
+        shown = duration.short(timedelta(seconds=default)) if isinstance(default, float) else ""
+        self._note(key, "duration", _DURATION, shown)
         return default
 
     def choice(self, key: str, kind: type[E], default: D) -> E | D:

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from datetime import UTC, date
+from datetime import UTC, date, datetime
 from typing import Final, NamedTuple
 
 from agent.errors import Refusal
@@ -92,6 +92,12 @@ class JobWindows:
         DaySpan.of(day, day)
         with self._selecting(key) as windows:
             return windows.ticks_of_day(day)
+
+    def on_demand_time(self, key: str, day: date) -> datetime | None:
+        """Return `DataWindows.on_demand_time`. Raises Refusal("invalid")."""
+        with self._selecting(key) as windows:
+            at_ms = windows.on_demand_time(day)
+        return None if at_ms is None else moment(at_ms)
 
     @contextmanager
     def _selecting(self, key: str) -> Iterator[DataWindows]:

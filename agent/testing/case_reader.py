@@ -43,6 +43,7 @@ from agent.testing.case import (
 )
 from agent.testing.comparison import NUMBER, is_integer, time_of
 from agent.testing.expected_values import COMPILED, COMPILED_INSTANCE, OF_INSTANCE, OF_RUN, OF_TEST, Check, check_text
+from agent.util import dates
 
 VERSION: Final = 1
 _KEYS: Final = ("job", "scope", "at", "with", "given", "expect", "skip", "timeout")  # of a test; also defaults for all
@@ -212,10 +213,12 @@ class CaseReader:
     def _time(self, key: str) -> datetime:
         text = self._reader.string(key, "")
         try:
-            at = time_of(text)
-        except (ValueError, OverflowError):
+            at = time_of(dates.parse(text).isoformat())
+        except (ValueError, OverflowError) as error:
             such = "the time that the run stands for, such as 2026-03-01T02:00:00Z"
-            if text:
+            if text and not isinstance(error, dates.NoDate | OverflowError):
+                self._reader.problem(key, f"{shorten(text)}: {error}")
+            elif text:
                 self._reader.problem(key, f"expected {such}, got {shorten(text)}")
             else:
                 self._reader.missing(key, such)

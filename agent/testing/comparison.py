@@ -74,7 +74,7 @@ def time_of(text: str) -> datetime:
 Scale = Callable[[str], Any]  # from a text to a value that can be ordered; raises ValueError
 NUMBER: Final = number_of
 TIME: Final = time_of
-_SCALES: Final[tuple[Scale, ...]] = (NUMBER, TIME, duration.parse)
+_SCALES: Final[tuple[Scale, ...]] = (NUMBER, TIME, duration.parse_go)
 
 
 def on_scale(text: str, scale: Scale) -> bool:

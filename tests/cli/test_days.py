@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from agent.cli import option_types
 from tests.cli.project import Prime
 from tests.cli.terminal import UNUSED_URL, on_terminal, prime
 from tests.e2e.agents import AgentProcess
@@ -143,7 +145,6 @@ def test_the_next_ticks_have_their_days_on_a_terminal(root: Path) -> None:
         (f"job compile load --day {DAY} --at {TICK}", "--at"),
         (f"job compile load --day {DAY} --from {DAY} --to {NEXT_DAY}", "--from"),
         (f"job run load --day {DAY} --at {TICK}", "--at"),
-        (f"job run jobs/load/job.yaml --day {DAY}", "--at"),
         (f"run clear --job load --from {DAY} --day {DAY}", "--day"),
         ("run import load --state success", "--day"),
         (f"problems --from {NEXT_DAY} --to {DAY}", "--from"),
@@ -153,3 +154,74 @@ def test_the_next_ticks_have_their_days_on_a_terminal(root: Path) -> None:
 def test_a_wrong_selection_is_a_usage_error(words: str, named: str, root: Path) -> None:
     done = prime("--host", UNUSED_URL, *words.split(), folder=root)
     assert (done.code, named in done.err) == (2, True), done
+
+
+@pytest.fixture
+def evening(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Set the clock of `today` and `yesterday` to a time at which it is 15 March in UTC, and 16 March in Tokyo."""
+    monkeypatch.setattr(option_types, "now", lambda: datetime(2024, 3, 15, 22, tzinfo=UTC))
+
+
+@pytest.mark.e2e
+@pytest.mark.usefixtures("evening")
+def test_yesterday_is_read_in_the_zone_of_a_typed_date_and_printed_once(days: Prime) -> None:
+    for job, day, zone in (("load", DAY, "UTC"), ("east", NEXT_DAY, "Asia/Tokyo")):
+        started = days("job", "run", job, "--day", "yesterday", "-o", "json")
+        assert started.json()["run"]["data"]["label"] == day
+        assert started.json()["run"]["id"] in days("run", "show", job, "--day", "Yesterday").out
+        assert started.json()["run"]["id"] in days("run", "list", job, "--day", "yesterday").out
+        assert f"data of {day}" in days("job", "compile", job, "--day", "yesterday").out
+        for command in (("backfill", job, "--dry-run"), ("repair", job, "--dry-run"), ("problems", "--job", job)):
+            said = days(*command, "--day", "yesterday").err
+            assert (said.count(f"yesterday is {day} in {zone}"), f"day of data: {day}" in said) == (1, True)
+    period = ("east", "--from", "yesterday", "--to", "today")
+    assert days("job", "run", *period, "-o", "json").json()["run"]["data"]["label"] == NEXT_DAY
+    assert f"data of {NEXT_DAY}" in days("job", "compile", *period).out
+    (tick,) = days("replay", "create", "east", "yesterday", "--dry-run", "-o", "json").json()["ticks"]
+    assert tick["scheduled_at"] == f"{DAY}T20:00:00Z"  # its schedule is in UTC
+
+    both = days("backfill", "--day", "yesterday", "--dry-run")
+    assert (both.code, DAY in both.err, NEXT_DAY in both.err) == (2, True, True)
+    assert days("backfill", "--day", "yesterday", "--except", "east", "--dry-run").code == 0
+
+
+@pytest.mark.e2e
+def test_a_date_in_any_spelling_includes_its_whole_day(days: Prime) -> None:
+    for option in ("--until", "--at"):
+        expected = days("job", "ticks", "load", option, NEXT_DAY).out
+        assert TICK in expected
+        for text in ("20240315", "2024/3/15", "15 Mar 2024"):
+            assert days("job", "ticks", "load", option, text).out == expected
+    refused = days("job", "ticks", "load", "--until", "01/03/2024")
+    assert (refused.code, "ambiguous" in refused.err) == (2, True)
+
+
+ON_DEMAND = """\
+version: 3
+name: export
+owner: me
+params: {dry: {type: boolean, default: true}, cut: {type: date, default: 2024-01-01}, label: {default: ""}}
+task: {name: shell, window: {size: SIZE, location: Asia/Tokyo}, config: {SCRIPT: echo "from $DSTART"}}
+"""
+
+
+@pytest.mark.e2e
+@pytest.mark.usefixtures("evening")
+def test_a_job_without_a_schedule_runs_for_a_day_of_its_window(days: Prime, root: Path) -> None:
+    file = root / "jobs/export/job.yaml"
+    file.parent.mkdir()
+    file.write_text(ON_DEMAND.replace("SIZE", "1 day"))
+    assert days("job", "apply").code == 0
+    params = ("--param", "dry=False", "--param", "cut=yesterday", "--param", "label=yesterday")
+    for job in (("export",), ("-f", str(file))):
+        run = days("job", "run", *job, "--day", DAY, *params, "--wait", "-o", "json").json()["run"]
+        assert (run["state"], run["data"]["label"]) == ("success", DAY)
+        shown = days("run", "show", run["id"], "-o", "json").json()
+        assert shown["params"] == {"dry": False, "cut": NEXT_DAY, "label": "yesterday"}
+    assert f"data of {DAY}" in days("job", "compile", "export", "--day", DAY).out
+    assert "--day" in days("backfill", "export", "--day", DAY, "--dry-run").err
+
+    file.write_text(ON_DEMAND.replace("SIZE", "1h"))
+    assert days("job", "apply").code == 0
+    refused = days("job", "run", "export", "--day", DAY)
+    assert (refused.code, "--from and --to" in refused.err) == (2, True)

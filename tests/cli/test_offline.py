@@ -147,8 +147,8 @@ def test_a_command_that_needs_a_project_says_so_outside_of_one(tmp_path: Path) -
 
 
 def test_a_time_that_is_none_is_a_usage_error() -> None:
-    done = prime("job", "compile", "sales.daily", "--at", "yesterday", folder=SHOP)
-    assert (done.code, "--at 'yesterday'" in done.err) == (2, True)
+    done = prime("job", "compile", "sales.daily", "--at", "soon", folder=SHOP)
+    assert (done.code, "--at 'soon'" in done.err) == (2, True)
 
 
 # -- next --------------------------------------------------------------------------------------------------------------

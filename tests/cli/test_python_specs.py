@@ -97,7 +97,18 @@ def test_timeout_pool_and_memory_apply_to_each_attempt_unless_a_step_sets_its_ow
     assert [step.timeout_s for step in jobs["script"].steps] == [60]
 
 
-@pytest.mark.parametrize("keyword", ["memory=512", "memory='4 GB'", "timeout=30"])
+def test_keywords_take_the_spellings_of_a_job_file(folder: Path) -> None:
+    text = "import prime\ndef load(): ...\n"
+    text += "prime.job(load, name='one', cron='@every 1d', start='1 Mar 2026', window='1 day',\n"
+    text += "    lookback='3 days', timeout='2d', memory='4 GiB', expect_gaps='no')\n"
+    write(folder, {"jobs/a_jobs.py": text})
+    one = jobs_of(folder)["one"]
+    assert (one.schedule.interval, one.schedule.start_date, one.behavior.lookback) == ("@every 24h", "2026-03-01", "3d")
+    assert (one.task.timeout_s, one.metadata.resource.request.memory) == (2 * 86400, "4Gi")
+    assert one.task.window.size == "1d"
+
+
+@pytest.mark.parametrize("keyword", ["memory=512", "memory='4 gigs'", "timeout=30"])
 def test_memory_and_timeout_need_valid_units(folder: Path, keyword: str) -> None:
     write(folder, {"jobs/a_jobs.py": f"import prime\ndef load(): ...\nprime.job(load, {keyword})\n"})
     assert reported(folder, "errors").keys() == {3}

@@ -121,7 +121,7 @@ def test_exit_codes_of_what_is_refused_or_mistyped(daily: Prime, tmp_path: Path)
         (("2023-01-01",), 4, "before the job's start_date"),
         (("2024-01-01", "--parallel", "0"), 2, "0 is not in the range"),
         (("2024-01-01", "--job-config", "x"), 2, "'x': expected NAME=VALUE"),
-        (("yesterday-or-so",), 4, "a time such as"),
+        (("yesterday-or-so",), 4, "expected a time"),
     ):
         done = made(daily, *words)
         assert (done.code, told in done.err) == (code, True), done.err

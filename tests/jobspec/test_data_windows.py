@@ -70,3 +70,28 @@ def test_one_tick_of_a_day_is_found_or_the_error_lists_them() -> None:
         DAILY.one_tick(date(2020, 1, 1))
     with pytest.raises(ValueError, match=r"4 ticks .*2026-03-10T00:00:00Z \(2026-03-09 18:00\)"):
         JOBS[2].one_tick(date(2026, 3, 9))
+
+
+@pytest.mark.parametrize(
+    ("window", "day", "time"),
+    [
+        ({"size": "1d"}, date(2026, 3, 1), "2026-03-02T00:00"),
+        ({"size": "1d", "shift_by": "-2d"}, date(2026, 3, 1), "2026-03-04T00:00"),
+        ({"size": "24h"}, date(2026, 3, 1), "2026-03-02T00:00"),
+        ({"size": "7d"}, date(2026, 3, 10), "2026-03-11T00:00"),
+        ({"size": "1w"}, date(2026, 3, 4), "2026-03-09T00:00"),
+        ({"size": "1M"}, date(2026, 3, 4), "2026-04-01T00:00"),
+    ],
+)
+def test_a_job_without_a_schedule_runs_for_a_day_at_the_first_time_whose_window_covers_it(window, day, time) -> None:
+    assert windows("", **window).one_tick(day) == at(time)
+
+
+@pytest.mark.parametrize("window", [{}, {"size": "1h"}, {"size": "1d", "shift_by": "2h"}, {"preset": "incremental"}])
+def test_a_job_without_a_schedule_needs_a_window_that_covers_the_whole_day(window) -> None:
+    with pytest.raises(ValueError, match="--from and --to"):
+        windows("", **window).one_tick(date(2026, 3, 1))
+
+
+def test_a_scheduled_job_has_no_time_on_demand() -> None:
+    assert windows("0 2 * * 1", size="1d").on_demand_time(date(2026, 3, 4)) is None

@@ -47,7 +47,7 @@ def test_run_with_a_window_counts_as_a_written_all() -> None:
 @pytest.mark.parametrize(
     ("behavior", "more"),
     [
-        *(({"lookback": wrong}, {}) for wrong in (3, "3 days", "0d", "-1h", "29d")),
+        *(({"lookback": wrong}, {}) for wrong in (3, "3 months", "0d", "-1h", "29d")),
         ({"lookback": "3d", "on_stale": "wait"}, {}),
         ({"lookback": "3d", "on_stale": "ignore"}, {}),
         ({"lookback": "3d", "depends_on_past": True}, {}),

@@ -90,7 +90,7 @@ def test_the_forms_that_the_parsers_allow_are_accepted(kind: str, text: str) -> 
         ("job", "behavior: {retry: {count: 100}}", "$.behavior.retry.count"),
         ("job", "behavior: {catch_up: maybe}", "$.behavior.catch_up"),
         ("job", "task: {timeout: 5}", "$.task.timeout"),
-        ("job", "task: {timeout: 1d}", "$.task.timeout"),
+        ("job", "task: {timeout: 1x}", "$.task.timeout"),
         ("job", "task: {config: {A: [1]}}", "$.task.config.A"),
         ("project", "namespaces: [{job: {pth: jobs}}]", "$.namespaces[0].job"),
         ("presets", "presets: {day: {window: {sise: 1d}}}", "$.presets.day.window"),

@@ -46,7 +46,8 @@ def test_a_result_can_differ_from_attempt_to_attempt() -> None:
     [
         ("{name: a, sope: none}", "sope", "scope"),
         ("{name: a, scope: nown}", "nown", "none"),
-        ("{name: a, at: yesterday}", "yesterday", "2026-03-01T02:00:00Z"),
+        ("{name: a, at: soon}", "soon", "2026-03-01T02:00:00Z"),
+        ("{name: a, at: yesterday}", "yesterday", "command line"),
         ("{name: a, job: sales.order}", "sales.order", "sales.orders"),
         ("{name: a, expect: sucess}", "sucess", "success"),
         ("{name: a, expect: {}}", "{}", "compares nothing"),

@@ -16,12 +16,14 @@ from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Route, Within, catch_u
 from agent.days.problems.revision_plans import plan_revisions
 from agent.jobspec.files.job import dump_job
 from agent.jobspec.files.plugin import BUILTIN, Plugin, PluginKind
+from agent.jobspec.intervals import zone_of
 from agent.plugins import shipped
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Namespace, Project, Role
 from agent.service import dag_variables
 from agent.service.auth.caller import Caller
 from agent.service.context import JobFile
+from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependency_plans import DependencyPlanView
 from agent.service.jobs.environments import environment_of, refuse_first
 from agent.service.jobs.unchanged_jobs import unchanged_jobs
@@ -123,11 +125,25 @@ async def _put_plugins(request: web.Request, sent: c.PluginsBody) -> s.AppliedVi
     return views.applied(await catalog.put_plugins(request.match_info["project"], files, caller(request)))
 
 
-async def _list_project_jobs(request: web.Request, parameters: s.JobChoiceQuery) -> c.JobsView:
+async def _list_project_jobs(request: web.Request, parameters: c.ProjectJobsQuery) -> c.JobsView:
+    catalog = context_of(request).service.catalog
     choice = parameters.choice(request.match_info["project"])
     if choice is None:
-        return await _jobs(request, parameters.namespace)
-    return await _jobs(request, None, choice.keys(context_of(request).service.catalog.table, reach(request)))
+        found = await _jobs(request, parameters.namespace)
+    else:
+        found = await _jobs(request, None, choice.keys(catalog.table, reach(request)))
+    if parameters.zones:
+        return c.JobsView(jobs=[await _with_zones(catalog, job) async for job in in_slices(found.jobs)])
+    return found
+
+
+async def _with_zones(catalog: Catalog, job: c.JobView) -> c.JobView:
+    windows = await catalog.windows(job.project, job.name)
+    if windows is None:
+        return job
+    bundle = windows.bundle
+    zones = {"data": windows.zone.key, "window": zone_of(bundle).key, "schedule": bundle.job.schedule.location}
+    return msgspec.structs.replace(job, zones=zones)
 
 
 async def _list_jobs(request: web.Request, _parameters: s.ReadQuery) -> c.JobsView:

@@ -58,6 +58,7 @@ async def _ticks(request: web.Request, parameters: c.TicksQuery) -> c.TicksAnswe
         meta=views.meta(context),
         next_data=[days.of(key, at_ms) async for at_ms in in_slices(ticks.next_ms)],
         of_day=await _of_day(request, days, parameters.day) if parameters.day is not None else [],
+        on_demand_at=days.on_demand_time(key, parameters.day) if parameters.day is not None else None,
     )
 
 

@@ -8,7 +8,16 @@ from typing import Annotated, Any
 import msgspec
 
 from agent.api.schemas.schedule_schema import PauseView, ScheduleView
-from agent.api.schemas.schema import AppliedView, Config, JobSpecFile, ProblemView, Request, SpecFile, View
+from agent.api.schemas.schema import (
+    AppliedView,
+    Config,
+    JobChoiceQuery,
+    JobSpecFile,
+    ProblemView,
+    Request,
+    SpecFile,
+    View,
+)
 from agent.service.jobs.job_plans import PlannedJobView
 from agent.service.jobs.unchanged_jobs import UnchangedJobView
 from agent.service.unused_state import UnusedStateView
@@ -184,11 +193,18 @@ class ProjectsView(View, frozen=True):
     projects: list[ProjectView]
 
 
+class ProjectJobsQuery(JobChoiceQuery, frozen=True):
+    """Which jobs, as in other lists. `zones`: also return their time zones."""
+
+    zones: bool = False
+
+
 class JobView(View, frozen=True):
     """An applied job in a list. `schedule`: none, enabled or disabled.
 
     - `dag`: whether it is a DAG of Airflow, which can be paused also without a schedule.
     - `paused`: null unless it is a paused DAG.
+    - `zones`: if requested, the time zones of its days of `data`, of a run's `window` and of its `schedule`.
     """
 
     name: str
@@ -202,6 +218,7 @@ class JobView(View, frozen=True):
     schedule: str
     dag: bool = False
     paused: PauseView | None = None
+    zones: dict[str, str] = {}
 
 
 class JobsView(View, frozen=True):

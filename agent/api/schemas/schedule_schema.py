@@ -159,6 +159,7 @@ class TicksAnswer(View, frozen=True):
 
     - `next_data`: the data of each tick in `next`.
     - `of_day`: at most 1,500 ticks of the requested `day`, oldest first.
+    - `on_demand_at`: for a job without a schedule, the `scheduled_at` that gives a run a window with all of `day`.
     """
 
     schedule: ScheduleView | None
@@ -167,3 +168,4 @@ class TicksAnswer(View, frozen=True):
     meta: MetaView
     next_data: list[DataDays | None] = []
     of_day: list[DayTickView] = []
+    on_demand_at: datetime | None = None

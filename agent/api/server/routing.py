@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, StrEnum
 from functools import cache, cached_property
@@ -21,6 +22,7 @@ from agent.jobspec.errors import Problem
 from agent.jobspec.yaml_document import nearest
 from agent.replication.replica import Replica
 from agent.runtable.rows.catalog_rows import Role
+from agent.util import booleans
 from agent.util.clock import loop_time
 
 CONTEXT: Final = web.AppKey("context", ApiContext)
@@ -230,7 +232,8 @@ def _scalar(text: str, kinds: frozenset[type]) -> Any:
     msgspec's lax conversion would turn a job called "null" into None.
     """
     if bool in kinds:
-        return {"true": True, "false": False}.get(text, text)
+        with suppress(ValueError):
+            return booleans.parse(text)
     if int in kinds and _INTEGER.fullmatch(text):
         return int(text)
     if float in kinds and _NUMBER.fullmatch(text):

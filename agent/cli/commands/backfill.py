@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from agent.cli.commands import goals, replay
-from agent.cli.commands.days import note_period, one_day_option, option_of_a_day, take_period
+from agent.cli.commands.days import note_period, one_day_option, option_of_a_day, take_period, zones_of_choice
 from agent.cli.commands.job_choice import choice_options, jobs_argument, take_choice
 from agent.cli.common import USAGE, fail, job_of, list_format_option, online, project_name, project_option
 from agent.cli.lazy import CommandOrGroup, LazyGroup
@@ -54,11 +54,11 @@ def backfill(client: api.Client, project: str | None, **options: Any) -> None:
 
     Use the subcommands to monitor or stop backfills and repairs.
     """
-    period = take_period(options)
+    choice = take_choice(options, project or job_of("")[0])
+    place = project if "jobs" in choice else project_name(project)  # named jobs can be of other projects
+    period = take_period(options, zones_of_choice(client, place, choice))
     if period.keys() != {"from", "to"}:
         fail("expected the days to load: --day DAY, or --from DAY and --to DAY", USAGE)
     days: api.BackfillBody = period | {"again": options.pop("again")}
-    place = project if options["jobs"] else project_name(project)  # named jobs can be of other projects
-    body: api.RepairBody = take_choice(options, project or job_of("")[0])
     note_period(days)
-    goals.start(client, body | {"project": place, "backfill": days}, **options)
+    goals.start(client, choice | {"project": place, "backfill": days}, **options)

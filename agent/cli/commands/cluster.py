@@ -24,6 +24,7 @@ from agent.cli.common import (
     with_reason,
 )
 from agent.cli.lazy import LazyGroup
+from agent.cli.option_types import SECONDS, WHOLE_SECONDS
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import INTERRUPTED
 from agent.util.sizes import memory_text
@@ -200,8 +201,7 @@ def declare_lost(client: api.Client, agent: str, reason: str, *, assume_stopped:
     "--archive-wait",
     default=600,
     show_default=True,
-    type=click.IntRange(0),
-    metavar="SECONDS",
+    type=WHOLE_SECONDS,
     help="Maximum wait for the archive.",
 )
 @click.option("--force", is_flag=True, help="Do not wait for the hand-over. Data held only by this agent is lost.")
@@ -209,8 +209,7 @@ def declare_lost(client: api.Client, agent: str, reason: str, *, assume_stopped:
     "--hand-over-wait",
     default=600,
     show_default=True,
-    type=click.IntRange(0),
-    metavar="SECONDS",
+    type=WHOLE_SECONDS,
     help="Maximum wait for the vote and data hand-over.",
 )
 @online
@@ -286,9 +285,9 @@ def transfer(client: api.Client, agent: str) -> None:
 
 
 @cluster.command()
-@click.option("--ttl", type=float, help="Seconds that an agent's work may continue without a leader.")
-@click.option("--stop", type=float, help="Seconds from SIGTERM to SIGKILL after that time.")
-@click.option("--kill", type=float, help="Seconds that a kill may take, including the engine.")
+@click.option("--ttl", type=SECONDS, help="Seconds that an agent's work may continue without a leader.")
+@click.option("--stop", type=SECONDS, help="Seconds from SIGTERM to SIGKILL after that time.")
+@click.option("--kill", type=SECONDS, help="Seconds that a kill may take, including the engine.")
 @click.option("--rho", type=float, help="Maximum clock drift in either direction: 0.01 = one percent.")
 @format_option
 @online

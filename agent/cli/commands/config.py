@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 import click
 
-from agent.cli.common import RUN_FAILED, USAGE, F, count, fail, format_option
+from agent.cli.common import RUN_FAILED, F, count, fail, format_option
 from agent.cli.lazy import LazyGroup
+from agent.cli.option_types import duration_type
 from agent.cli.terminal import formatting
 from agent.config.settings import SETTINGS, Fault, Setting
-from agent.config.types import TIME, text_of
+from agent.config.types import text_of
 
 if TYPE_CHECKING:
     from agent.config.settings import AgentConfig
@@ -126,9 +127,15 @@ def config() -> None:
 @click.option(
     "--offline", is_flag=True, help="Do not connect to engines, the database, the archive or the backup store."
 )
-@click.option("--timeout", default="15s", show_default=True, metavar="DURATION", help="Timeout for each check.")
+@click.option(
+    "--timeout",
+    default="15s",
+    show_default=True,
+    type=duration_type(least_s=1e-6, most_s=_TIMEOUT_S_MAX),
+    help="Timeout for each check.",
+)
 @format_option
-def check(file: str | None, timeout: str, *, strict: bool, offline: bool) -> None:
+def check(file: str | None, timeout: float, *, strict: bool, offline: bool) -> None:
     """Check the agent settings, this host, and the configured services.
 
     FILE is the file you pass to `agent start --config`. Invalid settings give exit code 1. Problems with the kernel,
@@ -137,13 +144,12 @@ def check(file: str | None, timeout: str, *, strict: bool, offline: bool) -> Non
     The check does not start an agent or leave changes behind. It reads each `secret-sources` entry once, running any
     command.
     """
-    timeout_s = _seconds(timeout)
     settings = read_settings(file, {})
     if settings.errors:
         _show_findings(settings, [], strict=strict)
     from agent.preflight.checks import checks_of, run_checks
 
-    report = run_checks(checks_of(settings, offline=offline), timeout_s)
+    report = run_checks(checks_of(settings, offline=offline), timeout)
     try:
         _show_findings(settings, report.findings, strict=strict)
     except SystemExit as end:
@@ -152,16 +158,6 @@ def check(file: str | None, timeout: str, *, strict: bool, offline: bool) -> Non
             sys.stderr.flush()
             os._exit(RUN_FAILED if end.code else 0)
         raise
-
-
-def _seconds(text: str) -> float:
-    try:
-        seconds: float = TIME.read(text)
-    except ValueError as error:
-        fail(f"--timeout {text}: {error}", USAGE)
-    if not 0 < seconds <= _TIMEOUT_S_MAX:
-        fail(f"--timeout {text}: expected a time above 0 and of at most 1h", USAGE)
-    return seconds
 
 
 def _show_findings(settings: LoadedSettings, of_checks: list[tuple[str, Finding]], *, strict: bool) -> NoReturn:

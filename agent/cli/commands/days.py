@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from agent.cli.common import USAGE, F, fail, moment, read_moment
+from agent.cli.common import REFUSED, USAGE, F, fail
+from agent.cli.option_types import DAY, Day, Time, Zones, moment, now, read_moment, resolved
 from agent.cli.terminal import formatting
+from agent.client_errors import Refused
+from agent.jobspec.job_patterns import matches
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -17,20 +21,13 @@ if TYPE_CHECKING:
 
 
 def option_of_a_day(*names: str, text: str, required: bool = False) -> Callable[[F], F]:
-    """Return an option whose value is a `date`."""
-
-    def read(_context: click.Context, _option: click.Parameter, value: str | None) -> date | None:
-        try:
-            return None if value is None else datetime.strptime(value, "%Y-%m-%d").date()  # noqa: DTZ007  only the date
-        except ValueError:
-            fail(f"{names[0]} {value!r}: expected a day such as 2026-03-08", USAGE)
-
-    return click.option(*names, required=required, callback=read, help=text, metavar="DAY")
+    """Return an option whose value is a `Day`. The command passes it to `resolved`."""
+    return click.option(*names, required=required, type=DAY, help=text)
 
 
 def day_option(command: F) -> F:
     """Add `--day`, in place of `--at`."""
-    return option_of_a_day("--day", text="The data date, such as 2026-03-08.")(command)
+    return option_of_a_day("--day", text="The data date, such as 2026-03-08 or yesterday.")(command)
 
 
 def period_options(command: F) -> F:
@@ -44,16 +41,15 @@ def one_day_option(command: F) -> F:
     return option_of_a_day("--day", text="Shorthand for --from DAY --to DAY.")(command)
 
 
-def take_period(options: dict[str, Any]) -> Any:
+def take_period(options: dict[str, Any], zones: Zones) -> Any:
     """Remove --day, --from and --to from a command's options, and return them as `period_of_days` does."""
     day = options.pop("day")
     first = options.pop("first")
     last = options.pop("last")
-    if day is None:
-        return period_of_days(first, last)
-    if first or last:
+    if day and (first or last):
         fail("expected either --day, or --from and --to", USAGE)
-    return period_of_days(day, day)
+    zones = cache(zones)
+    return period_of_days(resolved(day or first, zones), resolved(day or last, zones))
 
 
 def period_of_days(first: date | None, last: date | None) -> Any:
@@ -61,6 +57,12 @@ def period_of_days(first: date | None, last: date | None) -> Any:
     if first is not None and last is not None and first > last:
         fail(f"--from {first} is after --to {last}", USAGE)
     return {key: day.isoformat() for key, day in (("from", first), ("to", last)) if day is not None}
+
+
+def start_and_end(start: Time, end: Time | None, zones: Zones) -> Any:
+    """Return the keys `start` and `end` of a request for a period of ticks: dates, or times as RFC 3339."""
+    last = resolved(end, zones)
+    return {"start": resolved(start, zones).isoformat(), "end": None if last is None else last.isoformat()}
 
 
 def note_period(period: Mapping[str, object]) -> None:
@@ -82,15 +84,22 @@ def note_data(selected: Iterable[formatting.WithData]) -> None:
         note_period({"from": min(data["from"] for data in days), "to": max(data["to"] for data in days)})
 
 
-def applied_time(client: api.Client, project: str, job: str, at: str | None, day: date | None) -> str | None:
+def applied_time(client: api.Client, project: str, job: str, at: Time | None, day: Day | None) -> str | None:
     """Return the time that --at or --day gives for an applied job, None without them."""
     if day is None:
-        return None if at is None else moment(at, "--at")
-    from agent.jobspec.data_windows import one_tick_of
+        return None if at is None else moment(at)
+    from agent.jobspec.data_windows import no_window_for, one_tick_of
     from agent.util.timestamps import milliseconds
 
     refuse_with_day(at)
-    found = client.get(("projects", project, "jobs", job, "ticks"), day=day.isoformat(), limit=1, next=0)["of_day"]
+    day = resolved(day, zones_of_job(client, project, job))
+    response = client.get(("projects", project, "jobs", job, "ticks"), day=day.isoformat(), limit=1, next=0)
+    found = response["of_day"]
+    if not found and response["schedule"] is None and "on_demand_at" in {*response}:  # older agents do not send it
+        scheduled_at = response["on_demand_at"] or fail(no_window_for(job, day), USAGE)
+        if datetime.fromisoformat(scheduled_at) > now():
+            formatting.note(f"note: the window of {day} may still be open, so its data may be incomplete")
+        return scheduled_at
     times = [milliseconds(datetime.fromisoformat(tick["scheduled_at"])) for tick in found]
     try:
         one_tick_of(job, day, [(at_ms, formatting.day(tick) or "") for at_ms, tick in zip(times, found, strict=True)])
@@ -102,18 +111,25 @@ def applied_time(client: api.Client, project: str, job: str, at: str | None, day
     return found[0]["scheduled_at"]
 
 
-def local_time(bundle: Bundle, at: str | None, day: date | None) -> datetime:
+def local_time(bundle: Bundle, at: Time | None, day: Day | None) -> datetime:
     """Return the time that --at or --day gives for a job of the folder. Default: now."""
     from agent.jobspec.data_windows import DataWindows
     from agent.util import timestamps
 
     if day is None:
-        return read_moment(at or "0s", "--at")
+        return read_moment(at or now())
     refuse_with_day(at or bundle.interval)
     try:
-        return timestamps.moment(DataWindows.of(bundle).one_tick(day))
+        return timestamps.moment(DataWindows.of(bundle).one_tick(resolved(day, lambda: local_zones(bundle))))
     except (ValueError, OverflowError) as error:
         fail(str(error), USAGE)
+
+
+def local_zones(bundle: Bundle) -> list[str]:
+    """Return the time zone of the days of data of a job that is not applied."""
+    from agent.jobspec.data_windows import DataWindows
+
+    return [DataWindows.of(bundle).zone.key]
 
 
 def local_data(bundle: Bundle, at: datetime) -> api.DataDays | None:
@@ -129,3 +145,43 @@ def refuse_with_day(other: object) -> None:
     """Exit if the user has given a time or a window as well as --day."""
     if other:
         fail("expected either --day, or a time with --at or --from and --to", USAGE)
+
+
+def zones_of_job(client: api.Client, project: str | None, job: str, of: str = "data") -> Zones:
+    """Return a time zone of an applied job, for `today` and `yesterday`. of: `data`, `window` or `schedule`."""
+    return lambda: {one["zones"][of] for one in _jobs_with_zones(client, project, [job])}
+
+
+def zones_of_choice(client: api.Client, project: str | None, choice: Mapping[str, Any]) -> Zones:
+    """Return the zones of the days of data of some jobs. choice: `jobs`, `except` and `namespace`, all optional."""
+
+    def zones() -> set[str]:
+        chosen = [
+            job
+            for job in _jobs_with_zones(client, project, choice.get("jobs") or ())
+            if choice.get("namespace") in (None, job["namespace"]) and not _is_among(job, choice.get("except", ()))
+        ]
+        scheduled = [job for job in chosen if job["schedule"] != "none"]  # the others have no days to select
+        return {job["zones"]["data"] for job in scheduled or chosen}
+
+    return zones
+
+
+def _jobs_with_zones(client: api.Client, project: str | None, patterns: Sequence[str]) -> Iterator[api.JobView]:
+    """Yield the jobs that some names or patterns match, with their zones. No patterns: all jobs."""
+    projects = {pattern.rpartition("/")[0] or project for pattern in patterns} or {project}
+    if not all(projects):
+        projects = {one["name"] for one in client.get(("projects",))["projects"]}
+    for name in filter(None, projects):
+        try:
+            jobs = client.get(("projects", name, "jobs"), zones=True)["jobs"]
+        except Refused as error:
+            if error.code != "invalid" or "unknown field `zones`" not in error.detail:
+                raise
+            fail("this agent is too old to report time zones for `today` and `yesterday`; give a date", REFUSED)
+        yield from (job for job in jobs if job["zones"] and _is_among(job, patterns or ["*"]))
+
+
+def _is_among(job: api.JobView, patterns: Sequence[str]) -> bool:
+    names = (pattern.removeprefix(f"{job['project']}/") for pattern in patterns)
+    return any(matches(name, job["name"]) for name in names)

@@ -10,11 +10,11 @@ from agent.cli.api_choices import IMPORTED_STATES
 from agent.cli.commands.days import applied_time, day_option
 from agent.cli.common import USAGE, fail, format_option, online, project_name, project_option
 from agent.cli.completion import applied_jobs
+from agent.cli.option_types import TIME, Day, Time
 from agent.cli.project.captures import capture_option
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from datetime import date
     from pathlib import Path
 
     from agent.cli import api
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 @click.command("import")
 @click.argument("job", required=False, shell_complete=applied_jobs)
-@click.option("--at", help="The run's scheduled time (RFC 3339).", metavar="TIME")
+@click.option("--at", help="The run's scheduled time (RFC 3339).", type=TIME)
 @day_option
 @click.option("--state", type=click.Choice(IMPORTED_STATES), help="The run's result. Required without --capture.")
 @capture_option("Import the last successful scheduled run of each DAG, or only of JOB.")
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 def import_run(
     client: api.Client,
     job: str | None,
-    at: str | None,
-    day: date | None,
+    at: Time | None,
+    day: Day | None,
     state: Any,
     capture: Path | None,
     project: str | None,
@@ -52,9 +52,9 @@ def import_run(
         return
     if job is None or state is None:
         fail("expected JOB and --state, or --capture FILE", USAGE)
-    if (at := applied_time(client, project_name(project), job, at, day)) is None:
+    if (scheduled_at := applied_time(client, project_name(project), job, at, day)) is None:
         fail("expected --day DAY or --at TIME", USAGE)
-    body: api.ReportBody = {"scheduled_at": at, "state": state}
+    body: api.ReportBody = {"scheduled_at": scheduled_at, "state": state}
     response = client.post(("projects", project_name(project), "jobs", job, "imported"), body)
     formatting.output(response, lambda _: _show_imported(response, job, state))
 

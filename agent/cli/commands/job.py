@@ -4,27 +4,37 @@ from __future__ import annotations
 
 import sys
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Final
 
 import click
 
-from agent.cli.commands.days import applied_time, day_option, local_data, local_time, note_data, refuse_with_day
+from agent.cli.commands.days import (
+    applied_time,
+    day_option,
+    local_data,
+    local_time,
+    note_data,
+    refuse_with_day,
+    zones_of_job,
+)
 from agent.cli.commands.job_choice import as_query, choice_options, jobs_argument, take_choice
 from agent.cli.commands.local_job import checked, find, instance_of, local_run
 from agent.cli.commands.submission import (
     applied_names,
+    applied_params,
     config_of,
     config_option,
     data_of,
     data_options,
-    interval_of,
+    local_params,
     param_option,
-    params_of,
     selection_of,
     submit_once,
 )
 from agent.cli.common import (
+    REFUSED,
     RUN_FAILED,
     USAGE,
     count,
@@ -34,7 +44,6 @@ from agent.cli.common import (
     in_environment,
     list_format_option,
     listed,
-    moment,
     no_project,
     online,
     open_folder,
@@ -43,7 +52,6 @@ from agent.cli.common import (
     project_name,
     project_option,
     python_option,
-    read_moment,
     reason_option,
     show_applied,
     show_problems,
@@ -52,6 +60,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import applied_jobs, folder_jobs
 from agent.cli.lazy import LazyGroup
+from agent.cli.option_types import TIME, Day, Time, moment, now, read_moment
 from agent.cli.project.environment import (
     applying_options,
     environment_option,
@@ -63,10 +72,8 @@ from agent.cli.terminal.progress import Progress
 from agent.util.collector import rare_collections
 
 if TYPE_CHECKING:
-    from datetime import date
-
     from agent.cli import api
-    from agent.jobspec.render.config_names import ConfigNames
+    from agent.jobspec.bundle import Bundle
     from agent.project.folder import Folder, FolderJob
 
 ADHOC: Final = "adhoc"  # project and namespace of a spec outside any project
@@ -93,7 +100,7 @@ def job() -> None:
 @job.command()
 @click.argument("name", required=False, shell_complete=applied_jobs)
 @day_option
-@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", metavar="TIME")
+@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME)
 @click.option("--request-id", help="Idempotency key: repeating the request returns the same run.", metavar="ID")
 @click.option(
     "-s",
@@ -130,13 +137,13 @@ def job() -> None:
 def run(
     client: api.Client,
     name: str | None,
-    day: date | None,
-    at: str | None,
+    day: Day | None,
+    at: Time | None,
     request_id: str | None,
     select: tuple[str, ...],
     full_refresh: bool,  # noqa: FBT001
-    since: str | None,
-    until: str | None,
+    since: Time | None,
+    until: Time | None,
     asset: tuple[str, ...],
     config: tuple[str, ...],
     param: tuple[str, ...],
@@ -163,37 +170,44 @@ def run(
         name = None
     if (name is None) == (file is None):
         fail("expected either the name of a job or a spec with --file", USAGE)
-    body: Any = {"params": params_of(param), **data_of(since, until, asset)}
     refuse_with_day(day and (at or since))
-    if at is not None:
-        body["scheduled_at"] = moment(at, "--at")
+    body: Any = {} if at is None else {"scheduled_at": moment(at)}
     scope = pipelines.scope_of(upstream=upstream, downstream=downstream, pipeline=pipeline)
     if depth is not None and scope is None:
         fail("--depth needs --upstream, --downstream or --pipeline", USAGE)
-    if scope is not None and body.keys() & {"window", "assets"}:
+    if scope is not None and (since or until or asset):
         fail("--from, --to and --asset are for a run of a single job, not for a pipeline", USAGE)
     body |= selection_of(select, full_refresh=full_refresh, is_alone=scope is None and file is None)
-    if check_dependencies and "window" in body:
+    if check_dependencies and (since or until):
         fail("--check-dependencies waits for ticks, and a run with --from and --to stands for none", USAGE)
     wait_for_dev(client)
     if environment_name():
         refuse_run(settings_of(client, project_name(project)))
     body = with_reason(body, reason)
     if file is not None:
+        from agent.jobspec.intervals import zone_of
+        from agent.project.checks.offline_checks import names_of_config
+        from agent.project.requests import job_body
+
         if scope is not None or check_dependencies:
             fail("--file runs a single spec at once: apply it to run it with its dependencies or dependents", USAGE)
-        if day is not None:
-            fail("--day needs the ticks of an applied job: use --at with --file, or `prime job exec --day`", USAGE)
-        body["spec"], in_namespace, project, names = _adhoc(client, file, project)
+        adhoc, project = _adhoc(client, file, project)
+        timing = partial(_adhoc_timing, client, project, adhoc)
+        body |= data_of(since, until, asset, lambda: [zone_of(timing()).key])
+        body |= {"scheduled_at": moment(local_time(timing(), None, day))} if day else {}
+        body["params"] = local_params(param, adhoc.file.parsed.draft, timing)
+        body["spec"] = job_body(adhoc)
         body["spec"]["assets"] |= body.pop("assets", {})
-        body["config"] = config_of(config, "--config", names)
-        url: Final = ("projects", project, "namespaces", namespace or in_namespace, "runs")
+        body["config"] = config_of(config, "--config", names_of_config(adhoc))
+        url: Final = ("projects", project, "namespaces", namespace or adhoc.namespace or ADHOC, "runs")
         started = submit_once(lambda key: post_jobs(lambda sent: client.post(url, sent, key=key), body), request_id)
         note_data([started["run"]] if "window" in body else [])
         _after_submit(client, started["run"], wait=wait, follow=follow)
         return
     assert name is not None
     job_url: Final = ("projects", project_name(project), "jobs", name)
+    body |= data_of(since, until, asset, zones_of_job(client, job_url[1], name, "window"))
+    body["params"] = applied_params(client, job_url[1], name, param)
     note_difference(client, project_name(project), name)
     body["config"] = config_of(config, "--config", applied_names(client.get(job_url))) if config else {}
     body |= {"scheduled_at": applied_time(client, job_url[1], name, None, day)} if day else {}
@@ -229,14 +243,12 @@ def _show_id(run_id: str) -> None:
     formatting.note(f"see `prime run show {run_id}`, or follow it with `prime run logs {run_id} -f`")
 
 
-def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[dict[str, Any], str, str, ConfigNames]:
-    """Return a spec from a file of any name, the namespace and the project that contain it, and its config's names."""
+def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[FolderJob, str]:
+    """Return a spec from a file of any name, and the project that contains it."""
     from agent.cli.project.plugin_files import refuse_unapplied
     from agent.jobspec.errors import has_errors
-    from agent.project.checks.offline_checks import names_of_config
     from agent.project.folder import Folder, load_folder, load_project
     from agent.project.layout import find_folder
-    from agent.project.requests import job_body
 
     if file.suffix == ".py":
         fail(f"--file runs a YAML spec; apply the jobs of {file}, or run one here with `prime job exec NAME`", USAGE)
@@ -250,7 +262,19 @@ def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[dict[st
     project = project or (folder.project.name if folder.project is not None else ADHOC)
     if root is not None:
         refuse_unapplied(client, project, load_folder(root), [job])
-    return job_body(job), job.namespace or ADHOC, project, names_of_config(job)
+    return job, project
+
+
+def _adhoc_timing(client: api.Client, project: str, job: FolderJob) -> Bundle:
+    """Return what decides about the ticks and windows of a spec. Exits with code 4 if it has errors."""
+    from agent.jobspec.bundle import timing_bundle
+
+    spec = job.file.parsed.job
+    if spec is None:
+        show_problems(map(problem_view, job.file.parsed.problems), None)
+        fail(f"{job.file.path} cannot be run", REFUSED)
+    presets = client.get(("projects", project))["presets"] if spec.task.window and spec.task.window.preset else {}
+    return timing_bundle(spec, project, job.namespace, presets)
 
 
 def _from_stdin(folder: Folder) -> FolderJob:
@@ -540,7 +564,7 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
 @job.command("compile")
 @click.argument("name", shell_complete=folder_jobs)
 @day_option
-@click.option("--at", help="Scheduled time (RFC 3339). Required without --day or --from. Default: now.", metavar="TIME")
+@click.option("--at", help="Scheduled time (RFC 3339). Required without --day or --from. Default: now.", type=TIME)
 @click.option("--instance", help="Name of a step, hook or command dependency. Default: the task.")
 @data_options
 @config_option
@@ -550,11 +574,11 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
 @format_option
 def compile_(
     name: str,
-    day: date | None,
-    at: str | None,
+    day: Day | None,
+    at: Time | None,
     instance: str | None,
-    since: str | None,
-    until: str | None,
+    since: Time | None,
+    until: Time | None,
     asset: tuple[str, ...],
     config: tuple[str, ...],
     param: tuple[str, ...],
@@ -569,9 +593,8 @@ def compile_(
     from agent.jobspec.template_lookups import MASK, Masked
     from agent.project.checks import offline_checks
 
-    interval = interval_of(since, until)
-    folder, job, bundle = local_run(name, interval, asset, config, param)
-    if at is None and day is None and interval is None:
+    folder, job, bundle = local_run(name, since, until, asset, config, param)
+    if at is None and day is None and bundle.interval is None:
         fail("expected --day DAY, --at TIME, or a data window with --from and --to", USAGE)
     moment = local_time(bundle, at, day)
     data = local_data(bundle, moment)
@@ -616,22 +639,20 @@ def _text(data: bytes) -> str | None:
 
 @job.command("next")
 @click.argument("name", shell_complete=folder_jobs)
-@click.option("--after", help="Only ticks after this time (RFC 3339). Default: now.", metavar="TIME")
+@click.option("--after", help="Only ticks after this time (RFC 3339). Default: now.", type=TIME)
 @click.option(
     "--count", "number", default=5, show_default=True, type=click.IntRange(1, 10_000), help="Number of ticks."
 )
 @python_option
 @format_option
-def next_(name: str, after: str | None, number: int) -> None:
+def next_(name: str, after: Time | None, number: int) -> None:
     """Show a job's upcoming scheduled times, if any. No agent is required."""
-    from datetime import UTC, datetime
-
     from agent.jobspec.errors import SpecError
     from agent.jobspec.render.template_context import rfc3339
     from agent.jobspec.ticks import next_ticks
     from agent.project.checks.offline_checks import bundle_of
 
-    moment = datetime.now(UTC) if after is None else read_moment(after, "--after")
+    moment = read_moment(after or now())
     folder, job, spec = find(name)
     scheduled = bool(spec.schedule.interval)
     moments = checked(folder, lambda: next_ticks(spec, moment, number)) if scheduled else []
@@ -639,8 +660,9 @@ def next_(name: str, after: str | None, number: int) -> None:
     if formatting.wants_document():
         formatting.show_json({"ticks": ticks})
     elif not scheduled:
-        after = spec.schedule.after
-        why = f"runs as soon as {after} has succeeded" if after else "has no schedule.interval: it runs only on request"
+        upstream = spec.schedule.after
+        on_request = "has no schedule.interval: it runs only on request"
+        why = f"runs as soon as {upstream} has succeeded" if upstream else on_request
         click.echo(f"the job {name} {why}")
     else:
         if sys.stdout.isatty():  # scripts read the times

@@ -19,7 +19,7 @@ from agent.cli.commands.exec_inputs import SourceRun, as_file
 from agent.cli.commands.job_state import show_new_state, starting_from
 from agent.cli.commands.local_job import checked, instance_of, local_run
 from agent.cli.commands.named_run import stripped
-from agent.cli.commands.submission import config_option, data_options, interval_of, param_option
+from agent.cli.commands.submission import config_option, data_options, param_option
 from agent.cli.common import (
     RUN_FAILED,
     USAGE,
@@ -32,13 +32,14 @@ from agent.cli.common import (
 )
 from agent.cli.completion import folder_jobs
 from agent.cli.lazy import Command
+from agent.cli.option_types import TIME, Day, Time
 from agent.cli.project.environment import environment_option, take_dev_environment
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
 from prime._contract import DEBUGGER, RETURN_KEY
 
 if TYPE_CHECKING:
-    from datetime import date, datetime
+    from datetime import datetime
 
     from agent.jobspec.bundle import Bundle
     from agent.jobspec.errors import Problem
@@ -56,7 +57,7 @@ NOT_GIVEN: Final = (
 @click.command("exec", cls=Command)
 @click.argument("name", shell_complete=folder_jobs)
 @click.argument("command", nargs=-1, metavar="[-- COMMAND]")
-@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", metavar="TIME")
+@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME)
 @day_option
 @click.option(
     "--from-run",
@@ -95,8 +96,8 @@ def exec_(
     name: str,
     command: tuple[str, ...],
     *,
-    at: str | None,
-    day: date | None,
+    at: Time | None,
+    day: Day | None,
     from_run: str | None,
     instance: str | None,
     item: str | None,
@@ -104,8 +105,8 @@ def exec_(
     inputs: Path | None,
     state: str | None,
     debug: bool,
-    since: str | None,
-    until: str | None,
+    since: Time | None,
+    until: Time | None,
     asset: tuple[str, ...],
     config: tuple[str, ...],
     param: tuple[str, ...],
@@ -128,12 +129,12 @@ def exec_(
         fail("--from-run gives the time and the inputs; use it without --at, --day, --inputs and --outputs", USAGE)
     source = None if from_run is None else SourceRun.find(from_run, name)
     take_dev_environment()
-    interval = interval_of(since, until)
     if source is not None:
-        interval = interval or source.interval
+        if source.interval is not None and not (since or until):
+            since, until = source.interval.start, source.interval.end
         param = (*source.params(but=param), *param)
         instance, item = source.chosen(instance, item)
-    folder, job, bundle = local_run(name, interval, asset, config, param, keeps_imports=True)
+    folder, job, bundle = local_run(name, since, until, asset, config, param, keeps_imports=True)
     bundle = starting_from(bundle, source.state() if source is not None else {}, state)
     moment = source.at if source is not None else local_time(bundle, at, day).replace(microsecond=0)
     instance, number = _numbered(bundle, instance, item) if source is None else (instance, None)

@@ -8,13 +8,13 @@ import click
 
 from agent.cli.common import USAGE, fail, format_option, online
 from agent.cli.terminal import formatting
+from agent.util import booleans
 
 if TYPE_CHECKING:
     from agent.cli import api
 
 HOUR_S: Final = 3600
 MIB: Final = 2**20
-SWITCH: Final = {"on": True, "off": False}
 OF: Final = {
     "runs_max": "unfinished runs",
     "held_max": "waiting runs of one job (max_active_runs)",
@@ -38,7 +38,7 @@ def limits(client: api.Client, changes: tuple[str, ...]) -> None:
     """Show or change cluster limits. Omitted limits keep their values.
 
     Requests that exceed a limit are rejected with HTTP 429. Give sizes in bytes or with a unit (512Mi), and durations
-    with a unit (720h). mask_secrets is on or off.
+    with a unit (30d). mask_secrets is on or off.
     """
     index = 0
     if changes:
@@ -66,9 +66,10 @@ def _change(text: str) -> tuple[str, int]:
     if name not in OF:
         fail(f"there is no limit {name!r}{nearest(name, OF)}", USAGE)
     if name == "mask_secrets":
-        if value not in SWITCH:
+        try:
+            return name, booleans.parse(value)
+        except ValueError:
             fail(f"{text!r}: expected on or off", USAGE)
-        return name, SWITCH[value]
     is_time = name.endswith("_keep")
     is_size = name == "bytes_max"
     expected = "a time such as 720h" if is_time else "a size such as 512Mi" if is_size else "a whole number"

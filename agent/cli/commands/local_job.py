@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from agent.cli.commands.submission import assets_of, config_of, params_of
+from agent.cli.commands.submission import assets_of, config_of, interval_of, local_params
 from agent.cli.common import (
     RUN_FAILED,
     USAGE,
@@ -19,11 +19,11 @@ from agent.cli.common import (
     problem_view,
     show_problems,
 )
+from agent.cli.option_types import Time
 
 if TYPE_CHECKING:
     from agent.jobspec.bundle import Bundle
     from agent.jobspec.files.job import JobSpec
-    from agent.jobspec.timing.window import Interval
     from agent.project.folder import Folder, FolderJob
 
 T = TypeVar("T")
@@ -31,7 +31,8 @@ T = TypeVar("T")
 
 def local_run(
     name: str,
-    interval: Interval | None,
+    since: Time | None,
+    until: Time | None,
     asset: tuple[str, ...],
     config: tuple[str, ...],
     param: tuple[str, ...],
@@ -40,13 +41,18 @@ def local_run(
 ) -> tuple[Folder, FolderJob, Bundle]:
     """Return a job of the current folder, and the bundle that `job run` would make of it with these options."""
     from agent.jobspec.files import params
-    from agent.jobspec.intervals import on_clock_of_window
+    from agent.jobspec.intervals import on_clock_of_window, zone_of
     from agent.project.checks import offline_checks
 
     folder, job, spec = find(name, keeps_imports=keeps_imports)
     job, spec = _changed(job, spec, config, assets_of(asset))
     spec = _with_ticks(folder, spec)
-    values, invalid = params.values(spec.params, params_of(param))
+
+    def with_defaults() -> Bundle:
+        return checked(folder, lambda: offline_checks.bundle_of(folder, job, spec))
+
+    interval = interval_of(since, until, lambda: [zone_of(with_defaults()).key])
+    values, invalid = params.values(spec.params, local_params(param, spec, with_defaults))
     if invalid:
         fail("; ".join(f"params.{parameter}: {message}" for parameter, message in invalid.items()), USAGE)
     bundle = checked(folder, lambda: offline_checks.bundle_of(folder, job, spec, values))

@@ -8,16 +8,15 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
-from agent.cli.commands.days import option_of_a_day, period_of_days
+from agent.cli.commands.days import option_of_a_day, period_of_days, zones_of_job
 from agent.cli.common import REFUSED, USAGE, F, fail, job_of, online
 from agent.cli.completion import runs_and_jobs
+from agent.cli.option_types import Day, resolved
 from agent.cli.terminal import formatting
 from agent.client_errors import Refused
 from agent.util.ids import ALPHABET, CHARACTERS, PIPELINE
 
 if TYPE_CHECKING:
-    from datetime import date
-
     from agent.cli import api
 
 IDS: Final = (
@@ -50,7 +49,7 @@ def on_a_run(command: F, *, of_tick: bool = False) -> F:
     """Mark a command as `online`. Its `run_id` is an id, also if the user named a job."""
 
     @functools.wraps(command)
-    def wrapped(*args: Any, client: api.Client, run_id: str | None, day: date | None, **kwargs: Any) -> Any:
+    def wrapped(*args: Any, client: api.Client, run_id: str | None, day: Day | None, **kwargs: Any) -> Any:
         if day is not None and not run_id:
             fail("--day needs the name of a job in place of the run id", USAGE)
         found = run_id and (find(client, run_id) if day is None else _of_day(client, run_id, day, of_tick=of_tick))
@@ -61,9 +60,10 @@ def on_a_run(command: F, *, of_tick: bool = False) -> F:
     return cast("F", with_day(online(wrapped)))
 
 
-def _of_day(client: api.Client, text: str, day: date, *, of_tick: bool) -> str:
+def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:
     """Return the id of a job's latest run with the data of a day. Exits if the day has runs of several ticks."""
     project, name = job_of(text)
+    day = resolved(day, zones_of_job(client, project, name))
     query: api.ListRunsQuery = {"job": name, "project": project or None, "limit": SEARCHED}
     query |= period_of_days(day, day)
     response = client.get(("runs",), **query)

@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import click
 
 from agent.cli.commands import outdated_models
-from agent.cli.commands.days import note_period, one_day_option, period_options, take_period
+from agent.cli.commands.days import note_period, one_day_option, period_options, take_period, zones_of_choice
 from agent.cli.commands.findings import findings_of
 from agent.cli.commands.job_choice import as_query, choice_options, repair_all_command, take_choice
 from agent.cli.common import (
@@ -22,12 +22,12 @@ from agent.cli.common import (
     format_option,
     job_of,
     online,
-    period_of_ticks,
     project_name,
     show_applied,
 )
 from agent.cli.completion import applied_jobs
 from agent.cli.lazy import LazyGroup
+from agent.cli.option_types import TIME, period_of_ticks
 from agent.cli.terminal import formatting
 from agent.cli.terminal.suggestions import completed
 from agent.util.table_names import short_name
@@ -105,7 +105,7 @@ def problems(context: click.Context, /, *, check: bool, strict: bool, **selectio
 @online
 def _list(client: api.Client, selection: dict[str, Any], *, check: bool, strict: bool) -> None:
     choice = take_choice(selection)
-    period = take_period(selection)
+    period = take_period(selection, zones_of_choice(client, selection["project"], choice))
     asked = {"project": selection["project"], **choice, **period}
     if choice.keys() - {"namespace"} == {"jobs"} and len(choice["jobs"]) == 1 and "*" not in choice["jobs"][0]:
         project, _, selection["job"] = choice.pop("jobs")[0].rpartition("/")  # without a project, of any
@@ -542,9 +542,9 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
 @click.option("--namespace", help="Filter by namespace.")
 @period_options
 @one_day_option
-@click.option("--at", help="Only the run due at this time, or those due on this date.", metavar="TIME")
-@click.option("--since", help="Only runs due from this time on: RFC 3339, a date, or an age (2d).", metavar="TIME")
-@click.option("--until", help="Only runs due up to this time. A date includes that day.", metavar="TIME")
+@click.option("--at", help="Only the run due at this time, or those due on this date.", type=TIME)
+@click.option("--since", help="Only runs due from this time on: RFC 3339, a date, or an age (2d).", type=TIME)
+@click.option("--until", help="Only runs due up to this time. A date includes that day.", type=TIME)
 @click.option("--stale", is_flag=True, help="Dismiss the days that are stale because of these days.")
 @click.option("--doubtful", is_flag=True, help="Accept these jobs' low row counts.")
 @click.option("--uncovered", is_flag=True, help="Accept these jobs' gaps (periods that no run covered).")
@@ -571,7 +571,8 @@ def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project
     if not options["reason"].strip() and not options["dry_run"]:
         fail("expected --reason TEXT, which says why no repair is needed", USAGE)
     period = period_of_ticks(options.pop("since"), options.pop("until"), options.pop("at"))
-    period |= take_period(options)
+    chosen = {"jobs": jobs, "namespace": options["namespace"]}
+    period |= take_period(options, zones_of_choice(client, project or job_of("")[0], chosen))
     if ids and (jobs or period):
         fail("expected either --problem ID, or jobs and a period; --project and --namespace narrow both", USAGE)
     events = {key: value for key in ("runs", "events") if (value := options.pop(key))}  # older agents refuse the keys

@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import date
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from agent.cli.commands import goals, repair_all
-from agent.cli.commands.days import note_period, one_day_option, period_options, take_period
+from agent.cli.commands.days import (
+    note_period,
+    one_day_option,
+    period_options,
+    take_period,
+    zones_of_choice,
+    zones_of_job,
+)
 from agent.cli.commands.job_choice import choice_options, jobs_argument, take_choice, within
-from agent.cli.common import USAGE, fail, job_of, moment, online, period_of_ticks, project_name
+from agent.cli.common import USAGE, fail, job_of, online, project_name
 from agent.cli.lazy import Command
+from agent.cli.option_types import DAY, TIME, moment, period_of_ticks, resolved
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -26,8 +33,8 @@ if TYPE_CHECKING:
 @click.option("--old-code", is_flag=True, help="Also rerun days written by other versions of JOB. Implies --stale.")
 @one_day_option
 @period_options
-@click.option("--since", help="Only runs due from this time on: RFC 3339, a date, or an age (2d).", metavar="TIME")
-@click.option("--until", help="Only runs due up to this time. A date includes that day.", metavar="TIME")
+@click.option("--since", help="Only runs due from this time on: RFC 3339, a date, or an age (2d).", type=TIME)
+@click.option("--until", help="Only runs due up to this time. A date includes that day.", type=TIME)
 @click.option("-p", "--project", help="Filter by project. Default: from optimus.yaml, otherwise all.")
 @choice_options
 @click.option("--match", default="", help="Only problems with this text in their cause.", metavar="TEXT")
@@ -66,7 +73,7 @@ def repair(
     selects_ticks = ticks and not all_listed  # with --all, named ticks only add to the plan
     is_named = options["jobs"] or problem or selects_ticks  # these can be of other projects
     body: api.RepairBody = take_choice(options, here) | period_of_ticks(options.pop("since"), options.pop("until"))
-    body |= take_period(options)
+    body |= take_period(options, zones_of_choice(client, here, body))
     body |= {
         "project": project or (None if is_named else here or None),
         "ticks": ticks,
@@ -89,20 +96,17 @@ def _named(here: str, text: str) -> api.RepairTickBody:
     if not job:
         fail(f"--tick {text!r}: expected JOB@TIME, such as orders@2026-03-08T02:00:00Z", USAGE)
     project, _, name = within(here, [job])[0].rpartition("/")
-    return {"project": project or None, "job": name, "scheduled_at": moment(at, "--tick")}
+    return {"project": project or None, "job": name, "scheduled_at": moment(TIME.read(at, "--tick"))}
 
 
 def _named_by_day(client: api.Client, here: str, text: str) -> api.RepairTickBody:
     """Return the tick that `--include JOB@DAY` means. Exits unless exactly one tick has the data of that day."""
     job, _, written = text.rpartition("@")
-    try:
-        day = date.fromisoformat(written)
-    except ValueError:
-        day = None
-    if not job or day is None:
+    if not job:
         fail(f"--include {text!r}: expected JOB@DAY, such as orders@2026-03-08", USAGE)
     project, _, name = within(here, [job])[0].rpartition("/")
     project = project_name(project or None)
+    day = resolved(DAY.read(written, "--include"), zones_of_job(client, project, name))
     ticks = client.get(("projects", project, "jobs", name, "ticks"), day=day.isoformat(), limit=1, next=0)["of_day"]
     if not ticks:
         fail(f"--include {text!r}: the schedule of {name} has no run with the data of {day}", USAGE)

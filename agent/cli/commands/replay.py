@@ -9,13 +9,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 import click
 
 from agent.cli.api_choices import REPLAY_STATES, REPROCESS
-from agent.cli.commands.days import note_data
-from agent.cli.commands.submission import applied_names, config_of, param_option, params_of, submit_once
+from agent.cli.commands.days import note_data, start_and_end, zones_of_job
+from agent.cli.commands.submission import applied_names, applied_params, config_of, param_option, submit_once
 from agent.cli.common import (
-    REFUSED,
     RUN_FAILED,
     F,
-    fail,
     format_option,
     list_format_option,
     listed,
@@ -28,6 +26,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import applied_jobs, replay_ids
 from agent.cli.lazy import LazyGroup
+from agent.cli.option_types import TICK_TIME
 from agent.cli.project.unapplied import note_difference, wait_for_dev
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import TickProgress
@@ -55,8 +54,8 @@ def replay() -> None:
 
 @replay.command()
 @click.argument("name", metavar="JOB", shell_complete=applied_jobs)
-@click.argument("start")
-@click.argument("end", required=False)
+@click.argument("start", type=TICK_TIME)
+@click.argument("end", type=TICK_TIME, required=False)
 @click.option("--downstream", is_flag=True, help="Also run all downstream jobs, in dependency order.")
 @click.option("--parallel", default=1, show_default=True, type=click.IntRange(1, 100), help="Maximum concurrent runs.")
 @click.option("--reverse", is_flag=True, help="Start with the last tick.")
@@ -103,19 +102,19 @@ def create(
     START and END are RFC 3339 times or dates. A date means the whole day in the schedule's time zone. END defaults to
     START. --downstream also reruns the downstream ticks that depend on the replayed ones.
     """
-    _check_times(request)
     project = project_name(project)
     job_url: Final = ("projects", project, "jobs", name)
     wait_for_dev(client)
     note_difference(client, project, name)
     config = config_of(job_config, "--config", applied_names(client.get(job_url))) if job_config else {}
+    request |= start_and_end(request["start"], request["end"], zones_of_job(client, project, name, "schedule"))
     body: api.ReplayBody = {
         **cast("api.ReplayBody", request),
         "project": project,
         "job": name,
         "check_dependencies": not ignore_dependencies,
         "config": config,
-        "params": params_of(param),
+        "params": applied_params(client, project, name, param),
     }
     if dry_run:
         plan = client.post(("replay-plans",), body)
@@ -127,18 +126,6 @@ def create(
     )
     note_data(response["replay"]["jobs"][:1])
     _after(client, response, wait=wait, new=True)
-
-
-def _check_times(request: dict[str, Any]) -> None:
-    """Exit if START or END is not a time, with the exit code of a refusal by an agent."""
-    from datetime import datetime
-
-    for name in ("start", "end"):
-        try:
-            datetime.fromisoformat(request[name] or "2000-01-01")
-        except ValueError:
-            such = "expected a time such as 2026-03-08 or 2026-03-08T07:30:00Z"
-            fail(f"{name.upper()} {request[name]!r}: {such}", REFUSED)
 
 
 def _show_plan(plan: api.PlanAnswer) -> None:

@@ -13,7 +13,14 @@ import click
 from agent.cli.api_choices import MARKED_STATES, ORIGINS, RUN_STATES
 from agent.cli.commands import pipeline as pipelines
 from agent.cli.commands.approval import approve, reject, show_questions
-from agent.cli.commands.days import note_data, option_of_a_day, period_of_days
+from agent.cli.commands.days import (
+    note_data,
+    option_of_a_day,
+    period_of_days,
+    start_and_end,
+    zones_of_choice,
+    zones_of_job,
+)
 from agent.cli.commands.import_run import import_run
 from agent.cli.commands.named_run import IDS, on_a_run, on_the_run_of_a_tick, run_argument, stripped
 from agent.cli.common import (
@@ -24,7 +31,6 @@ from agent.cli.common import (
     format_option,
     job_of,
     list_format_option,
-    moment,
     online,
     project_name,
     project_option,
@@ -35,6 +41,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import applied_jobs, instances, run_ids, runs_and_jobs
 from agent.cli.lazy import LazyGroup
+from agent.cli.option_types import TICK_TIME, TIME, Time, moment, resolved
 from agent.cli.terminal import formatting
 from agent.cli.terminal.values import show_values
 from agent.client_errors import Refused
@@ -71,8 +78,8 @@ run.add_command(reject)
 @click.option("--origin", type=click.Choice(ORIGINS), help="Filter by origin.")
 @click.option("--replay", help="Filter by replay.", metavar="ID")
 @option_of_a_day("--day", text="Filter by data date.")
-@click.option("--since", help="Created at or after this time: RFC 3339, or an age (90m, 2d).", metavar="TIME")
-@click.option("--until", help="Created before this time.", metavar="TIME")
+@click.option("--since", help="Created at or after this time: RFC 3339, or an age (90m, 2d).", type=TIME)
+@click.option("--until", help="Created before this time.", type=TIME)
 @click.option(
     "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Maximum number of results."
 )
@@ -98,7 +105,9 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
     newest_only = _only_last(selection)
     for key in ("since", "until"):
         if selection[key] is not None:
-            selection[key] = moment(selection[key], f"--{key}")
+            selection[key] = moment(selection[key])
+    chosen = {"jobs": [selection["job"]] if selection["job"] else [], "namespace": selection["namespace"]}
+    selection["day"] = resolved(selection["day"], zones_of_choice(client, selection["project"], chosen))
     query = without(selection, "day") | period_of_days(selection["day"], selection["day"])
     response = client.get(("runs",), **query)
     if not response["runs"] and selection["project"]:  # an unknown project is an error, not an empty list
@@ -185,7 +194,7 @@ def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
 @click.option("--attempt", type=click.IntRange(1), help="Attempt number. Default: the latest.")
 @click.option("-f", "--follow", is_flag=True, help="Stream new output until completion.")
 @click.option("--tail", type=click.IntRange(0), help="Only the last N lines of each instance.", metavar="N")
-@click.option("--since", help="Only lines since this time: RFC 3339, or an age (90m, 2d).", metavar="TIME")
+@click.option("--since", help="Only lines since this time: RFC 3339, or an age (90m, 2d).", type=TIME)
 @click.option("--stream", type=click.Choice(["stdout", "stderr"]), help="Only lines from this stream.")
 @click.option("--timestamps", is_flag=True, help="Show the time and stream of each line.")
 @on_a_run
@@ -196,7 +205,7 @@ def logs(
     attempt: int | None,
     follow: bool,  # noqa: FBT001  click gives flags so
     tail: int | None,
-    since: str | None,
+    since: Time | None,
     stream: Any,
     timestamps: bool,  # noqa: FBT001
 ) -> None:
@@ -208,7 +217,7 @@ def logs(
         fail("--tail and --follow cannot be combined", USAGE)
     query: api.InstanceLogsQuery = {
         "stream": stream,
-        "since": None if since is None else moment(since, "--since"),
+        "since": None if since is None else moment(since),
         "tail": tail,
     }
     if pipelines.is_pipeline(run_id):
@@ -360,13 +369,14 @@ def retry(
 def _repeat(
     client: api.Client, run_id: str, body: api.RetryBody, config: tuple[str, ...], param: tuple[str, ...]
 ) -> None:
-    from agent.cli.commands.submission import applied_names, config_of, params_of
+    from agent.cli.commands.submission import applied_names, applied_params, config_of
     from agent.cli.project.unapplied import wait_for_dev
 
     wait_for_dev(client)
-    body |= {"latest": True, "params": params_of(param)}
-    if config:
+    body |= {"latest": True, "params": {}}
+    if config or param:
         run = client.get(("runs", run_id))["run"]
+        body["params"] = applied_params(client, run["project"], run["job"], param)
         names = applied_names(client.get(("projects", run["project"], "jobs", run["job"])))
         body["config"] = config_of(config, "--config", names)
     response = client.post(("runs", run_id, "retry"), body, key=str(uuid.uuid4()))
@@ -376,8 +386,8 @@ def _repeat(
 @run.command(epilog=IDS)
 @click.argument("run_id", required=False, callback=stripped, shell_complete=runs_and_jobs)
 @click.option("--job", shell_complete=applied_jobs, help="Clear this job's runs between --from and --to.")
-@click.option("--from", "start", help="First tick: RFC 3339, or a date for the whole day.", metavar="TIME")
-@click.option("--to", "end", help="Last tick. Defaults to --from.", metavar="TIME")
+@click.option("--from", "start", help="First tick: RFC 3339, or a date for the whole day.", type=TICK_TIME)
+@click.option("--to", "end", help="Last tick. Defaults to --from.", type=TICK_TIME)
 @click.option("--dry-run", is_flag=True, help="With --job: only show what would be rerun.")
 @project_option
 @click.option("--instance", shell_complete=instances, multiple=True, help="Only this instance. Can be repeated.")
@@ -395,8 +405,8 @@ def clear(
     client: api.Client,
     run_id: str | None,
     job: str | None,
-    start: str | None,
-    end: str | None,
+    start: Time | None,
+    end: Time | None,
     dry_run: bool,  # noqa: FBT001  click gives flags so
     project: str | None,
     instance: tuple[str, ...],
@@ -437,7 +447,8 @@ def clear(
         return
     assert job is not None
     assert start is not None
-    period: api.PeriodClearBody = {**body, "start": start, "end": end, "dry_run": dry_run}
+    zones = zones_of_job(client, project_name(project), job, "schedule")
+    period: api.PeriodClearBody = start_and_end(start, end, zones) | body | {"dry_run": dry_run}
     cleared = client.post(("projects", project_name(project), "jobs", job, "clear"), period)
     note_data(cleared["runs"])
     formatting.output(cleared, _show_period)

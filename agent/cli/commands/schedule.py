@@ -17,13 +17,13 @@ from agent.cli.common import (
     list_format_option,
     listed,
     online,
-    period_of_ticks,
     project_name,
     project_option,
     show_applied,
 )
 from agent.cli.completion import applied_jobs
 from agent.cli.lazy import Command, LazyGroup
+from agent.cli.option_types import TIME, Time, duration_type, period_of_ticks
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
@@ -42,28 +42,29 @@ def schedule() -> None:
 @click.option("-p", "--project", help="Filter by project.")
 @click.option("--namespace", help="Filter by namespace.")
 @click.option("--state", type=click.Choice(["enabled", "disabled"]), help="Filter by state.")
-@click.option("--due", metavar="DURATION", help="Only schedules due now or within this duration (2h), sorted by time.")
+@click.option(
+    "--due", type=duration_type(), help="Only schedules due now or within this duration (2h), sorted by time."
+)
 @click.option(
     "--limit", default=1000, show_default=True, type=click.IntRange(1, 1_000_000), help="Maximum number of results."
 )
 @list_format_option
 @online
-def list_schedules(client: api.Client, due: str | None, limit: int, **selection: Any) -> None:
+def list_schedules(client: api.Client, due: float | None, limit: int, **selection: Any) -> None:
     """List schedules with their state, last tick and next tick.
 
     LATE shows how long a due tick has been waiting for its run.
     """
-    within_s = _seconds(due) if due is not None else None
     found: list[api.ScheduleView] = []
     cursor: str | None = ""
     while cursor is not None and (len(found) < limit or due is not None):
         size = PAGE_MAX if due is not None else min(PAGE_MAX, limit - len(found))
-        response = client.get(("schedules",), **selection, due_within=within_s, limit=size, cursor=cursor or None)
+        response = client.get(("schedules",), **selection, due_within=due, limit=size, cursor=cursor or None)
         found += response["schedules"]
         cursor = response["next_cursor"]
     if due is not None:
         found.sort(key=lambda one: datetime.fromisoformat(one["due_tick"] or str(one["next_tick"])))
-    filtered = bool(due or any(selection.values()))
+    filtered = due is not None or any(selection.values())
     formatting.output(
         {"schedules": found[:limit]},
         lambda _: _show_schedules(found, limit, filtered=filtered, more=cursor is not None),
@@ -82,18 +83,6 @@ def _show_schedules(found: list[api.ScheduleView], limit: int, *, filtered: bool
         )
     if len(found) > limit or more:
         formatting.note("there are more schedules: use --limit or a filter")
-
-
-def _seconds(due: str) -> float:
-    from agent.jobspec.timing import duration
-
-    try:
-        seconds = duration.parse(due).total_seconds()
-    except ValueError as error:
-        fail(f"--due: {error}", USAGE)
-    if seconds < 0:
-        fail(f"--due {due}: expected a duration such as 2h", USAGE)
-    return seconds
 
 
 def _row(status: api.ScheduleView) -> list[object]:
@@ -161,16 +150,16 @@ def show_ticks(response: api.TicksAnswer) -> None:
 
 @click.command("ticks", cls=Command)
 @click.argument("name", metavar="JOB", shell_complete=applied_jobs)
-@click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (36h).", metavar="TIME")
-@click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
-@click.option("--at", help="Only this tick, or the ticks on this date.", metavar="TIME")
+@click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (36h).", type=TIME)
+@click.option("--until", help="Only ticks up to this time. A date includes that day.", type=TIME)
+@click.option("--at", help="Only this tick, or the ticks on this date.", type=TIME)
 @click.option(
     "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Maximum number of ranges."
 )
 @project_option
 @format_option
 @online
-def tick_record(client: api.Client, name: str, limit: int, project: str | None, **period: str | None) -> None:
+def tick_record(client: api.Client, name: str, limit: int, project: str | None, **period: Time | None) -> None:
     """Show which of JOB's past ticks have data, newest first.
 
     Consecutive ticks with the same state share a line. Tick results are retained longer than runs.

@@ -5,18 +5,24 @@ from __future__ import annotations
 import base64
 import re
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
-from agent.cli.common import USAGE, F, fail, read_clock, show_applied
+from agent.cli.commands.days import local_zones, zones_of_job
+from agent.cli.common import USAGE, F, fail, show_applied
+from agent.cli.option_types import TIME, RelativeDay, Time, Zones, resolved
 from agent.cli.terminal import formatting
 from agent.client_errors import Unreachable
+from agent.util import dates
 
 if TYPE_CHECKING:
     from agent.cli import api
+    from agent.jobspec.bundle import Bundle
+    from agent.jobspec.jobspec import JobSpec
     from agent.jobspec.render.config_names import ConfigNames
     from agent.jobspec.timing.window import Interval
 
@@ -40,14 +46,14 @@ def data_options(command: F) -> F:
     start = "Start of the data window: a time, or a date in its time zone. Needs --to."
     for option in (
         click.option("--asset", multiple=True, help="Replace an asset. Can be repeated.", metavar="PATH=FILE"),
-        click.option("--to", "until", help="End of the data window, exclusive.", metavar="TIME"),
-        click.option("--from", "since", help=start, metavar="TIME"),
+        click.option("--to", "until", help="End of the data window, exclusive.", type=TIME),
+        click.option("--from", "since", help=start, type=TIME),
     ):
         command = option(command)
     return command
 
 
-def interval_of(since: str | None, until: str | None) -> Interval | None:
+def interval_of(since: Time | None, until: Time | None, zones: Zones) -> Interval | None:
     """Return the interval that --from and --to give, None without them. Exits with code 2 if they are no interval.
 
     Times without an offset are on the clock of the job's window.
@@ -58,9 +64,9 @@ def interval_of(since: str | None, until: str | None) -> Interval | None:
         return None
     if since is None or until is None:
         fail("--from and --to are only valid together", USAGE)
-    found = Interval(read_clock(since, "--from"), read_clock(until, "--to"))
+    found = Interval(dates.beginning(resolved(since, zones)), dates.beginning(resolved(until, zones)))
     if (found.start.tzinfo is None) == (found.end.tzinfo is None) and found.start >= found.end:
-        fail(f"expected --from before --to, got {since} and {until}", USAGE)
+        fail(f"expected --from before --to, got {found.start} and {found.end}", USAGE)
     return found
 
 
@@ -80,10 +86,10 @@ def assets_of(options: tuple[str, ...]) -> dict[str, bytes]:
     return assets
 
 
-def data_of(since: str | None, until: str | None, assets: tuple[str, ...]) -> dict[str, Any]:
+def data_of(since: Time | None, until: Time | None, assets: tuple[str, ...], zones: Zones) -> dict[str, Any]:
     """Return what the `data_options` add to the body of a request for a run."""
     body: dict[str, Any] = {}
-    interval = interval_of(since, until)
+    interval = interval_of(since, until, zones)
     if interval is not None:
         body["window"] = {"start": interval.start.isoformat(), "end": interval.end.isoformat()}
     if assets:
@@ -191,3 +197,37 @@ def params_of(texts: tuple[str, ...]) -> dict[str, str]:
             fail(f"--param {name.strip()} is given twice", USAGE)
         pairs[name.strip()] = value
     return pairs
+
+
+def typed_params(texts: tuple[str, ...], types: Mapping[str, str], zones: Zones) -> dict[str, str]:
+    """Do as `params_of`, with booleans and dates in the spelling that every release reads.
+
+    types: those of the job's params. Invalid values stay as they are, and are reported with the job's other problems.
+    """
+    from agent.jobspec.files.params import normalised
+    from agent.jobspec.jobspec import ParamType
+
+    pairs = params_of(texts)
+    for name, text in pairs.items():
+        kind = types.get(name)
+        if kind == ParamType.DATE and text.lower() in dates.DAYS_AGO:
+            pairs[name] = resolved(RelativeDay(text.lower()), zones).isoformat()
+        elif kind in (ParamType.DATE, ParamType.BOOLEAN):
+            with suppress(ValueError):
+                pairs[name] = normalised(ParamType(kind), text)
+    return pairs
+
+
+def applied_params(client: api.Client, project: str, job: str, texts: tuple[str, ...]) -> dict[str, str]:
+    """Return `typed_params` for an applied job."""
+    if not params_of(texts):
+        return {}
+    declared = client.get(("projects", project, "jobs", job))["spec"].get("params", {})
+    types = {name: param.get("type", "") for name, param in declared.items()}
+    return typed_params(texts, types, zones_of_job(client, project, job))
+
+
+def local_params(texts: tuple[str, ...], job: JobSpec | None, timing: Callable[[], Bundle]) -> dict[str, str]:
+    """Return `typed_params` for a job that is not applied. timing: returns its bundle."""
+    types = {name: param.type for name, param in job.params.items()} if job is not None else {}
+    return typed_params(texts, types, lambda: local_zones(timing()))

@@ -10,6 +10,7 @@ import click
 from agent.cli.api_choices import ROLES
 from agent.cli.common import USAGE, fail, format_option, list_format_option, online, show_applied
 from agent.cli.lazy import LazyGroup
+from agent.cli.option_types import duration_type
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
@@ -35,17 +36,22 @@ def token() -> None:
 @click.option(
     "--grant", "grants", multiple=True, metavar="ROLE@SCOPE", help="A role in PROJECT or PROJECT/NAMESPACE. Repeatable."
 )
-@click.option("--expires", metavar="DURATION", help="Lifetime, such as 90m or 720h. Default: unlimited.")
+@click.option("--expires", type=duration_type(least_s=1), help="Lifetime, such as 90m or 30d. Default: unlimited.")
 @click.option("--out", type=FILE, help="Write the token to a new file, mode 0600, instead of the terminal.")
 @format_option
 @online
 def new(
-    client: api.Client, name: str, role: api.Role | None, grants: tuple[str, ...], expires: str | None, out: Path | None
+    client: api.Client,
+    name: str,
+    role: api.Role | None,
+    grants: tuple[str, ...],
+    expires: float | None,
+    out: Path | None,
 ) -> None:
     """Create a token. It is shown only once, because only a hash of it is stored."""
     if role is None and not grants:
         fail("a token needs --role ROLE or --grant ROLE@PROJECT/NAMESPACE", USAGE)
-    sent: api.TokenBody = {"name": name, "role": role, "expires_in": None if expires is None else _seconds(expires)}
+    sent: api.TokenBody = {"name": name, "role": role, "expires_in": expires}
     if grants:  # older agents refuse the key
         sent["grants"] = grants
     if out is not None:
@@ -135,15 +141,3 @@ def _write(out: Path, text: str) -> None:
         token_file.create(out, text)
     except ConfigError as error:
         fail(str(error), USAGE)
-
-
-def _seconds(text: str) -> float:
-    from agent.jobspec.timing import duration
-
-    try:
-        seconds = duration.parse(text).total_seconds()
-    except (ValueError, OverflowError):
-        seconds = 0.0
-    if seconds < 1:
-        fail(f"--expires {text!r}: expected a duration such as 90m or 720h", USAGE)
-    return seconds

@@ -38,19 +38,22 @@ def read_params(job: Reader) -> dict[str, ParamSpec]:
 
 def _checked(param: Reader, spec: ParamSpec, key: str) -> str | None:
     """Return the text of a default if the param allows that value."""
-    if (default := _default(param, spec.type, key)) is not None:
-        try:
-            params.checked(spec, default)
-        except ValueError as error:
-            param.problem(key, str(error))
-            return None
-    return default
+    default = _default(param, spec.type, key)
+    if default is None:
+        return None
+    try:
+        params.checked(spec, default)
+    except ValueError as error:
+        param.problem(key, str(error))
+        return None
+    return params.normalised(spec.type, default)
 
 
 def _default(param: Reader, kind: ParamType, key: str) -> str | None:
     """Return the text of the default. That of a JSON value can also be written as a list or mapping of YAML."""
     node = param.find(key)
     if kind is ParamType.JSON and isinstance(node, MappingNode | Sequence):
+        param.warn_of_capital_booleans(key, node)
         return as_json(node)
     return None if node is None else param.string(key, None)
 
@@ -79,7 +82,9 @@ def _choices(param: Reader, spec: ParamSpec) -> tuple[str, ...]:
     if not 0 < len(choices) <= params.CHOICES_MAX:
         param.problem("choices", f"expected a list of 1 to {params.CHOICES_MAX} values, got {len(choices)}")
         return ()
-    return choices if param.check_items("choices", lambda text: params.checked(spec, text)) else ()
+    if not param.check_items("choices", lambda text: params.checked(spec, text)):
+        return ()
+    return tuple(dict.fromkeys(params.normalised(spec.type, choice) for choice in choices))
 
 
 def _pattern(param: Reader, kind: ParamType) -> str | None:

@@ -181,10 +181,14 @@ def task_window(task: Reader, version: int) -> WindowSpec | None:
 def read_window(task: Reader, version: int) -> WindowSpec | None:
     """Read the `window` of a task or a preset by the rules of a version. Return None if it is absent or empty."""
     reader = task.child("window")
+    size, offset, shift_by = (
+        window.normalised_span(version or VERSIONS[-1], reader.string(key, ""))
+        for key in ("size", "offset", "shift_by")
+    )
     window_spec = WindowSpec(
-        size=reader.string("size", ""),
-        offset=reader.string("offset", ""),
-        shift_by=reader.string("shift_by", ""),
+        size=size,
+        offset=offset,
+        shift_by=shift_by,
         truncate_to=reader.string("truncate_to", ""),
         location=read_location(reader, "location", ""),
         preset=reader.string("preset", ""),

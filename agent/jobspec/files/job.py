@@ -28,7 +28,7 @@ from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.on_stale import check_on_stale, read_lookback
 from agent.jobspec.files.retry import read_job_retry
-from agent.jobspec.files.schedule_dates import read_date, read_day, read_times
+from agent.jobspec.files.schedule_dates import normalised_days, read_date, read_day, read_times
 from agent.jobspec.files.state import with_state
 from agent.jobspec.files.steps import read_work
 from agent.jobspec.files.tables import read_tables
@@ -71,7 +71,7 @@ from agent.jobspec.jobspec import (
 from agent.jobspec.limits import ENTRIES_MAX
 from agent.jobspec.python_calls import is_dag
 from agent.jobspec.state import why_not_repeated
-from agent.jobspec.timing import cron, time_lists
+from agent.jobspec.timing import cron, duration, time_lists
 from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
 from agent.jobspec.yaml_document import MappingNode, Problems, compose, shorten
 from agent.util import pod_templates
@@ -142,6 +142,7 @@ _UPSTREAM_EXPECTED = "a job's name, project/name, or a pattern for jobs of this 
 _EVENT = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 _URL = re.compile(r"(https?://|\{\{).*", re.DOTALL)
 _CHANNEL = re.compile(r"[a-z][a-z0-9+.\-]*://.+", re.DOTALL)
+_EVERY = re.compile(r"(?P<macro>@every\s+)(?P<period>[^;]*[^;\s])", re.IGNORECASE)
 _RELEASE = re.compile(r"[0-9]{1,4}\.[0-9]{1,4}")
 _CLOCK = re.compile(r"([01][0-9]|2[0-3]):[0-5][0-9]")
 # The Kubernetes quantities that make sense here: no negative ones, no exponents.
@@ -332,13 +333,24 @@ def _interval(reader: Reader) -> str:
     if time_lists.WORD in interval:
         reader.problem("interval", f"{time_lists.WORD} is no macro; list the times in schedule.times")
         return ""
-    days = reader.strings("except")
-    if not (days and interval and reader.check_items("except", days_of)):
+    intervals, separator, days_off = interval.partition(EXCEPT)
+    interval = _EVERY.sub(_normalised_every, intervals) + separator + days_off
+    written = reader.strings("except")
+    if not (written and interval and reader.check_items("except", normalised_days)):
         return interval
+    days = list(map(normalised_days, written))
     if not 0 < (number := len(days_of(" ".join(days)))) <= EXCEPT_MAX:
         reader.problem("except", f"expected 1 to {EXCEPT_MAX} days, got {number}")
         return interval
     return interval + EXCEPT + " ".join(days)
+
+
+def _normalised_every(found: re.Match[str]) -> str:
+    """Return `@every` with its duration in the stored form. An invalid one stays, for `cron.parse` to report."""
+    try:
+        return found["macro"] + duration.normalised(" ".join(found["period"].split()))
+    except ValueError:
+        return found[0]
 
 
 def _warn_of_timetable(reader: Reader, after: str) -> None:
@@ -415,8 +427,8 @@ def _notify(reader: Reader) -> NotifySpec:
     reader.find("channel")
     config = reader.child("config")
     for key in ("duration", "after_tick"):
-        if key in notify.config:
-            config.duration(key, None)
+        if key in notify.config and config.duration(key, None) is not None:
+            notify.config[key] = duration.normalised(notify.config[key])
     if "by" in notify.config:
         config.string("by", "", pattern=_CLOCK, expected='a time of day such as "07:00"')
     reader.close()
@@ -512,7 +524,7 @@ def _quantities(resource: Reader, key: str) -> QuantitySpec:
     reader = resource.child(key)
     quantities = QuantitySpec(
         cpu=reader.string("cpu", "", pattern=_CPU, expected="an amount of cores such as 250m or 1.5"),
-        memory=reader.string("memory", "", pattern=_MEMORY, expected="an amount of bytes such as 512Mi or 2Gi"),
+        memory=reader.size("memory", _MEMORY, "an amount of bytes such as 512Mi or 2Gi"),
     )
     reader.close()
     return quantities

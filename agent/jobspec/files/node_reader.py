@@ -7,12 +7,13 @@ path, and continues with the default. So one pass finds all mistakes.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, TypeVar
 
 from agent.jobspec.errors import Code, Position, Severity
+from agent.jobspec.quantity import normalised_size
 from agent.jobspec.timing import duration
 from agent.jobspec.yaml_document import (
     MappingNode,
@@ -26,9 +27,8 @@ from agent.jobspec.yaml_document import (
     nearest,
     shorten,
 )
+from agent.util import booleans
 
-# YAML 1.1's booleans, which Optimus' decoder accepts for a boolean.
-_BOOLEANS = dict.fromkeys(("true", "yes", "on", "y"), True) | dict.fromkeys(("false", "no", "off", "n"), False)
 CHARACTERS: Final = "letters, digits, '_', '-' and '.', beginning with a letter or digit"  # of names, for messages
 DURATION_S_MAX: Final = 10 * 365 * 86400  # ten years: the run table can represent it, and no job needs to wait longer
 RETRIES_MAX: Final = 99  # one less than the attempts that a run keeps of an instance: `runtable.model.MAX_ATTEMPTS`
@@ -157,12 +157,11 @@ class Reader:
         node = self._scalar(key, "true or false")
         if node is None:
             return default
-        value = _BOOLEANS.get(node.text.lower()) if node.plain else None
-        if value is None:
-            quoted = "" if node.plain else " in quotes"
-            self.problem(key, f"expected true or false, got {shorten(node.text)}{quoted}")
+        try:
+            return booleans.parse(node.text)
+        except ValueError as error:
+            self.problem(key, f"{error}, got {shorten(node.text)}")
             return default
-        return value
 
     def integer(self, key: str, default: D, *, minimum: int = 0, maximum: int = 2**31 - 1) -> int | D:
         """Return a whole number from `minimum` to `maximum`."""
@@ -185,7 +184,7 @@ class Reader:
         return value if minimum <= value <= maximum else None
 
     def duration(self, key: str, default: D, *, allow_zero: bool = False) -> float | D:
-        """Return a Go duration (`15m`, `1h30m`) in seconds: never negative, and at most ten years."""
+        """Return a duration (`15m`, `3 days`) in seconds: never negative, and at most ten years."""
         node = self._scalar(key, 'a duration such as "15m" or "1h30m"')
         if node is None:
             return default
@@ -201,6 +200,15 @@ class Reader:
             self.problem(key, f"expected a duration {limit}, got {node.text}")
             return default
         return seconds
+
+    def size(self, key: str, pattern: re.Pattern[str], expected: str) -> str:
+        """Return an amount of bytes as Kubernetes spells it, which must match `pattern`; "" if there is none."""
+        text = self.string(key, "", expected=expected)
+        size = normalised_size(text)
+        if text and not pattern.fullmatch(size):
+            self.problem(key, f"expected {expected}, got {shorten(text)}")
+            return ""
+        return size
 
     def choice(self, key: str, kind: type[E], default: D) -> E | D:
         """Return a value of an enumeration."""
@@ -240,6 +248,14 @@ class Reader:
                 self._item_problem(key, index, item, str(error))
                 passed = False
         return passed
+
+    def warn_of_capital_booleans(self, key: str, node: Node) -> None:
+        """Warn of each unquoted `True` or `False` in a key's value that is read as JSON, where it is a string."""
+        for path, scalar in _scalars(node, self.path(key)):
+            if scalar.plain and scalar.text in ("True", "TRUE", "False", "FALSE"):
+                what = f'{scalar.text} is the string "{scalar.text}" here, which conditions treat as true'
+                cure = f"write {scalar.text.lower()} for the boolean, or quote it to keep the string"
+                self._reading.problems.add(scalar.position, path, f"{what}; {cure}", Severity.WARNING)
 
     def texts(self, key: str) -> str | tuple[str, ...]:
         """Return a text, or a list of texts."""
@@ -349,3 +365,15 @@ class Reader:
 
     def _item_problem(self, key: str, index: int, node: Node, message: str) -> None:
         self._reading.problems.add(node.position, f"{self.path(key)}[{index}]", message)
+
+
+def _scalars(node: Node, path: str) -> Iterator[tuple[str, Scalar]]:
+    """Yield the scalar values in a node at any depth, with their paths."""
+    if isinstance(node, Scalar):
+        yield path, node
+    elif isinstance(node, Sequence):
+        for index, item in enumerate(node.items):
+            yield from _scalars(item, f"{path}[{index}]")
+    else:
+        for name, entry in node.entries.items():
+            yield from _scalars(entry.value, f"{path}.{name}")

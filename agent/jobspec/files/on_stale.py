@@ -13,16 +13,15 @@ from agent.jobspec.python_calls import is_dag
 
 
 def read_lookback(behavior: Reader) -> str:
-    """Return the lookback as it is written, or "" if it is absent or invalid."""
+    """Return the lookback in its stored form, or "" if it is absent or invalid."""
     text = behavior.string("lookback", "")
     if not text:
         return ""
     try:
-        lookback.length_ms(text)
+        return lookback.normalised(text)
     except ValueError as error:
         behavior.problem("lookback", str(error))
         return ""
-    return text
 
 
 def check_on_stale(job: JobSpec, reader: Reader) -> None:

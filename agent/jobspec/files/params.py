@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Mapping
-from datetime import date
 from decimal import Decimal
 from typing import Any, Final
 
@@ -14,6 +13,7 @@ import msgspec
 from agent.jobspec.files import param_pattern
 from agent.jobspec.jobspec import ParamSpec, ParamType
 from agent.jobspec.yaml_document import nearest, shorten
+from agent.util import booleans, dates
 from agent.util.text import listed
 
 Value = str | int | float | bool | list[Any] | dict[str, Any] | None
@@ -22,8 +22,6 @@ _TEXTS: Final = {
     ParamType.STRING: re.compile(r".*", re.DOTALL),
     ParamType.INTEGER: re.compile(r"[+-]?[0-9]+"),
     ParamType.NUMBER: re.compile(r"[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]+)?"),
-    ParamType.BOOLEAN: re.compile(r"true|false"),
-    ParamType.DATE: re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}"),
 }
 _EXPECTED: Final = {
     ParamType.STRING: "a text",
@@ -48,6 +46,9 @@ def read(kind: ParamType, value: object, pattern: str = "") -> Value:
     if pattern and isinstance(value, str) and not param_pattern.matches(pattern, value):
         expected = f"a text of at most {param_pattern.VALUE_MAX} characters that matches {pattern}"
         raise ValueError(f"expected {expected}, got {shorten(value)}")
+    if isinstance(value, str) and kind not in _TEXTS:
+        text = normalised(kind, value)
+        return text == "true" if kind is ParamType.BOOLEAN else text
     if isinstance(value, str) and _TEXTS[kind].fullmatch(value):
         return _of_text(kind, value)
     number = isinstance(value, int | float) and not isinstance(value, bool)
@@ -59,6 +60,26 @@ def read(kind: ParamType, value: object, pattern: str = "") -> Value:
         return value
     shown = shorten(value) if isinstance(value, str) else repr(value)[:100]
     raise ValueError(f"expected {_EXPECTED[kind]}, got {shown}")
+
+
+def normalised(kind: ParamType, text: str) -> str:
+    """Return a boolean or a date in the spelling that every release reads, and other values as they are.
+
+    Raises ValueError.
+    """
+    if kind is ParamType.BOOLEAN:
+        try:
+            return "true" if booleans.parse(text) else "false"
+        except ValueError as error:
+            raise ValueError(f"{error}, got {shorten(text)}") from None
+    if kind is ParamType.DATE:
+        try:
+            return dates.parse_day(text).isoformat()
+        except dates.NoDate:
+            raise ValueError(f"expected {_EXPECTED[kind]}, got {shorten(text)}") from None
+        except ValueError as error:
+            raise ValueError(f"{text} is not a date: {error}") from None
+    return text
 
 
 def _json(given: Any) -> Value:
@@ -95,16 +116,11 @@ def _expected(spec: ParamSpec) -> str:
 
 
 def _of_text(kind: ParamType, text: str) -> Value:
-    if kind is ParamType.DATE:
-        try:
-            date.fromisoformat(text)
-        except ValueError:
-            raise ValueError(f"{text} is not a date: the calendar has no such day") from None
     if kind in (ParamType.INTEGER, ParamType.NUMBER):
         if not math.isfinite(float(text)):
             raise ValueError(f"{shorten(text)} is too large a number")
         return _bounded(int(Decimal(text))) if _TEXTS[ParamType.INTEGER].fullmatch(text) else float(text)
-    return text == "true" if kind is ParamType.BOOLEAN else text
+    return text
 
 
 def _bounded(value: int) -> int:

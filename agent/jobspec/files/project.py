@@ -129,7 +129,13 @@ def _config(project: Reader) -> dict[str, str]:
     config = plain_values(project, "config")
     for key, message in wrong_settings(config).items():
         project.child("config").problem(key, message)
-    return config
+    return normalised_settings(config)
+
+
+def normalised_settings(config: Mapping[str, str]) -> dict[str, str]:
+    """Return a project's `config` with its valid durations in the stored form."""
+    valid = set(DURATIONS) - wrong_settings(config).keys()
+    return {key: duration.normalised(text) if key in valid else text for key, text in config.items()}
 
 
 def wrong_settings(config: Mapping[str, str]) -> dict[str, str]:

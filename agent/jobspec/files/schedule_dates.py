@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import re
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 from zoneinfo import ZoneInfo
@@ -13,18 +13,44 @@ from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.cron_sets import days_of
 from agent.jobspec.timing.time_lists import TimeList
 from agent.jobspec.yaml_document import shorten
+from agent.util import dates
 from prime._dag_contract import TIMES_MAX
 
-_DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}([T ][0-9]{2}:[0-9]{2}(:[0-9]{2})?(Z|[+-][0-9]{2}:[0-9]{2})?)?")
-_DAY: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _EXPECTED: Final = "a date as YYYY-MM-DD, or with a time as YYYY-MM-DDTHH:MM:SS"
 
 
 def read_day(reader: Reader, key: str) -> str:
     """Return a date without a time, "" if there is none."""
-    return (
-        read_date(reader, key, "UTC") if reader.string(key, "", pattern=_DAY, expected="a date as YYYY-MM-DD") else ""
-    )
+    text = reader.string(key, "", expected="a date as YYYY-MM-DD")
+    try:
+        return dates.parse_day(text).isoformat() if text else ""
+    except ValueError as error:
+        reader.problem(key, f"{shorten(text)}: {error}")
+        return ""
+
+
+def normalised_days(text: str) -> str:
+    """Return an item of `except`, which has one or several days, as jobs store it. Raises ValueError."""
+    with suppress(ValueError):
+        days_of(text)
+        return text
+    has_month_name = any(character.isalpha() for character in text)
+    try:
+        words = [text] if has_month_name else text.replace(",", " ").split()
+        return " ".join(dates.parse_day(word).isoformat() for word in words)
+    except ValueError as error:
+        raise ValueError(f"{shorten(text)}: {error}") from None
+
+
+def _time_of(text: str) -> datetime:
+    """Parse a date as its midnight, or a time in whole seconds. Raises ValueError, which names the text."""
+    try:
+        value = dates.parse(text)
+    except ValueError as error:
+        raise ValueError(f"{shorten(text)}: {error}") from None
+    if isinstance(value, datetime) and (value.microsecond or not dates.has_clock(text)):
+        raise ValueError(f"{shorten(text)}: expected {_EXPECTED}")
+    return dates.beginning(value)
 
 
 def read_date(reader: Reader, key: str, location: str) -> str:
@@ -32,14 +58,17 @@ def read_date(reader: Reader, key: str, location: str) -> str:
 
     It is `YYYY-MM-DD` for midnight, else `YYYY-MM-DDTHH:MM:SS`. So each time has one text, and texts sort by time.
     """
-    text = reader.string(key, "", pattern=_DATE, expected=_EXPECTED)
+    text = reader.string(key, "", expected=_EXPECTED)
     if not text:
         return ""
     try:
-        at = datetime.fromisoformat(text)
+        at = _time_of(text)
         at = at.astimezone(load_location(location)) if at.tzinfo else at
-    except (ValueError, OverflowError):
-        reader.problem(key, f"{text} is not a date: the calendar has no such {'time' if ':' in text else 'day'}")
+    except ValueError as error:
+        reader.problem(key, str(error))
+        return ""
+    except OverflowError:
+        reader.problem(key, f"{text} is not a date: the calendar has no such time")
         return ""
     if at.fold:
         reader.problem(key, f"{text} is in the hour that the clock of {location} repeats; choose a time outside it")
@@ -61,10 +90,11 @@ def read_times(schedule: Reader, location: str, start: str) -> str:
         schedule.problem("times", f"expected a list of 1 to {TIMES_MAX} times, got {got}")
         return ""
     if not (
-        schedule.check_items("times", lambda text: _instant(text, zone)) and schedule.check_items("except", days_of)
+        schedule.check_items("times", lambda text: _instant(text, zone))
+        and schedule.check_items("except", normalised_days)
     ):
         return ""
-    days_off = {*days_of(" ".join(schedule.strings("except")))}
+    days_off = {*days_of(" ".join(map(normalised_days, schedule.strings("except"))))}
     times = sorted({at for text in texts if (at := _instant(text, zone)).astimezone(zone).date() not in days_off})
     begin = datetime.fromisoformat(start or "1970-01-01").replace(tzinfo=zone)
     if not times or times[-1] <= begin:
@@ -78,14 +108,7 @@ def read_times(schedule: Reader, location: str, start: str) -> str:
 
 def _instant(text: str, zone: ZoneInfo) -> datetime:
     """Return a listed time in UTC. As with cron, a skipped time moves forward, and a repeated one is the second."""
-    if not _DATE.fullmatch(text):
-        raise ValueError(
-            f"expected a time as YYYY-MM-DDTHH:MM, optionally with seconds and an offset, got {shorten(text)}"
-        )
-    try:
-        at = datetime.fromisoformat(text)
-    except ValueError:
-        raise ValueError(f"the calendar has no time {text}") from None
+    at = _time_of(text)
     if not 1970 < at.year < 9997:
         raise ValueError(f"expected a time in the years 1971 to 9996, got {text}")
     return max(at.replace(tzinfo=at.tzinfo or zone, fold=fold).astimezone(UTC) for fold in (0, 1))

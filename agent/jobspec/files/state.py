@@ -21,6 +21,7 @@ def read_state(reader: Reader) -> state.State:
     if not (isinstance(node, MappingNode) and node.entries):
         reader.problem("state", 'expected at least one key with its value, such as {last: ""}')
         return {}
+    reader.warn_of_capital_booleans("state", node)
     try:
         values = state.decoded(as_json(node).encode())
         return state.changed(values, values)

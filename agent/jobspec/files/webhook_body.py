@@ -21,6 +21,7 @@ def read_body(endpoint: Reader) -> dict[str, Any] | list[Any] | UnsetType:
     if isinstance(node, Scalar):
         endpoint.problem("body", 'expected a mapping or a list, such as {text: "{{ .event.text }}"}, got a text')
         return UNSET
+    endpoint.warn_of_capital_booleans("body", node)
     try:
         body: Any = params.read(ParamType.JSON, as_json(node))
     except ValueError as error:

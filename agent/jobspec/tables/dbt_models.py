@@ -12,7 +12,7 @@ import msgspec
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import JobSpec, TaskSpec
 from agent.jobspec.limits import ASSET_BYTES_MAX
-from agent.jobspec.lookback import period_of
+from agent.jobspec.timing import duration
 from prime._dbt_contract import DESCRIPTIONS, LISTING, in_order
 
 ASSETS: Final = (LISTING, DESCRIPTIONS)
@@ -115,7 +115,7 @@ class Model(msgspec.Struct, frozen=True, omit_defaults=True):
         if not self.late_rows_period:
             return None
         try:
-            period = period_of(self.late_rows_period)
+            period = duration.parse(self.late_rows_period)
         except ValueError:  # the apply warns of it
             return None
         return period if timedelta(0) <= period <= _LOOKS_BACK_MAX else None

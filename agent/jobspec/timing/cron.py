@@ -118,7 +118,7 @@ def parse(expr: str, *, location: str = "UTC", start: datetime | None = None) ->
 
     Args:
         expr: five cron fields (minute, hour, day of month, month, day of week), a macro such as `@daily`, `@once`, or
-            `@every` with a Go duration. Names (JAN, MON), 7 for Sunday, `L` (last day of the month), `15W` (weekday
+            `@every` with a duration. Names (JAN, MON), 7 for Sunday, `L` (last day of the month), `15W` (weekday
             nearest to the 15th), `LW` (last weekday of the month), `MON#2` (second Monday), `L5` (last Friday) and
             ranges over the end (`22-2`) are understood. If both day fields are given, a day needs to match only one.
             Several of these can be joined, and days left out (`agent.jobspec.timing.cron_sets`).
@@ -217,9 +217,9 @@ class _EveryRule:
 
 
 def _every(text: str, words: list[str], zone: ZoneInfo, start: datetime | None) -> _EveryRule:
-    if len(words) != 1:
+    if not words:
         raise ValueError(f'cron "{text}": expected one duration, such as "@every 1h30m"')
-    period = duration.parse(words[0])
+    period = duration.parse(" ".join(words))
     if period < timedelta(seconds=1) or period.microseconds:
         raise ValueError(f'cron "{text}": expected whole seconds, at least 1s')
     return _EveryRule(_start(start, zone), period)

@@ -1,74 +1,120 @@
-"""Durations in Go's syntax: `15m`, `1h30m`, `1.5s`, `-24h`, `0`.
+"""Durations as people write them: `15m`, `1h 30m`, `3 days`, `P3D` (docs/reference/formats.md).
 
-Job specs use them for retries, time-outs, windows and `@every`. The syntax is that of Go's `time.ParseDuration`, the
-output that of `Duration.String` (https://pkg.go.dev/time#ParseDuration).
+Stored jobs use only the syntax of Go's `time.ParseDuration`, which agents of every release read. The output is that of
+`Duration.String` (https://pkg.go.dev/time#ParseDuration).
 """
 
 from __future__ import annotations
 
 import re
 from datetime import timedelta
+from fractions import Fraction
+from typing import Final, NamedTuple
 
-_UNIT_NS = {
+_UNIT_NS: Final = {
     "ns": 1,
     "us": 1_000,
-    "\N{MICRO SIGN}s": 1_000,
-    "\N{GREEK SMALL LETTER MU}s": 1_000,
     "ms": 1_000_000,
     "s": 1_000_000_000,
     "m": 60_000_000_000,
     "h": 3_600_000_000_000,
+    "d": 86_400_000_000_000,
+    "w": 604_800_000_000_000,
 }
-_NS_MAX = 2**63 - 1  # Go uses a signed 64-bit integer of nanoseconds: a little over 292 years
-_TEXT_MAX = 128  # characters; nothing sensible is longer, and int() takes quadratic time
-_PART = re.compile(r"([0-9]*)(?:\.([0-9]*))?([^0-9.]+)")
-_EXPECTED = 'a number with a unit (ns, us, ms, s, m, h), such as "15m", "1h30m" or "0"'
+_OTHER_NAMES: Final = {
+    "us": ("\N{MICRO SIGN}s", "\N{GREEK SMALL LETTER MU}s"),
+    "ms": ("millisecond", "milliseconds"),
+    "s": ("sec", "secs", "second", "seconds"),
+    "m": ("min", "mins", "minute", "minutes"),
+    "h": ("hr", "hrs", "hour", "hours"),
+    "d": ("day", "days"),
+    "w": ("week", "weeks"),
+    "M": ("mo", "month", "months"),
+    "y": ("y", "year", "years"),
+}
+_UNITS: Final = {unit: unit for unit in _UNIT_NS} | {
+    name: unit for unit, names in _OTHER_NAMES.items() for name in names
+}
+_GO_MAX: Final = timedelta(microseconds=(2**63 - 1) // 1_000)  # 64 bits of nanoseconds: a little over 292 years
+_TEXT_MAX: Final = 128  # characters; nothing sensible is longer, and int() takes quadratic time
+_NUMBER: Final = r"(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)"
+_PART: Final = re.compile(rf"({_NUMBER})? *([^0-9., ]+)(?:,? +(?=.))?")
+_ISO: Final = re.compile(rf"P(?P<days>(?:{_NUMBER}[YMWD])*)(?:T(?P<clock>(?:{_NUMBER}[HMS])+))?", re.IGNORECASE)
+_GO: Final = re.compile(rf"[+-]?(0|({_NUMBER}(ns|us|\N{{MICRO SIGN}}s|\N{{GREEK SMALL LETTER MU}}s|ms|s|m|h))+)")
+_EXPECTED: Final = 'a number with a unit (ms, s, m, h, d, w), such as "15m", "1h30m" or "3d"'
 
 
-def parse(text: str) -> timedelta:
-    """Parse a duration in Go's syntax.
+class Part(NamedTuple):
+    """A number with its unit: ns, us, ms, s, m, h, d, w, M (months) or y. The number has no sign."""
 
-    Args:
-        text: an optional sign, then numbers each followed by their unit (ns, us, ms, s, m, h); `0` needs no unit.
+    number: Fraction
+    unit: str
 
-    Returns:
-        The duration, truncated towards zero to microseconds.
+
+def parse(text: str, *, longest: timedelta = _GO_MAX) -> timedelta:
+    """Parse a duration, truncated towards zero to microseconds. A day has 24 hours.
 
     Raises:
-        ValueError: the text is not a duration, or longer than 292 years. The message names the text and what is
-            expected.
+        ValueError: the text is not a duration, has months or years, or exceeds `longest`. The message names the text
+            and what is expected.
     """
+    parts = parts_of(text)
+    if any(part.unit not in _UNIT_NS for part in parts):
+        cure = 'expected days, such as "30d"; minutes are "m", in lower case'
+        raise ValueError(f'duration "{text}" has months or years, which vary in length: {cure}')
+    micros = sum(int(part.number * _UNIT_NS[part.unit]) for part in parts) // 1_000
+    if micros > longest // timedelta(microseconds=1):
+        raise ValueError(f'duration "{text}" is out of range: expected less than {longest.days // 365} years')
+    return timedelta(microseconds=-micros if text.startswith("-") else micros)
+
+
+def parse_go(text: str) -> timedelta:
+    """Parse a duration as `parse` does, but only in Go's syntax. Raises ValueError."""
+    if not is_go(text):
+        raise ValueError(f'expected a duration in the syntax of Go, such as "1h30m", got "{text[:_TEXT_MAX]}"')
+    return parse(text)
+
+
+def is_go(text: str) -> bool:
+    """Return whether a text has Go's syntax."""
+    return _GO.fullmatch(text) is not None
+
+
+def normalised(text: str) -> str:
+    """Return a duration as jobs store it: unchanged if it has Go's syntax, else converted. Raises ValueError."""
+    span = parse(text)
+    return text if is_go(text) else short(span)
+
+
+def parts_of(text: str) -> list[Part]:
+    """Split a duration into its parts, ignoring its sign. `0` has none. Raises ValueError."""
     if len(text) > _TEXT_MAX:
         raise ValueError(f'duration "{text[:32]}..." has {len(text)} characters: expected {_EXPECTED}')
-    negative = text.startswith("-")
     body = text[1:] if text[:1] in {"-", "+"} else text
-    total_ns = 0 if body == "0" else _sum_ns(text, body)
-    if total_ns > _NS_MAX:
-        raise ValueError(f'duration "{text}" is out of range: expected less than 292 years')
-    span = timedelta(microseconds=total_ns // 1_000)
-    return -span if negative else span
-
-
-def _sum_ns(text: str, body: str) -> int:
-    """Return the sum of an unsigned duration in nanoseconds. `text` is for the error message."""
+    if body == "0":
+        return []
+    if iso := _ISO.fullmatch(body):  # its M means months before the T, and minutes after it
+        body = iso["days"].upper() + (iso["clock"] or "").lower()
     if not body:
         raise ValueError(f'duration "{text}" is empty: expected {_EXPECTED}')
-    total_ns = 0
-    position = 0
-    while position < len(body):
-        part = _PART.match(body, position)
-        if part is None:
+    parts = []
+    while body:
+        found = _PART.match(body)
+        if found is None:
             raise ValueError(f'duration "{text}" has a number without a unit: expected {_EXPECTED}')
-        whole = part[1]
-        fraction = part[2] or ""
-        unit = part[3]
-        if unit not in _UNIT_NS or not (whole or fraction):
-            fault = f'unknown unit "{unit}"' if unit not in _UNIT_NS else f'no number before "{unit}"'
+        number, name = found.groups()
+        unit = "M" if name == "M" else _UNITS.get(name.lower())
+        if unit is None or number is None:
+            fault = f'unknown unit "{name}"' if unit is None else f'no number before "{name}"'
             raise ValueError(f'duration "{text}" has {fault}: expected {_EXPECTED}')
-        digits = int(whole + fraction)
-        total_ns += digits * _UNIT_NS[unit] // 10 ** len(fraction)
-        position = part.end()
-    return total_ns
+        parts.append(Part(Fraction(number), unit))
+        body = body[found.end() :]
+    return parts
+
+
+def short(span: timedelta) -> str:
+    """Return a duration as `format` does, without zero minutes and seconds at the end: `720h`, `1h30m`."""
+    return re.sub("(?<=h)0m0s$|(?<=m)0s$", "", format(span))
 
 
 def format(td: timedelta) -> str:  # noqa: A001 - read as `duration.format(td)`, the counterpart of `duration.parse`

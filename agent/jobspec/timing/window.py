@@ -95,6 +95,32 @@ def parse(version: int, *, size: str, offset: str, shift_by: str, truncate_to: s
     return _WindowV2(_span_v2("size", size or "0"), _span_v2("offset", offset or "0"), truncate_to)
 
 
+def normalised_span(version: int, text: str) -> str:
+    """Return a `size`, `offset` or `shift_by` in a version's syntax: `3 days` is `3d`, or `72h` before version 3.
+
+    A text that has this syntax keeps its spelling, and so does one that cannot be converted, which `parse` rejects.
+    """
+    with suppress(ValueError):
+        read = {1: _span_v1, 2: _span_v2, 3: _span_v3}[version]
+        read("offset", text)
+        return text
+    with suppress(ValueError):
+        return _converted_span(version, text)
+    return text
+
+
+def _converted_span(version: int, text: str) -> str:
+    """Convert a duration to a version's syntax. Raises ValueError.
+
+    In version 3 the unit also aligns the window, so it is never changed. The others are in UTC, with days of 24 hours.
+    """
+    calendar_units = _TRUNCATE_V3 if version == 3 else ("M",)
+    match duration.parts_of(text):
+        case [(number, unit)] if number.denominator == 1 and unit in calendar_units:
+            return f"{'-' if text.startswith('-') else ''}{number}{unit}"
+    return text if version == 3 else duration.normalised(text)
+
+
 def incremental(schedule: Schedule, reference: datetime) -> Interval:
     """Return the incremental window: from the tick before `reference` (aware) up to it.
 
@@ -225,7 +251,7 @@ def _span_v2(key: str, text: str) -> _SpanV2:
 
 def _rest(key: str, text: str, rest: str) -> timedelta:
     try:
-        return duration.parse(rest)
+        return duration.parse_go(rest)
     except ValueError as error:
         expected = 'months and a Go duration, such as "24h", "1M" or "1M24h"'
         raise ValueError(f'window {key} "{text[:_SPAN_TEXT_MAX]}" is not understood: expected {expected}') from error

@@ -9,7 +9,7 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import datetime, time
+from datetime import date, datetime, time
 from functools import cached_property
 from typing import Any, Final, NoReturn
 
@@ -31,7 +31,7 @@ _TYPES: Final[dict[type, str]] = {
     type(None): "null",
 }
 _FORMATS: Final[dict[str, tuple[Callable[[str], object], str]]] = {
-    "date": (lambda text: params.read(ParamType.DATE, text), "a date as YYYY-MM-DD"),
+    "date": (lambda text: msgspec.convert(text, date), "a date as YYYY-MM-DD"),
     "date-time": (lambda text: datetime.fromisoformat(text.upper()), "a time such as 2026-03-01T06:00:00Z"),
     "time": (lambda text: time.fromisoformat(text.upper()), "a time of day such as 06:00:00"),
     **dict.fromkeys(("email", "idn-email"), (lambda text: text.index("@"), "a mail address")),

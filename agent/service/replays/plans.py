@@ -294,8 +294,8 @@ def _requested_job(request: ReplayRequest, bundle: Bundle, now: datetime) -> tup
         return replay_job(bundle, ((milliseconds(period[0]), milliseconds(period[1])),)), ()
     if not job.schedule.interval:
         had = " and had none in this period" if bundle.timetables else ""
-        text = f"the job {job.name} has no schedule.interval{had}, so it has no ticks; run it with `job run --at TIME`"
-        raise Refusal("no_schedule", text, 422)
+        text = f"the job {job.name} has no schedule.interval{had}, so it has no ticks"
+        raise Refusal("no_schedule", f"{text}; run it with `job run --day DAY` or `job run --at TIME`", 422)
     first, last = period_of(request, job, now)
     present = replay_job(dataclasses.replace(bundle, timetables=()), ((milliseconds(first), milliseconds(last)),))
     note = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, date, datetime, time, timedelta
+from datetime import UTC, datetime, time, timedelta
 
 from agent.errors import Refusal
 from agent.jobspec.jobspec import JobSpec, ScheduleSpec
@@ -15,6 +15,7 @@ from agent.jobspec.timing.cron import load_location
 from agent.runtable.rows.model import Origin
 from agent.runtable.rows.replay_rows import Reprocess
 from agent.service.context import RunRequest
+from agent.util import dates
 from agent.util.timestamps import milliseconds, moment
 
 
@@ -133,11 +134,11 @@ def range_of(request: ReplayRequest, schedule: ScheduleSpec) -> tuple[datetime, 
 def _moment(name: str, text: str, schedule: ScheduleSpec, *, last: bool) -> datetime:
     """Parse a time. A date gives its first or last moment in the time zone of the schedule."""
     try:
-        if len(text) == len("2026-03-08"):
-            day = date.fromisoformat(text) + timedelta(days=int(last))
+        at = dates.parse(text)
+        if not isinstance(at, datetime):
+            day = at + timedelta(days=int(last))
             midnight = datetime.combine(day, time(), cron.load_location(schedule.location)).astimezone(UTC)
             return midnight - timedelta(milliseconds=int(last))
-        at = datetime.fromisoformat(text)
         if at.tzinfo is not None:
             return at.astimezone(UTC)
     except (ValueError, OverflowError):

@@ -239,7 +239,7 @@ async def test_retention_goes_by_the_job_then_the_project_then_the_agent(tmp_pat
             assert agent.replica.history.prune(0, max_bytes=0) == 3  # the pack remembers the jobs
         await sweep(None)
         assert {log.run_id for log in await agent.logs.all()} == {runs["long"], runs["usual"]}
-        assert (await agent.refused("PUT", "/api/v1/projects/p", {"config": {"logs.keep": "15d"}})) == (422, "invalid")
+        assert (await agent.refused("PUT", "/api/v1/projects/p", {"config": {"logs.keep": "15"}})) == (422, "invalid")
         await agent.ok("PUT", "/api/v1/projects/p", {"config": {"logs.keep": "240h"}})
         await sweep(None)
         assert {log.run_id for log in await agent.logs.all()} == {runs["long"]}

@@ -294,7 +294,7 @@ def test_a_name_that_keeps_the_rule_is_taken(name: str) -> None:
     ("added", "message"),
     [
         ("schedule: {interval: 0 2 * * *}", "6:11: schedule.start_date"),
-        ("schedule: {start_date: 2022-13-01}", "6:24: schedule.start_date"),
+        ("schedule: {start_date: 2022-13-01}", "6:24: schedule.start_date '2022-13-01'"),
         ("schedule: {start_date: 01/02/2022}", "6:24: schedule.start_date '01/02/2022'"),
         (
             "schedule: {start_date: 2022-01-02, end_date: 2022-01-02}",
@@ -306,7 +306,6 @@ def test_a_name_that_keeps_the_rule_is_taken(name: str) -> None:
         ("schedule: {location: America}", "6:22: schedule.location"),
         ("schedule: []", "6:11: schedule"),
         ("behavior: {catch_up: maybe}", "6:22: behavior.catch_up 'maybe'"),
-        ("behavior: {catch_up: 'true'}", "6:22: behavior.catch_up 'true'"),
         ("behavior: {catch_up: []}", "6:22: behavior.catch_up"),
         ("behavior: {start_within: 59s}", "6:26: behavior.start_within"),
         ("behavior: {start_within: 0s}", "6:26: behavior.start_within"),
@@ -417,8 +416,8 @@ def test_a_name_that_keeps_the_rule_is_taken(name: str) -> None:
             "6:36: metadata.resource.limit.cpu 'lots'",
         ),
         (
-            "metadata: {resource: {limit: {memory: 2GB}}}",
-            "6:39: metadata.resource.limit.memory '2GB'",
+            "metadata: {resource: {limit: {memory: 2g}}}",
+            "6:39: metadata.resource.limit.memory '2g'",
         ),
         (
             "metadata: {scheduler: {pool: a}, airflow: {pool: b}}",
@@ -435,7 +434,7 @@ def test_a_name_that_keeps_the_rule_is_taken(name: str) -> None:
         ("params: {1a: {}}", "6:14: params.1a '1a'"),
         ("params: {A: {type: integer, default: x}}", "6:38: params.A.default 'x'"),
         ("params: {A: {type: number, default: x}}", "6:37: params.A.default 'x'"),
-        ("params: {A: {type: boolean, default: 1}}", "6:38: params.A.default '1'"),
+        ("params: {A: {type: boolean, default: 2}}", "6:38: params.A.default '2'"),
         ("params: {A: {type: text}}", "6:20: params.A.type 'text'"),
         ("ownr: me", "6:1: ownr 'ownr' 'owner'"),
     ],
@@ -506,7 +505,7 @@ def test_a_window_keeps_what_is_written(version: int, window: str, expected: Win
         (3, "{size: 1d, preset: x}", ["6:30: task.window.preset"]),
         (3, "{size: 1d, location: Nowhere}", ["6:32: task.window.location"]),
         (3, "{size: often}", ["6:18: task.window.size"]),
-        (2, "{size: 2d}", ["6:18: task.window.size"]),
+        (2, "{size: 2y}", ["6:18: task.window.size"]),
         (1, "{size: 24h, offset: soon}", ["6:31: task.window.offset"]),
         (3, "{size: 1d, shift_by: soon}", ["6:32: task.window.shift_by"]),
         (3, "{size: 1d, truncate_to: x}", ["6:35: task.window.truncate_to"]),

@@ -57,7 +57,7 @@ def test_a_value_is_read_by_its_type(kind: ParamType, given_value: object, value
         (ParamType.NUMBER, "1e999", "too large a number"),
         (ParamType.NUMBER, math.inf, "expected a number"),
         (ParamType.NUMBER, True, "expected a number, got True"),
-        (ParamType.BOOLEAN, "yes", "expected true or false, got 'yes'"),
+        (ParamType.BOOLEAN, "maybe", "expected true or false, got 'maybe'"),
         (ParamType.BOOLEAN, 1, "expected true or false, got 1"),
         (ParamType.BOOLEAN, ["x" * 500], "expected true or false, got "),
     ],

@@ -133,7 +133,7 @@ def test_a_wrong_preset_is_told_with_place_and_key(text: str, message: str) -> N
 
 
 @pytest.mark.parametrize("key", DURATIONS)
-@pytest.mark.parametrize("value", ["15d", "0", "-1h", ""])
+@pytest.mark.parametrize("value", ["15", "0", "-1h", ""])
 def test_p11_a_setting_that_is_no_duration_is_told_with_its_place(key: str, value: str) -> None:
     text = f"project:\n  name: p\n  config:\n    {key}: '{value}'\n"
     project, problems = parse_project(text, "optimus.yaml")

@@ -277,7 +277,7 @@ def test_the_rarest_day_is_found_forwards_and_backwards_across_a_century() -> No
         ("0 0 31 2,4,JUN *", "expected at most 30"),
         ("@dayly", "not a known macro: expected one of @yearly"),
         ("@every", "expected one duration"),
-        ("@every 1h 30m", "expected one duration"),
+        ("@every 1h 30", "without a unit"),
         ("@every soon", 'duration "soon"'),
         ("@every 500ms", "expected whole seconds, at least 1s"),
         ("@every 1.5s", "expected whole seconds, at least 1s"),

@@ -47,7 +47,7 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
     async for key in in_slices(choice.with_excepted(table, readable, reach)):
         if not has_record(table, key):  # it has never had a schedule
             if choice.jobs:  # the request names its jobs, so say why this one is missing
-                ticks.note(key, "no schedule, so no days to load; use `prime job run`")
+                ticks.note(key, "no schedule, so no days to load; use `prime job run`, with --day if it has a window")
             continue
         try:
             windows[key] = DataWindows.of(await catalog.timing_of_runs(*key, again=days.again))
