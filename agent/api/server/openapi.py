@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pkgutil
 import re
 from collections.abc import Iterable
 from typing import Any, Final
@@ -30,8 +31,12 @@ def document(routes: Iterable[Route], version: str) -> dict[str, Any]:
         _schemas, query_components = msgspec.json.schema_components([query], ref_template=REF)
         components |= {name: schema for name, schema in query_components.items() if name != query.__name__}
     paths: dict[str, dict[str, Any]] = {}
+    examples = read_examples()
     for route in routes:
-        paths.setdefault(route.path, {})[route.method.lower()] = _operation(route)
+        operation = _operation(route)
+        if route.name in examples:
+            _add_example(operation, route, examples[route.name])
+        paths.setdefault(route.path, {})[route.method.lower()] = operation
     return {
         "openapi": "3.1.0",
         "info": {"title": "prime", "version": version, "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"}},
@@ -39,6 +44,24 @@ def document(routes: Iterable[Route], version: str) -> dict[str, Any]:
         "components": {"schemas": components, "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}}},
         "security": [{}, {"token": []}],  # an agent on loopback may need no token
     }
+
+
+def read_examples() -> dict[str, dict[str, Any]]:
+    """Return the example request and response of each main operation, by its name."""
+    import yaml
+
+    examples: dict[str, dict[str, Any]] = yaml.safe_load(pkgutil.get_data(__package__, "openapi_examples.yaml") or b"")
+    return examples
+
+
+def _add_example(operation: dict[str, Any], route: Route, example: dict[str, Any]) -> None:
+    parameters = {parameter["name"]: parameter for parameter in operation["parameters"]}
+    for name, value in example["parameters"].items():
+        parameters[name]["example"] = value
+    if "request" in example:
+        operation["requestBody"]["content"]["application/json"]["example"] = example["request"]
+    content = operation["responses"][str(route.status)]["content"]
+    content[route.media if route.response is None else "application/json"]["example"] = example["response"]
 
 
 def _operation(route: Route) -> dict[str, Any]:
