@@ -70,9 +70,17 @@ def _own_source(argument: inspect.Parameter, hint: Any, given: Collection[str], 
     kind = _declaration(argument, hint).get("type")
     if kind is None and argument.default is argument.empty and argument.name not in declared:
         known = f"it could be {', '.join(given)}" if given else "the job has no upstream and no steps"
-        remedy = "give it a default, a type such as str, dict or prime.Secret, or a value in `args`"
+        remedy = _remedy(argument.name)
         raise ValueError(f"the argument {argument.name!r} has no value ({known}); {remedy}")
     return {"param": kind or "any"}
+
+
+def _remedy(name: str) -> str:
+    """Return how an argument can get a value. Its name alone creates no dependency, unlike in Dagster."""
+    if any(job.name == name for job in prime.DEFINED):
+        return f'to pass it the result of the job {name}, add after="{name}" or needs=["{name}"]'
+    upstream = f'for the result of another job, add after="{name}" or needs={{"{name}": "JOB"}}'
+    return f"{upstream}; otherwise give it a default, a type such as str, dict or prime.Secret, or a value in `args`"
 
 
 # -- constants ---------------------------------------------------------------------------------------------------------

@@ -81,6 +81,7 @@ VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # of a value that the agents keep
 RETURN_KEY: Final = "return_value"  # the output with a value that is no mapping. The name is Airflow's
 WARNING_KEY: Final = "_prime_warning"  # no output: its text becomes the message of the attempt
 DATA_MAGIC: Final = b"#prime-data "  # begins the line of `_data_report.py`, before the content of OUTPUTS_FILE
+DELETED_FILES_FACT: Final = "deleted_files"  # among the facts of an attempt: its warning about files that it left
 OUTPUTS_FACT: Final = "outputs"  # among the facts of an attempt with a message: DROPPED or COMPLETE
 DROPPED: Final = "dropped"
 COMPLETE: Final = "complete"

@@ -559,6 +559,7 @@ class ExplanationView(TypedDict, closed=True):
     since: str
     until: str | None
     stalled: bool
+    exception: str
 
 class ExternalSecretView(TypedDict, closed=True):
     name: str
@@ -576,6 +577,7 @@ class FailedCallbackView(TypedDict, closed=True):
     why: str
     output: str
     command: str
+    exception: str
 
 class FailedEventView(TypedDict, closed=True):
     project: str
@@ -588,6 +590,7 @@ class FailedEventView(TypedDict, closed=True):
     why: str
     output: str
     command: str
+    exception: str
 
 class FailedJobView(TypedDict, closed=True):
     project: str
@@ -601,6 +604,7 @@ class FailedJobView(TypedDict, closed=True):
     recovered: bool
     dismissed: bool
     data: DataDays | None
+    exception: str
 
 class FileRunBody(TypedDict):
     spec: JobSpecFile
@@ -1427,6 +1431,7 @@ class ProblemGroupView(TypedDict, closed=True):
     names_ticks: bool
     exclusion: str
     dismiss_command: str
+    exception: str
 
 class ProblemModelView(TypedDict, closed=True):
     id: str
@@ -1761,6 +1766,7 @@ class RootCauseView(TypedDict, closed=True):
     advice: list[str]
     first_command: str
     names_ticks: bool
+    exception: str
 
 class RunAnswer(TypedDict, closed=True):
     run: RunView
@@ -2049,6 +2055,7 @@ class TableTickView(TypedDict, closed=True):
     data: DataDays | None
     asking: bool
     doubt: str
+    exception: str
 
 class TableView(TypedDict, closed=True):
     name: str
@@ -2173,6 +2180,7 @@ class TroubleView(TypedDict, closed=True):
     blocks: list[str]
     open_ticks: int
     data: DataDays | None
+    exception: str
 
 class UnchangedBody(TypedDict):
     digests: Sequence[str]

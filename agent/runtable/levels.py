@@ -28,4 +28,5 @@ MEMORY: Final = 23  # agents declare their memory, and instances reserve it
 EXCLUDED_TICKS: Final = 23  # tick records say which ticks `backfill --except` left out
 STALE_ALERTS: Final = 23  # the notification event `stale`
 DISCARDED_STEPS: Final = 23  # a mark can discard the finished steps of a run that has not succeeded
+EXCEPTIONS: Final = 23  # problems are grouped by their exception, and their announcements store it
 MIRROR_OWNER: Final = 23  # the mirror database records which cluster and restore it belongs to

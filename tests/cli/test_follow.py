@@ -12,7 +12,8 @@ from typing import Any
 
 import pytest
 
-from agent.cli.commands.follow import LINE_MAX, follow_instance, follow_logs, follow_run, wait_for_run
+from agent.cli.commands.follow import follow_instance, follow_logs, follow_run, wait_for_run
+from agent.cli.commands.log_events import LINE_MAX
 from agent.cli.commands.replay import until_ended
 from agent.client import Client, Refused
 from tests.cli.server import Request, problem, says, serving, stream

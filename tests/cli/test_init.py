@@ -123,8 +123,8 @@ def test_a_folder_with_jobs_gets_no_example(tmp_path: Path) -> None:
     assert len(yaml.safe_load((tmp_path / ".gitlab-ci.yml").read_text())["test"]["script"]) == 1
 
 
-def test_the_only_note_is_the_next_command_and_the_ci_file_explains_its_package(tmp_path: Path) -> None:
-    (note,) = prime("init", "shop", folder=tmp_path).err.splitlines()
+def test_the_last_note_is_the_next_command_and_the_ci_file_explains_its_package(tmp_path: Path) -> None:
+    _editors, note = prime("init", "shop", folder=tmp_path).err.splitlines()
     assert note.endswith("cd shop && prime test")
     assert "pip wheel" in (tmp_path / "shop/.github/workflows/prime.yaml").read_text().replace("\n  #", "")
 

@@ -118,8 +118,7 @@ open('../out/a', 'w').write(repr(next(found).read_text()))
     of_image = {"PRIME_CACHE": "", "INSTALL": "false", "PYTHON": sys.executable, "TMPDIR": str(host.root)}
     config = {"PACKAGES": "decouple", "UV_FIND_LINKS": "wheels"} if cache else of_image  # prime has python-dotenv
     code, output = host.run("python", {**files, **wheel(name="decouple"), "lib/config.py": module}, **config)
-    note, *lines = output.splitlines()[-3:]
-    assert (code, "/.prime-job" in note, lines) == (0, True, ["A='1'", "B='2'"])
+    assert (code, "/.prime-job" in output, output.splitlines()[-2:]) == (0, False, ["A='1'", "B='2'"])
     assert len([*host.attempts[0].glob("in/**/main.py")]) == 1
     assert (host.attempts[0] / "out/a").read_text() == "''"
     AttemptFolder(host.attempts[0]).scrub()

@@ -110,6 +110,7 @@ def _trouble(trouble: Trouble, days: JobWindows) -> b.TroubleView:
         instance=trouble.instance,
         why=trouble.why,
         output=trouble.output,
+        exception=trouble.exception,
         since=views.maybe(trouble.since_ms),
         data=days.of(row.key, trouble.since_ms) if is_tick and trouble.since_ms is not None else None,
         until=views.maybe(trouble.until_ms),
@@ -163,6 +164,7 @@ def _failed(failed: FailedJob, data: DataDays | None) -> b.FailedJobView:
         count=failed.count,
         why=failed.why,
         output=failed.output,
+        exception=failed.exception,
         recovered=failed.recovered,
         dismissed=failed.dismissed,
     )

@@ -266,11 +266,17 @@ async def _last(batches: AsyncGenerator[list[Marked], None], count: int) -> Asyn
 
 
 async def last_lines(
-    context: ApiContext, run: Run, instance: str, number: int, stream: Literal["stdout", "stderr"] | None = None
+    context: ApiContext,
+    run: Run,
+    instance: str,
+    number: int,
+    stream: Literal["stdout", "stderr"] | None = None,
+    *,
+    count: int = LAST_LINES,
 ) -> str:
     """Return the last lines of an attempt's output, wherever it is. Raises Refusal, LogsError."""
-    output = _Output(context, run, instance, number, LogsQuery(tail=LAST_LINES, stream=stream), None)
-    pieces: deque[bytes] = deque(maxlen=LAST_LINES)
+    output = _Output(context, run, instance, number, LogsQuery(tail=count, stream=stream), None)
+    pieces: deque[bytes] = deque(maxlen=count)
     async with AsyncExitStack() as stack, aclosing(_batches(await _locate(output, stack))) as batches:
         async for batch in batches:
             pieces.extend(_text(record, timestamps=False)[:LAST_LINE_BYTES] for _mark, record in batch)

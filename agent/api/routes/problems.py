@@ -21,6 +21,7 @@ from agent.days.findings import Question
 from agent.days.problems.dismissing import DismissalView, DismissRequest
 from agent.days.problems.problem_views import ProblemReport
 from agent.days.problems.scopes import Scope
+from agent.days.problems.survey.error_lines import SEARCHED_LINES
 from agent.errors import Refusal
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.data_days import DaySpan
@@ -93,7 +94,7 @@ class DismissBody(s.Request, frozen=True):
 def read_logs(app: web.Application, context: ApiContext) -> None:
     """Let the service read the logs of failed runs, for as long as the application runs."""
     endings = context.service.problems.endings
-    endings.read_output = partial(last_lines, context)
+    endings.read_output = partial(last_lines, context, count=SEARCHED_LINES)
 
     async def close(_app: web.Application) -> None:
         await endings.close()

@@ -112,6 +112,7 @@ class TroubleView(View, frozen=True):
     - `run`: null if the tick has no run.
     - `instance`: the instance that failed or cannot start, "" for the run itself.
     - `output`: the last line of the failed attempt's stderr, or of its stdout if stderr is empty. "" if not available.
+    - `exception`: the Python exception that ended that attempt, "" if none did. Show it instead of `output`.
     - `since`: the first failed tick, or the late tick. `data`: of that tick.
     - `until`: when the run gives up waiting.
     - `blocks`: names of jobs whose runs wait for this one.
@@ -132,6 +133,7 @@ class TroubleView(View, frozen=True):
     blocks: list[str]
     open_ticks: int
     data: DataDays | None = None
+    exception: str = ""
 
 
 class StepView(View, frozen=True):
@@ -170,8 +172,9 @@ class NextTickView(View, frozen=True):
 
 
 class FailedJobView(View, frozen=True):
-    """The failures of a job in the last 24 hours. `run` is the newest. `output` is as in `TroubleView`.
+    """The failures of a job in the last 24 hours. `run` is the newest.
 
+    - `output`, `exception`: as in `TroubleView`.
     - `recovered`: it is well, and none of these ticks is missing or dismissed.
     - `dismissed`: it has no missing tick, but one of these was dismissed and lacks its data.
     """
@@ -187,6 +190,7 @@ class FailedJobView(View, frozen=True):
     recovered: bool
     dismissed: bool = False
     data: DataDays | None = None
+    exception: str = ""
 
 
 class OverviewAnswer(View, frozen=True):

@@ -217,7 +217,8 @@ class AttemptView(View, frozen=True):
 
     - `earlier_agents`: agents that were lost while the attempt ran, oldest first. `agent` took it over from them.
     - `stop_wanted`: why the attempt was asked to stop, null if it was not.
-    - `facts`: details from the executor, such as the image's digest.
+    - `facts`: details from the executor, such as the image's digest. `deleted_files` is the task's warning about
+      files that were deleted with the attempt's folder.
     - `outputs`: the SHA-256 of the attempt's outputs, null if it has none. `GET .../outputs` returns them.
     - `waited`: whether a failed attempt has only reported that something is not ready yet.
     - `lends_slot`: whether a running attempt only waits, and holds no slot. `lends_pool`: nor one of its pool.
@@ -454,6 +455,7 @@ class ExplanationView(View, frozen=True):
     """Why an instance is in its state (P11).
 
     - `stalled`: the state of its running attempt cannot be seen, because of its agent or its engine.
+    - `exception`: the Python exception that ended it, if it is the instance that made the run fail. Otherwise "".
     """
 
     instance: str
@@ -462,6 +464,7 @@ class ExplanationView(View, frozen=True):
     since: datetime
     until: datetime | None
     stalled: bool = False
+    exception: str = ""
 
 
 class AwaitedView(View, frozen=True):

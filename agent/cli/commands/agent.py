@@ -64,15 +64,14 @@ def start(file: str | None, **flags: object) -> None:
 def ready(*, wait: bool) -> None:
     """Check whether the local agent is ready for work, for container probes. No token is required.
 
-    The agent is located through its data directory, from PRIME_DATA_DIR or the settings file.
+    The agent is located through its data directory, from PRIME_DATA_DIR or the settings file. If neither is set,
+    the agents in PRIME_HOST are checked instead.
     """
     data_dir = data_dir_here()
-    if not data_dir.parts:
-        fail(
-            "no agent is configured here: set PRIME_DATA_DIR to its data directory, or PRIME_CONFIG to its settings",
-            USAGE,
-        )
-    file = data_dir / "agent.json"
+    if not data_dir.parts and not os.environ.get("PRIME_HOST"):
+        remedy = "set PRIME_DATA_DIR to its data directory, PRIME_CONFIG to its settings, or PRIME_HOST to its URL"
+        fail(f"no agent is configured here: {remedy}", USAGE)
+    file = data_dir / "agent.json" if data_dir.parts else None
     notes = formatting.WaitNotes()
     while (unready := _unready(file)) is not None:
         reason, code = unready
@@ -82,12 +81,16 @@ def ready(*, wait: bool) -> None:
         time.sleep(AGAIN_S)
 
 
-def _unready(file: Path) -> tuple[str, int] | None:
-    """Return why the agent that wrote this file does not accept work, with the exit code. None: it accepts work."""
+def _unready(file: Path | None) -> tuple[str, int] | None:
+    """Return why an agent does not accept work, with the exit code, or None if it does.
+
+    file: the one that the agent writes at its start. None: ask the agents in PRIME_HOST.
+    """
     from agent.client import Client
 
     try:
-        Client([json.loads(file.read_text())["http"]], limit_s=READY_S, ca=None).get("/readyz")
+        hosts = _named_hosts() if file is None else [json.loads(file.read_text())["http"]]
+        Client(hosts, limit_s=READY_S, ca=None).get("/readyz")
     except OSError as error:
         return f"no agent has started yet: {file}: {error.strerror}", UNREACHABLE
     except ValueError:
@@ -97,6 +100,16 @@ def _unready(file: Path) -> tuple[str, int] | None:
     except Refused as error:
         return error.detail, REFUSED
     return None
+
+
+def _named_hosts() -> list[str]:
+    from agent.cli.connection.target import read_hosts
+    from agent.errors import ConfigError
+
+    try:
+        return read_hosts(os.environ["PRIME_HOST"], "PRIME_HOST ")
+    except ConfigError as error:
+        fail(str(error), USAGE)
 
 
 def run_agent(config: AgentConfig, started: Any = None) -> None:

@@ -70,6 +70,7 @@ tests:
       /shell: {output: {has: "hello, 2026-01-04"}, outputs: {rows: 42}}
 """
 HELLO: Final = "jobs/hello/job.yaml"
+LINK_PACKAGE: Final = 'ln -sf "$(prime init --print-package)" .venv/lib/*/site-packages/'  # it is not on PyPI
 _NOT_IN_NAME: Final = re.compile(r"[^a-zA-Z0-9_\-.]+")
 
 
@@ -149,7 +150,7 @@ def _print_package(context: click.Context, _option: click.Parameter, is_set: obj
     is_flag=True,
     expose_value=False,
     callback=_print_package,
-    help="Print the location of the prime Python package, for unit tests, and exit.",
+    help="Print the location of the prime Python package, for editors and unit tests, and exit.",
 )
 def init(
     folder: Path,
@@ -210,10 +211,18 @@ def init(
         _add_source(folder, source)
     for note in start.notes:
         formatting.note(f"note: {plain(note)}")
+    if "python" in tasks or (JOB_PATH in files.get("optimus.yaml", "") and not start.sent):  # not for dbt or Airflow
+        _note_link_command(folder)
     _warn_of_passwords(folder, start.sent)
     _print_steps(folder, start.steps, capture)
     if capture is None:
         _print_next_command(folder, list(files), start.unread)
+
+
+def _note_link_command(folder: Path) -> None:
+    change = "" if folder.resolve() == Path.cwd() else f"cd {shlex.quote(str(folder))} && "
+    create = "" if (folder / ".venv").exists() else "python3 -m venv .venv && "
+    formatting.note(plain(f"note: to let editors resolve `import prime`, run: {change}{create}{LINK_PACKAGE}"))
 
 
 def _warn_of_passwords(folder: Path, sent: list[str]) -> None:

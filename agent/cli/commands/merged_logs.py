@@ -7,7 +7,8 @@ import sys
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from agent.cli.commands.follow import GAP, LINE_MAX, line_bytes
+from agent.cli.commands.follow import GAP
+from agent.cli.commands.log_events import LINE_MAX, line_bytes, log_events
 from agent.cli.terminal import formatting
 from agent.client_errors import Refused
 
@@ -59,7 +60,7 @@ def _lines(
     unfinished: dict[str, list[bytes]] = {"stdout": [], "stderr": []}  # pieces of unfinished lines
     time = ""
     try:
-        for event in client.events(("runs", run_id, "instances", name, "logs"), **selection):
+        for event in log_events(client, run_id, name, selection, for_terminal=sys.stdout.isatty()):
             if event.name == "gap":
                 yield _Line(time, instance, "stdout", GAP.encode())
             if event.name != "line":

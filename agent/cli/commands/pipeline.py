@@ -56,6 +56,9 @@ def end(final: api.PipelineView, *, shown: bool = False) -> None:
     formatting.output({"pipeline": final}, f"{final['id']} {final['state']}" if shown else lambda _: _show(final))
     for run in final["runs"]:
         warn_if_dropped(run)
+        for instance in () if shown else run["instances"]:
+            for warning in formatting.deleted_files(instance):
+                formatting.note(f"{run['job']}/{warning}")
     if final["state"] not in WENT_WELL:
         raise SystemExit(RUN_FAILED)
 

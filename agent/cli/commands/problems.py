@@ -314,8 +314,8 @@ def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
     alone = problem["root_jobs"] == 1
     subject = names.one(first) if alone else count(problem["root_jobs"], "job")
     yield headline(f"{subject} ({_period(problem)})", problem["kind"], _why(problem))
-    if problem["output"]:
-        yield f"  {formatting.cell(problem['output'])}"
+    if error := formatting.error_line(problem):
+        yield f"  {formatting.cell(error)}"
     if not alone:
         yield _line("jobs", names.some(problem["roots"], problem["root_jobs"]))
     if problem["blocks"]:
@@ -409,8 +409,8 @@ def _doubt(doubt: api.DoubtfulTickView, names: _Names) -> Iterator[str]:
 def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
     subject = f"{names.one(event)} ({formatting.cell(event['event'])}, {when(event['received_at'])})"
     yield headline(subject, "failed", event["why"])
-    if event["output"]:
-        yield f"  {formatting.cell(event['output'])}"
+    if error := formatting.error_line(event):
+        yield f"  {formatting.cell(error)}"
     yield _line("look", f"prime run {'logs' if event['output'] else 'explain'} {event['run']}")
     yield _line("retry", event["command"])
     yield _line("dismiss", f"prime problems dismiss --run {event['run']} --reason TEXT")
@@ -419,8 +419,8 @@ def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
 def _callback(callback: api.FailedCallbackView, names: _Names) -> Iterator[str]:
     subject = f"{callback['callback']} of {names.one(callback)} ({when(callback['failed_at'])})"
     yield headline(subject, "failed", callback["why"])
-    if callback["output"]:
-        yield f"  {formatting.cell(callback['output'])}"
+    if error := formatting.error_line(callback):
+        yield f"  {formatting.cell(error)}"
     yield _line("look", callback["command"])
     yield _line("dismiss", f"prime problems dismiss {callback['project']}/{callback['job']} --callbacks --reason TEXT")
 
@@ -510,7 +510,7 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
             unit = _unit([ticks], ticks["count"])
             period = f"{count(ticks['count'], unit)} since {_first_day(ticks) or when(ticks['first'])}"
         subject = f"{formatting.cell(ticks['job'])} ({period})"
-        output = f": {formatting.cell(root['output'])}" if root["output"] else ""
+        output = f": {formatting.cell(formatting.error_line(root))}" if root["output"] else ""
         closed = "; it is not listed as missing, but has no data" if ticks["closed"] else ""
         formatting.sentence(f"root cause: {headline(subject, ticks['kind'], _why(root))}{output}{closed}")
     if outlook["root_count"] > len(outlook["roots"]):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import uuid
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
@@ -57,6 +57,7 @@ LAST: Final[dict[str, dict[str, str]]] = {
     "last_manual": {"origin": "manual"},
 }
 ALWAYS_OTHER: Final = frozenset({"pid", "container_id", "env.EXECUTION_TIME"})  # different in any two runs
+TIME_FIELDS: Final = ("window.", "env.DSTART", "env.DEND", "env.START_DATE", "env.END_DATE", "env.SCHEDULE")
 
 
 @click.group(cls=LazyGroup, epilog=IDS, otherwise=("job run", "run show"))
@@ -211,7 +212,7 @@ def logs(
 ) -> None:
     """Show the logs of a run or pipeline."""
     from agent.cli.commands import merged_logs
-    from agent.cli.commands.follow import follow_instance, follow_logs
+    from agent.cli.commands.follow import follow_instance, follow_logs, show_attempt
 
     if follow and tail is not None:
         fail("--tail and --follow cannot be combined", USAGE)
@@ -245,6 +246,9 @@ def logs(
         for first in range(0, len(names), merged_logs.AT_ONCE):
             streams = {name: (run["id"], name) for name in names[first : first + merged_logs.AT_ONCE]}
             merged_logs.show(client, streams, query, times=timestamps)
+        return
+    if sys.stdout.isatty():
+        show_attempt(client, run["id"], instance, query, times=timestamps)
         return
     query["timestamps"] = timestamps
     pieces = client.text(("runs", run["id"], "instances", instance, "logs"), **query)
@@ -533,7 +537,8 @@ def note(client: api.Client, run_id: str, text: str) -> None:
 def diff(client: api.Client, run_id: str, against: str | None) -> None:
     """Compare a run with another, by default the job's previous run.
 
-    Timestamps and IDs that always differ are omitted, except with -o json.
+    Changed settings come first. Timestamps, IDs and the details of an instance that only one of the runs executed are
+    omitted, except with -o json.
     """
     pipelines.only_runs(run_id, "diff")
     formatting.output(client.get(("runs", run_id, "diff"), against=against), _show_diff)
@@ -541,7 +546,7 @@ def diff(client: api.Client, run_id: str, against: str | None) -> None:
 
 def _show_diff(response: api.DiffAnswer) -> None:
     click.echo(f"{response['against']} -> {response['run']}")
-    changes = _changes(one for one in response["changes"] if one["what"] not in response["texts"])
+    changes = _changes([one for one in response["changes"] if one["what"] not in response["texts"]])
     if changes:
         formatting.table(["WHAT", "BEFORE", "AFTER", "OF"], changes)
     elif not response["texts"]:
@@ -555,11 +560,14 @@ def _show_diff(response: api.DiffAnswer) -> None:
         formatting.note(f"note: {part} cannot be compared: {reason}")
 
 
-def _changes(changes: Iterable[api.ChangeView]) -> list[tuple[Any, ...]]:
+def _changes(changes: Sequence[api.ChangeView]) -> list[tuple[Any, ...]]:
     """Return the rows of a table. A difference that several instances share is one row with their names."""
+    ran_once = {_split_field(change["what"])[0] for change in changes if _has_run_only_once(change)}
     rows: dict[tuple[Any, ...], list[str]] = {}
-    for change in changes:
+    for change in sorted(changes, key=_rank):
         instance, field = _split_field(change["what"])
+        if instance in ran_once and field not in ("state", "exit_code"):
+            continue
         before = change["before"]
         after = change["after"]
         if field == "took_s":
@@ -569,6 +577,19 @@ def _changes(changes: Iterable[api.ChangeView]) -> list[tuple[Any, ...]]:
         if field not in ALWAYS_OTHER and before != after:
             rows.setdefault((field, before, after), []).append(instance)
     return [(*row, ", ".join(name or "run" for name in instances)) for row, instances in rows.items()]
+
+
+def _has_run_only_once(change: api.ChangeView) -> bool:
+    """Return whether a change shows that its instance had an attempt in only one of the runs."""
+    return _split_field(change["what"])[1] == "agent" and None in (change["before"], change["after"])
+
+
+def _rank(change: api.ChangeView) -> int:
+    """Return the place of a change: first settings, then the data that the runs covered, then how they went."""
+    field = _split_field(change["what"])[1]
+    if field.startswith(TIME_FIELDS):
+        return 1
+    return 0 if field.startswith(("params.", "env.", "files/", "image")) else 2
 
 
 def _took(seconds: float | None) -> str | None:
@@ -675,6 +696,9 @@ def _show_explained(response: api.ExplainAnswer, run_id: str) -> None:
     if not response["explanations"]:
         formatting.note("this run was imported: another scheduler ran it and reported how it ended")
     formatting.table(["INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], formatting.explained(response))
+    for explanation in response["explanations"]:
+        if explanation.get("exception") and not response.get("outlook"):  # an outlook has shown it
+            click.echo(f"{explanation['instance']}: {formatting.cell(explanation['exception'])}")
     for member in response["run"]["instances"]:
         if (member["state"], member["reason"]) == ("failed", "exit_code") and not member.get("items"):
             formatting.note(f"output of {member['name']}: `prime run logs {run_id} --instance {member['name']}`")

@@ -245,7 +245,7 @@ def _show_ticks(ticks: Sequence[api.TableTickView], names: _Names) -> None:
             formatting.ASKING if tick.get("asking") else "stale" if tick["cell"] == "stale" else tick["state"],
             _rows(tick),
             tick["run"],
-            ": ".join(filter(None, (tick["why"], tick["output"]))) or None,
+            ": ".join(filter(None, (tick["why"], formatting.error_line(tick)))) or None,
         )
         for tick in ticks
     ]

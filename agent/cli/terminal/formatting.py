@@ -16,6 +16,7 @@ import click
 
 from agent.cli.terminal.streams import Guarded, masked, plain
 from agent.cli.terminal.suggestions import completed
+from prime._contract import DELETED_FILES_FACT
 
 if TYPE_CHECKING:
     from typing import TypedDict
@@ -177,6 +178,11 @@ def exact(text: str, *, err: bool = False) -> None:
     stream.flush()
     stream.buffer.write(f"{text}\n".encode(stream.encoding, "backslashreplace"))
     stream.buffer.flush()
+
+
+def error_line(failure: Mapping[str, Any]) -> str:
+    """Return the exception of a failure, or else the last line of its output. Older agents send no exception."""
+    return str(failure.get("exception") or failure["output"])
 
 
 def file_text(text: str | None) -> str:
@@ -419,4 +425,10 @@ def _remarks(instance: api.InstanceView) -> list[str]:
         if "image" in facts:
             digest = facts.get("image_digest") or facts.get("image_id", "")
             remarks.append(f"{name}: image {facts['image']} {digest}".rstrip())
-    return remarks
+    return remarks + deleted_files(instance)
+
+
+def deleted_files(instance: api.InstanceView) -> list[str]:
+    """Return the warning about files that the last attempt of an instance left behind, if it has one."""
+    warnings = (attempt["facts"].get(DELETED_FILES_FACT) for attempt in instance["attempts"][-1:])
+    return [f"{instance['name']}: warning: {cell(warning)}" for warning in warnings if warning]

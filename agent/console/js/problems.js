@@ -112,13 +112,13 @@ function share(one, total, unit, ticks) {
 }
 
 /**
- * Why something failed, with the last line that it wrote.
- * @param {{why: string, output: string, exclusion?: string}} one
+ * Why something failed, with its exception or else the last line that it wrote.
+ * @param {{why: string, output: string, exception?: string, exclusion?: string}} one
  */
-export const withOutput = ({ why, output, exclusion }) => [
-  withCommands(exclusion || why),
-  output && !why.includes(output) && `: ${output}`,
-];
+export function withOutput({ why, output, exception, exclusion }) {
+  const error = exception || output;
+  return [withCommands(exclusion || why), error && !why.includes(error) && `: ${error}`];
+}
 /** @param {Ticks} ticks */
 const link = (ticks) => fullyNamed({ ...ticks, name: ticks.job }, ticks.run ? runPath(ticks.run) : undefined);
 /** When something is expected to end. @param {{expected_end: string | null, if_repaired: boolean}} one */

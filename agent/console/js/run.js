@@ -174,7 +174,7 @@ export default function run(id) {
         }),
     );
   }
-  /** Return the last line of a failed instance and its place in the code, once they are read. @param {string} name */
+  /** Return the error of a failed instance and its place in the code, once they are read. @param {string} name */
   function outputOf(name) {
     const instance = explained.run.instances.find((one) => one.name === name);
     if (!instance || !hasLog(instance) || instance.reason === "marked") return "";
@@ -187,7 +187,8 @@ export default function run(id) {
       });
       findPlace(path);
     }
-    const [line, place] = [lastLines.get(path), places.get(path)];
+    const exception = explained.explanations.find((one) => one.instance === name)?.exception;
+    const [line, place] = [exception || lastLines.get(path), places.get(path)];
     const at = place?.line ? `, line ${place.line}` : "";
     const click = async () => {
       await code.mark(place ?? null);
@@ -292,6 +293,7 @@ export default function run(id) {
         questions.view(),
         decisions(run),
         trouble(explained, detail.replaced_by, job, reveal, outputOf),
+        deletedFiles(run),
         graph.view(run.instances),
         run.instances.length > 0 &&
           el(
@@ -375,6 +377,13 @@ function facts({ run, outlook }, detail, job) {
     run.unchanged && el("span", {}, "Data unchanged"),
     params.length > 0 && el("span", {}, params.map(([name, value]) => `${name} = ${asText(value)}`).join(", ")),
   );
+}
+
+/** The warnings about files that were deleted with an attempt's folder. @param {Schemas["RunView"]} run */
+function deletedFiles(run) {
+  const warnings = new Set(run.instances.flatMap((one) => one.attempts.at(-1)?.facts.deleted_files ?? []));
+  const lines = [...warnings].slice(0, NAMED).map((text) => el("p", {}, el("b", {}, "Warning: "), `${text}.`));
+  return lines.length > 0 && el("div", { class: "why reason" }, lines);
 }
 
 /** @param {Schemas["ExplainAnswer"]["outlook"]} outlook */

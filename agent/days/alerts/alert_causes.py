@@ -13,6 +13,7 @@ from typing import Final
 
 from agent.days.problems.outlooks import Outlooks
 from agent.days.problems.survey.endings import Endings
+from agent.days.problems.survey.error_lines import ErrorLines
 from agent.days.tables.failed_models import FailedModels
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataDays
@@ -99,7 +100,8 @@ class AlertCauses:
                 if event.kind is EventKind.APPROVAL:
                     return Cause(approval=_who_decides(run, event))
                 if event.failed:
-                    found = Cause(error=await self._error_line(run, event))
+                    lines = await self._error_lines(run, event)
+                    found = Cause(error=lines.output, exception=lines.exception)
                     damage = await self._models.of_run(run)
                     tables = [short_name(one.table, run.project) for one in damage.models] if damage.spared else []
                     return replace(found, tables=tuple(tables[:TABLES_MAX]), table_count=len(tables))
@@ -114,8 +116,8 @@ class AlertCauses:
             log.warning("the cause of an alert is not available", extra={"event": event.id, "error": str(error)})
         return found
 
-    async def _error_line(self, run: Run, event: Event) -> str:
-        """Return the last line of the attempt that had failed at the time of an event. Later ones may exist by now."""
+    async def _error_lines(self, run: Run, event: Event) -> ErrorLines:
+        """Return the lines of the attempt that had failed at the time of an event. Later ones may exist by now."""
         instance = run.instance(event.failed)
         ended = [
             attempt
@@ -124,9 +126,9 @@ class AlertCauses:
         ]
         if event.kind is EventKind.RETRY:
             ended = [attempt for attempt in ended if attempt.number <= event.attempt]
-        if not ended or ended[-1].reason is None:
-            return ""
-        return await self._endings.last_line(run, event.failed, ended[-1].number)
+        if instance is None or not ended or ended[-1].reason is None:
+            return ErrorLines()
+        return await self._endings.error_lines(run, instance, ended[-1])
 
     async def _root(self, run: Run) -> Cause | None:
         """Return the tick at the top of what holds up a run, if that is another run's."""
@@ -137,7 +139,8 @@ class AlertCauses:
         ticks = root.ticks
         day = ticks.data.label if ticks.data else timestamp(milliseconds(ticks.last))
         tick = f"{ticks.project}/{ticks.job} {day}"
-        return Cause(error=root.output, upstream=f"{tick}: {ticks.kind.replace('_', ' ')} ({root.why})")
+        upstream = f"{tick}: {ticks.kind.replace('_', ' ')} ({root.why})"
+        return Cause(error=root.output, exception=root.exception, upstream=upstream)
 
 
 def _who_decides(run: Run, event: Event) -> str:

@@ -3,6 +3,7 @@
 An endpoint gets the problems that include an open tick of a job which names it. It sees them as the job's namespace
 does. The id of a problem follows its cause, so it changes during a retry, or while a log is out of reach. An
 announcement therefore has an anchor too, one root tick. It stands for the problem with that id, or with that root.
+An announcement of 0.26.0, which grouped failures by their last lines, stands for all problems that it would include.
 
 A job that also has `on: stale` gets a follow-up when the command in the message no longer repairs the problem.
 
@@ -46,6 +47,7 @@ from agent.days.problems.tick_ranges import Ticks
 from agent.days.tables.doubts import Doubts
 from agent.errors import Refusal
 from agent.lineage.job_keys import job_of
+from agent.runtable import levels
 from agent.runtable.rows.notification_rows import Announcement, EventKind, ProblemFacts
 from agent.runtable.ticks import job_names
 from agent.service.context import Context
@@ -169,7 +171,7 @@ class ProblemAlerts:
         if group.excluded is Excluded.SILENTLY:
             return None
         (view,) = (await self._problems.reports.of(survey, ALL_JOBS, group.id, 1)).problems
-        facts = _facts(view, row.facts.key)
+        facts = _facts(view, row.facts.key, with_exception=row.facts.exception is not None)
         if facts.command in ("", row.facts.command) or (not group.closed and _has_only_grown(row, facts)):
             return None
         root = _anchor(survey, group)
@@ -240,7 +242,7 @@ class ProblemAlerts:
             namespace=bundle.namespace,
             job=job,
             bundle=digest,
-            facts=_facts(view, key),
+            facts=_facts(view, key, with_exception=self._context.replica.table.rows.level >= levels.EXCEPTIONS),
             problem=wanted.group.id,
             root=root.path,
             root_ms=root.first_ms,
@@ -254,10 +256,11 @@ class _Index:
     survey: Survey
     by_id: dict[str, Group]
     roots: dict[str, list[tuple[Ticks, Group]]]
+    by_last_line_id: dict[str, list[Group]]
 
     @classmethod
     def of(cls, survey: Survey) -> Steps[_Index]:
-        index = cls(survey, {}, {})
+        index = cls(survey, {}, {}, {})
         for number, group in survey.group_of.items():
             ticks = survey.graph.nodes[number].ticks
             index.roots.setdefault(ticks.path, []).append((ticks, group))
@@ -265,15 +268,25 @@ class _Index:
                 index.by_id[group.id] = group
                 index.by_id.setdefault(group.former_ids.get(number, group.id), group)
             yield
+        for group in survey.groups.values():
+            for last_line_id in group.last_line_ids if group.excluded is Excluded.NO else ():
+                index.by_last_line_id.setdefault(last_line_id, []).append(group)
+            yield
         return index
 
     def groups_of(self, row: Announcement) -> list[Group]:
-        """Return the groups that an announcement stands for, first the one with its id."""
-        return [group for group in (self.by_id.get(row.problem), self._with_root(row)) if group is not None]
+        """Return the groups that an announcement stands for: first the one with its id, last that with its root."""
+        groups = (self.by_id.get(row.problem), *self._split_from(row), self._with_root(row))
+        return [group for group in groups if group is not None]
+
+    def _split_from(self, row: Announcement) -> list[Group]:
+        """Return the groups with the id by which 0.26.0 knew the problem of an announcement."""
+        return self.by_last_line_id.get(row.problem, []) if row.facts.exception is None else []
 
     def moved(self, row: Announcement, groups: Sequence[Group]) -> Announcement:
         """Return an announcement with the id and the anchor that its problem has now."""
-        if groups[0].kind != OpenKind.REPAIRING and not self.survey.unread:
+        is_split = len({group.id for group in groups}) > 1 and bool(self._split_from(row))  # only its old id finds all
+        if groups[0].kind != OpenKind.REPAIRING and not self.survey.unread and not is_split:
             row = replace(row, problem=groups[0].id)
         if self._with_root(row) is None:
             root = _anchor(self.survey, groups[0])
@@ -343,7 +356,7 @@ def _anchor(survey: Survey, group: Group) -> Ticks:
     return min((survey.graph.nodes[number].ticks for number in group.roots), key=lambda one: (one.first_ms, one.path))
 
 
-def _facts(view: ProblemGroupView, key: str) -> ProblemFacts:
+def _facts(view: ProblemGroupView, key: str, *, with_exception: bool) -> ProblemFacts:
     since_ms = milliseconds(view.since)
     command = view.command
     if view.root_jobs <= JOBS_MAX:  # a message is read later, when the problem may have another id
@@ -356,6 +369,7 @@ def _facts(view: ProblemGroupView, key: str) -> ProblemFacts:
         kind=view.kind,
         why=(f"step {view.step}: {view.why}" if view.step else view.exclusion or view.why)[:TEXT_MAX],
         error=view.output,
+        exception=view.exception if with_exception else None,
         since_ms=since_ms,
         ticks=view.root_ticks,
         jobs=_names(view.roots),

@@ -188,6 +188,7 @@ class StaleAlerts:
             kind=cause.kind,
             why=message.why[:TEXT_MAX],
             error=message.error,
+            exception=message.exception,
             since_ms=cause.oldest_ms or now_ms,
             ticks=message.ticks,
             jobs=tuple(roots[:NAMED_MAX]),

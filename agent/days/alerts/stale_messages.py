@@ -35,6 +35,7 @@ class Message(NamedTuple):
     advice: Sequence[str] = ()
     error: str = ""
     ticks: int = 0
+    exception: str = ""
 
 
 async def of_stale_ticks(sources: Sources, root: str, place: Place) -> Message:
@@ -71,10 +72,11 @@ async def of_events(sources: Sources, events: Sequence[FailedEvent]) -> Message:
     (view,) = await sources.failed_events.views(events[:1])
     what = "an event" if len(events) == 1 else f"{len(events)} events"
     advice = f"to list all failed events: `prime problems --job {view.project}/{view.job}`"
-    return Message(f"{what} failed: {view.why}", view.command, [advice], view.output)
+    return Message(f"{what} failed: {view.why}", view.command, [advice], view.output, exception=view.exception)
 
 
 async def of_callback(sources: Sources, callback: FailedCallback) -> Message:
     """Describe the failed callback of a DAG."""
     (view,) = await sources.failed_callbacks.views([callback])
-    return Message(f"{view.callback} failed: {view.why}", advice=[f"see `{view.command}`"], error=view.output)
+    advice = [f"see `{view.command}`"]
+    return Message(f"{view.callback} failed: {view.why}", advice=advice, error=view.output, exception=view.exception)

@@ -16,7 +16,7 @@ from agent.days.board.job_board import ATTENTION, URGENCY, Board, JobBoard, JobR
 from agent.days.board.troubles import Trouble
 from agent.days.problems.freshness import is_too_old
 from agent.days.problems.problems import Problems
-from agent.days.problems.survey.endings import RunEnd
+from agent.days.problems.survey.endings import Ending, RunEnd
 from agent.days.problems.survey.run_causes import cause
 from agent.jobspec.timing.schedules import schedule_of
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
@@ -69,6 +69,7 @@ class FailedJob:
     recovered: bool
     dismissed: bool
     output: str
+    exception: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -273,12 +274,12 @@ class Overviews:
         await endings.read([RunEnd.of(failed[0]) for _key, failed in listed], LISTED_MAX, PATIENCE_S)
         for key, failed in listed:
             row = board.get(key)
-            ending = endings.get(RunEnd.of(failed[0]))
+            ending = endings.get(RunEnd.of(failed[0])) or Ending()
             is_well = row is not None and row.state not in ATTENTION and not row.open_ticks
             dismissed = is_well and any(map(self._is_dismissed, failed))
             why = cause(failed[0])[1]
-            output = ending.output if ending else ""
-            found.append(FailedJob(failed[0], len(failed), why, is_well and not dismissed, dismissed, output))
+            recovered = is_well and not dismissed
+            found.append(FailedJob(failed[0], len(failed), why, recovered, dismissed, ending.output, ending.exception))
         return found
 
     def _is_dismissed(self, run: Run) -> bool:

@@ -43,7 +43,7 @@ class Trouble:
         since_ms: of the first failure, or when it was due.
         until_ms: when it gives up waiting.
         blocks: the jobs that wait for it.
-        output: the last line of the failed attempt.
+        output, exception: the last line of the failed attempt, and the exception that ended it.
     """
 
     row: JobRow
@@ -55,6 +55,7 @@ class Trouble:
     until_ms: int | None = None
     blocks: tuple[str, ...] = ()
     output: str = ""
+    exception: str = ""
 
 
 async def of_open_ticks(row: JobRow, survey: Survey, days: DataDayFinder) -> Trouble | None:
@@ -92,6 +93,7 @@ async def of_open_ticks(row: JobRow, survey: Survey, days: DataDayFinder) -> Tro
         _gives_up_ms(tick.run) if tick is not None and tick.run is not None else None,
         _held_up(graph, numbers),
         cause.output,
+        cause.exception,
     )
 
 
@@ -139,7 +141,9 @@ async def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach,
         return Trouble(row, row.state, "", "", why, since_ms, None, blocks)
     windows = await days.of_jobs(ending.awaited_jobs)
     why = ending.why_with(windows.day)
-    return Trouble(row, row.state, last.run_id, ending.instance, why, since_ms, None, blocks, ending.output)
+    return Trouble(
+        row, row.state, last.run_id, ending.instance, why, since_ms, None, blocks, ending.output, ending.exception
+    )
 
 
 def _late(table: Table, row: JobRow, blocks: tuple[str, ...], windows: JobWindows) -> Trouble:

@@ -47,8 +47,8 @@ class FailedCallback:
 
     Attributes:
         callback: the argument of the DAG, such as `on_failure_callback`.
-        output: the last line of its log, once that is read.
-        next_read_s: when to try to read that line.
+        output, exception: the last line of its log and the exception that ended it, once the log is read.
+        next_read_s: when to try to read the log.
     """
 
     run_id: str
@@ -60,6 +60,7 @@ class FailedCallback:
     why: str
     output: str = ""
     next_read_s: float = 0.0
+    exception: str = ""
 
 
 class FailedCallbacks:
@@ -167,7 +168,7 @@ class FailedCallbacks:
             run = await self._queries.run(one.run_id)
             hook = run.instance(CALLBACKS)
             if hook is not None and hook.last is not None:
-                one.output = await self._endings.last_line(run, CALLBACKS, hook.last.number)
+                one.output, one.exception = await self._endings.error_lines(run, hook, hook.last)
         except (Refusal, LogsError, OSError) as error:
             log.debug("a last line is not available", extra={"run": one.run_id, "error": str(error)})
 
@@ -207,5 +208,6 @@ def _view(one: FailedCallback) -> FailedCallbackView:
         instance=CALLBACKS,
         why=one.why,
         output=one.output,
+        exception=one.exception,
         command=f"prime run logs {one.run_id} --instance {CALLBACKS}",
     )

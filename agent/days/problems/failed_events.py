@@ -186,6 +186,7 @@ class FailedEvents:
             instance=ending.instance,
             why=ending.why or "the cause is not read yet",
             output=ending.output,
+            exception=ending.exception,
             command=f"prime run retry {event.run_id}",
         )
 

@@ -96,6 +96,7 @@ class Outlooks:
             ticks=node_view(graph, [number], end, windows),
             why=cause.why,
             output=cause.output,
+            exception=cause.exception,
             problem=problem,
             command=remedy.command,
             hook=cause.hook,

@@ -80,6 +80,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `id`: derived from the cause. Requests that repair or dismiss take it.
     - `kind`: of the roots, as in `JobTicksView`. The roots of a repair are `repairing`, also before they start.
     - `why`, `instance`, `output`: of the first root. `output` is the last line of its failed attempt, "" if unknown.
+    - `exception`: the Python exception that ended that attempt, "" if none did. Show it instead of `output`.
     - `hook`: `instance` if that is a hook, else "". `step`: the failed step of a job with steps, else "".
     - `since`: the oldest of the root ticks. `data`: its data.
     - `deadlines`: those to come, the next first; then those that have passed.
@@ -139,6 +140,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     names_ticks: bool = False
     exclusion: str = ""
     dismiss_command: str = ""
+    exception: str = ""
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -181,6 +183,7 @@ class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):
 
     - `callback`: `on_success_callback` or `on_failure_callback`.
     - `output`: the last line of the log of the hook `instance`. `command` shows all of it.
+    - `exception`: as in `ProblemGroupView`.
     """
 
     project: str
@@ -193,13 +196,14 @@ class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):
     why: str
     output: str
     command: str
+    exception: str = ""
 
 
 class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     """The failed run of an event, which was neither retried nor dismissed.
 
     - `event`: names the event, by its key.
-    - `instance`, `why`, `output`: as in `ProblemGroupView`.
+    - `instance`, `why`, `output`, `exception`: as in `ProblemGroupView`.
     - `command`: what to type to retry it.
     """
 
@@ -213,6 +217,7 @@ class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     why: str
     output: str
     command: str
+    exception: str = ""
 
 
 class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
@@ -373,7 +378,7 @@ class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
     - `problem`: the id of its group, if it has one.
     - `hook`, `step`: the hook or the step that has failed, "" if none has.
     - `advice`: what to know before typing `command`.
-    - `first_command`, `names_ticks`: as in `ProblemGroupView`.
+    - `output`, `exception`, `first_command`, `names_ticks`: as in `ProblemGroupView`.
     """
 
     ticks: JobTicksView
@@ -386,6 +391,7 @@ class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
     advice: list[str] = []
     first_command: str = ""
     names_ticks: bool = False
+    exception: str = ""
 
 
 class OutlookView(msgspec.Struct, frozen=True, kw_only=True):

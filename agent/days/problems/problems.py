@@ -308,7 +308,7 @@ def _selected_roots(survey: Survey, ids: Collection[str], text: str) -> Steps[Se
     roots = []
     for number, group in survey.group_of.items():
         cause = general_cause(survey.graph, number)
-        has_text = text and text in f"{cause.why}: {cause.output}".casefold()
+        has_text = text and any(text in f"{cause.why}: {line}".casefold() for line in (cause.output, cause.exception))
         if has_text or group.is_selected(number, ids):
             roots.append(number)
         yield

@@ -105,6 +105,7 @@ class LastTicks:
                 rows=rows.get((path, tick_ms)),
                 why=ending.why or usual_words,
                 output=ending.output,
+                exception=ending.exception,
                 asking=tick_ms in asking,
                 doubt=doubts.get(tick_ms, ""),
             )

@@ -62,6 +62,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     - `state`: as in the job's tick record. `cell`: as a day of the grid of days.
     - `run`, `seconds`, `rows`: of the run that stands for it, null if there is none.
     - `why`: the cause if it has no success. `output`: the last line of its failed attempt.
+    - `exception`: the Python exception that ended that attempt, "" if none did.
     - `asking`: its run is waiting for approval.
     - `doubt`: why the tick is doubtful, "" if it is not. It can name another table of the job.
     """
@@ -80,6 +81,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     data: DataDays | None = None
     asking: bool = False
     doubt: str = ""
+    exception: str = ""
 
 
 class TableLinkView(msgspec.Struct, frozen=True, kw_only=True):

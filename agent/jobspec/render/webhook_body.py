@@ -18,7 +18,7 @@ BYTES_MAX: Final = 256 * 1024  # of a rendered body (P12)
 _TIME: Final = "2026-01-02T00:00:00Z"
 _TEXTS: Final = (
     *("id", "event", "at", "project", "namespace", "job", "run", "scheduled_at", "state", "reason", "instance"),
-    *("message", "severity", "team", "failed_instance", "url", "error", "upstream", "summary", "text"),
+    *("message", "severity", "team", "failed_instance", "url", "error", "exception", "upstream", "summary", "text"),
 )
 ABSENT: Final[Mapping[str, object]] = {
     **dict.fromkeys(_TEXTS, ""),

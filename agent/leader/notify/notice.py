@@ -34,6 +34,7 @@ class Cause:
 
     Attributes:
         error: the masked last line of the failed attempt, which may be that of an upstream job.
+        exception: the Python exception that ended that attempt; "" = none did.
         upstream: what holds up the run; "" = nothing.
         data: the days of the data of its ticks; None = the job has no window.
         tables: the first of the `table_count` dbt models that a failed run affects, the failed ones first.
@@ -48,6 +49,12 @@ class Cause:
     table_count: int = 0
     approval: str = ""
     command: str = ""
+    exception: str = ""
+
+    @property
+    def error_line(self) -> str:
+        """The error that a message for people shows."""
+        return self.exception or self.error
 
 
 NO_CAUSE: Final = Cause()
@@ -110,6 +117,7 @@ def described(notice: Notice) -> dict[str, object]:
         "item": json.loads(event.item) if event.item else None,
         "url": link or None,
         "error": cause.error or None,
+        "exception": cause.exception or None,
         "upstream": cause.upstream or None,
         **({"tables": cause.tables, "table_count": cause.table_count} if cause.tables else {}),
         "problem": None if event.problem is None else _problem(event.problem),
@@ -201,7 +209,7 @@ def explanation(notice: Notice) -> list[str]:
         return []
     if event.kind is EventKind.APPROVAL:
         return _question(notice)
-    lines = [f"error: {cause.error}"] if cause.error else []
+    lines = [f"error: {cause.error_line}"] if cause.error_line else []
     lines += [cause.approval] if cause.approval else []
     lines += [f"tables: {_some(cause.tables, cause.table_count)}"] if cause.tables else []
     if facts is not None:

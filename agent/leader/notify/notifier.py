@@ -172,7 +172,8 @@ def message(
         now_ms: the time of sending, which is part of the signature.
         public_url: where users open the console; "" = there is no link.
     """
-    cause = cause if event.problem is None else Cause(event.problem.error, data=cause.data)
+    if event.problem is not None:
+        cause = Cause(event.problem.error, exception=event.problem.exception or "", data=cause.data)
     notice = Notice(event, rule, target, link_of(event, public_url), cause)
     if rule.webhook is not None:
         return webhook.payload(notice, now_ms)

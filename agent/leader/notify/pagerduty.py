@@ -49,7 +49,7 @@ def payload(notice: Notice, url: str) -> Message:
     }
     if not resolves:
         is_question = event.kind is EventKind.APPROVAL  # nothing has failed
-        detail, severity = (event.message, "info") if is_question else (notice.cause.error, "error")
+        detail, severity = (event.message, "info") if is_question else (notice.cause.error_line, "error")
         sent["payload"] = {
             "summary": ": ".join(filter(None, (summary(notice), detail)))[:SUMMARY_CHARACTERS],
             "source": f"prime/{event.project}/{event.job}",

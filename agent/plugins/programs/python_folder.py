@@ -42,7 +42,6 @@ def enter(inputs: Path, python: Path, *, for_server: bool) -> Path:
         return Path.cwd()
     os.chdir(folder / "in")
     importlib.invalidate_caches()  # the copy of a fork server may have searched the folder before it existed
-    sys.stderr.write(f"note: the task starts in {folder / 'in'}, a copy of $JOB_DIR/in, because {why}\n")
     return Path.cwd()
 
 

@@ -12,6 +12,7 @@ import msgspec
 from agent.runtable.rows.catalog_rows import Secret
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Attempt, Instance, InstancePlan, Run
+from agent.runtable.rows.notification_rows import Announcement, Event, ProblemFacts
 from agent.runtable.rows.replay_rows import RepairTerms, Replay, ReplayJob
 from agent.runtable.rows.schedule_rows import ScheduleTerms
 from agent.runtable.rows.tick_rows import FormerRevision, StaleBy, TickRecord
@@ -40,6 +41,7 @@ _RECORD: Final = _bytes_from(TickRecord, "revisions")
 _STALE_BY: Final = _bytes_from(StaleBy, "cause")
 _REVISION: Final = _bytes_from(FormerRevision, "index")
 _SECRET: Final = _bytes_from(Secret, "key")
+_PROBLEM: Final = _bytes_from(ProblemFacts, "exception")
 OF_SCHEDULE: Final = _bytes_from(ScheduleTerms, "revision")
 
 
@@ -52,6 +54,6 @@ def uncounted_bytes(row: object) -> int:
         return _REPLAY_JOB * len(row.plan.jobs) + (0 if row.plan.repair is None else _REPAIR)
     if isinstance(row, TickRecord):
         return _RECORD + _STALE_BY * len(row.stale_by) + _REVISION * len(row.revisions)
-    if isinstance(row, Secret):
-        return _SECRET
-    return 0
+    if isinstance(row, Announcement) or (isinstance(row, Event) and row.problem is not None):
+        return _PROBLEM
+    return _SECRET if isinstance(row, Secret) else 0

@@ -83,6 +83,7 @@ class ProblemFacts(FrozenRow, frozen=True):
         error: the masked last line of the failed attempt.
         ticks, jobs, job_count: the roots. Names are `project/job`, and the list is cut.
         blocked, blocked_count: the same for the jobs that they hold up.
+        exception: the one that ended the failed attempt, "" if none did. None = grouped by `error`, as in 0.26.0.
     """
 
     key: str
@@ -97,6 +98,7 @@ class ProblemFacts(FrozenRow, frozen=True):
     blocked_count: Count
     command: str
     advice: tuple[str, ...]
+    exception: str | None = None
 
     @property
     def event(self) -> EventKind:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
 import msgspec
@@ -12,6 +12,7 @@ from agent.errors import Refusal
 from agent.jobspec.bundle import INCREMENTAL
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec, WindowSpec
+from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.timing.window import NO_TRUNCATION
 from agent.lineage import job_links
 from agent.runtable import commands as c
@@ -139,7 +140,7 @@ class JobApplier:
         notes += follower_notes(self._table, project, names, self._ticks, Reach.of(caller.rights))
         await asyncio.sleep(0)
         notes += await waiting_notes(self._table, project, changed, context.blobs, self._catalog.windows)
-        notes += _window_notes(empty)
+        notes += tuple(_window_notes(empty))
         scope = scope_of(context, project, namespace, self._catalog.plugins(project))
         notes += await memory_notes(self._table, scope, blobs)
         notes = (*file_notes, *code_notes, *notes, *state_notes)
@@ -230,16 +231,16 @@ class JobApplier:
         changes = {name: (found[row.spec], changed[name]) for name, row in rows.items() if row.spec in found}
         return await ending_datings(self._context, project, changes, self._catalog.timing)
 
-    async def _newly_empty_windows(self, project: str, blobs: Mapping[str, JobBlob]) -> list[str]:
+    async def _newly_empty_windows(self, project: str, blobs: Mapping[str, JobBlob]) -> dict[str, JobBlob]:
         """Return the scheduled jobs whose window has no length, and that are new or had another one."""
-        found = []
+        found = {}
         for name, blob in blobs.items():
             if blob.job.state:  # its cursor says what a run covers
                 continue
             if blob.job.schedule.interval and blob.job.task.window == WindowSpec(truncate_to=NO_TRUNCATION):
                 row = self._catalog.applied(project, name)
                 if row is None or (await self._catalog.job_blob(row)).job.task.window != blob.job.task.window:
-                    found.append(name)
+                    found[name] = blob
         return found
 
     def _refuse_other_namespace(self, project: str, namespace: str, names: Sequence[str]) -> None:
@@ -255,10 +256,18 @@ class JobApplier:
                 )
 
 
-def _window_notes(empty: Sequence[str]) -> tuple[str, ...]:
-    """Return one note about all jobs whose window has no length."""
-    if not empty:
-        return ()
-    remedy = f"if a run loads only what is new, add `window: {{preset: {INCREMENTAL}}}`"
-    jobs = listed(empty, NAMED_MAX)
-    return (f"{jobs}: without task.window, DSTART equals DEND. That is right if a run replaces all data; {remedy}",)
+def _window_notes(empty: Mapping[str, JobBlob]) -> Iterator[str]:
+    """Yield a note about the functions whose window has no length, and one about other such jobs."""
+    functions = [name for name, blob in empty.items() if _calls_function(blob)]
+    others = [name for name, blob in empty.items() if not _calls_function(blob)]
+    advice = "That is right if a run replaces all data; if a run loads only what is new, add"
+    if functions:
+        jobs = listed(functions, NAMED_MAX)
+        yield f'{jobs}: without a window, run.start equals run.end. {advice} `window="{INCREMENTAL}"`'
+    if others:
+        jobs = listed(others, NAMED_MAX)
+        yield f"{jobs}: without task.window, DSTART equals DEND. {advice} `window: {{preset: {INCREMENTAL}}}`"
+
+
+def _calls_function(blob: JobBlob) -> bool:
+    return any(step_kind(task.config).kind is Kind.FUNCTION for task in blob.job.steps or (blob.job.task,))

@@ -63,6 +63,8 @@ def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     if any(target.on == "stale" for target in targets_of(blob.job)):
         yield "`on: stale`"
     texts = (msgspec.json.encode(blob.job), *assets)
+    if b".event.exception" in texts[0]:
+        yield "`.event.exception`"
     for function in FUNCTIONS:
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"

@@ -13,11 +13,13 @@ from typing import Any
 import pytest
 
 from agent.days.alerts.alert_causes import reach_of_alerts
+from agent.runtable import levels
 from prime._contract import DAG_ROLE
 from prime._dag_contract import CALLBACKS
 from tests.api.backfilling import ALL, days
 from tests.api.dbt_jobs import INCREMENTAL, Dbt
 from tests.api.harness import Prime, in_loop, prime
+from tests.api.incidents import problems
 from tests.api.repairing import LATEST, Warehouse, dismiss, job, settle, warehouse
 from tests.api.webhooks import BEARER, SECRET, send
 from tests.leader.receivers import Receiver, delivering, receiver, secret, waiting
@@ -238,3 +240,67 @@ async def test_failed_events_and_callbacks_are_sent_and_counted_until_they_are_d
                 "POST", "/api/v1/problems/dismiss", {"project": "p", "jobs": [name], kind: True, "reason": "-"}
             )
         assert [state for _kind, state in await stale_events(agent)] == ["gone", "open"] * 2
+
+
+BAR = "50%|#####"
+
+
+def raising(spec: dict[str, Any], exception: str, footer: str = f"\r{BAR}") -> dict[str, Any]:
+    traceback = f'Traceback (most recent call last):\n  File "main.py", line 1, in <module>\n{exception}\n'
+    spec["task"]["config"] |= {"MOCK_EXIT_CODE": "1", "MOCK_ERRORS": f"{traceback if exception else ''}{footer}\n"}
+    return spec
+
+
+@pytest.mark.parametrize("on", ["failure", "problem"])
+@in_loop
+async def test_alerts_show_the_exception_and_keep_the_last_line_in_their_json(tmp_path: Path, on: str) -> None:
+    async with alerted(tmp_path) as told:
+        await settle(told.house, raising(told.job("load", on=on), "KeyError: 'amount'"), ticks=1)
+        (event,) = await told.news()
+        assert (event["error"], event["exception"]) == (BAR, "KeyError: 'amount'")
+        (slack,), (pager,) = await told.news("/slack"), await told.news("/pager")
+        for text in (slack["text"], pager["payload"]["summary"]):
+            assert ("KeyError" in text, BAR in text) == (True, False)
+
+        agent = told.house.agent
+        (problem,) = (await problems(agent))["problems"]
+        overview = await agent.ok("GET", "/api/v1/overview")
+        explained = await agent.ok("GET", f"/api/v1/runs/{event['run'] or problem['roots'][0]['run']}/explain")
+        for view in (problem, *overview["attention"], *explained["outlook"]["roots"]):
+            assert (view["output"], view["exception"]) == (BAR, "KeyError: 'amount'")
+        assert explained["explanations"][0]["exception"] == "KeyError: 'amount'"
+        for text in ("keyerror", BAR):
+            assert len(await agent.service.problems.select(match=text)) == 1
+
+
+@in_loop
+async def test_a_failure_with_its_own_exception_is_announced_although_its_last_line_is_known(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        await settle(told.house, raising(told.job("load"), ""), ticks=1)
+        assert [one["exception"] for one in await told.news()] == [None]
+        await settle(told.house, raising(told.job("rates"), "OSError: down"), ticks=2)
+        assert [one["exception"] for one in await told.news()] == ["OSError: down"]
+
+
+@pytest.mark.parametrize(
+    ("second", "before", "after"), [(("OSError: down", f"\r{BAR}"), 1, 2), (("KeyError: 'b'", "goodbye"), 2, 1)]
+)
+@in_loop
+async def test_problems_that_an_upgrade_splits_or_merges_are_not_announced_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, second: tuple[str, str], before: int, after: int
+) -> None:
+    async with alerted(tmp_path) as told:
+        house = told.house
+        with monkeypatch.context() as mixed:
+            mixed.setattr(levels, "EXCEPTIONS", levels.NEWEST + 1)
+            jobs = raising(told.job("load"), "KeyError: 'a'"), raising(told.job("rates"), *second)
+            await settle(house, *jobs, ticks=2)
+            assert len(await told.news()) == before
+            assert {row.facts.exception for row in house.agent.replica.table.rows.announced.values()} == {None}
+        await house.apply(told.job("load"), told.job("rates"))
+        assert len((await problems(house.agent))["problems"]) == after
+        assert [await told.news(), await told.news()] == [[], []]
+        await house.repair(jobs=["p/load"])
+        assert await told.news() == []
+        await house.repair()
+        assert [one["state"] for one in await told.news()] == ["gone"] * before

@@ -125,6 +125,18 @@ def test_a_retry_of_a_selection_uses_the_fixes_and_undoes_no_repair(
     assert [(tmp_path / name).read_text() for name in jobs] == ["new\n", "new\n", "old\n"]
 
 
+def test_a_run_shows_its_exception_and_the_files_that_it_lost(agent: AgentProcess, page: Page) -> None:
+    script = r"""python3 -c '{}["<b>"]'
+echo "warning: shop.db is deleted with the attempt's folder" >&2
+printf '\r 50%%|###\n' >&2; exit 1"""
+    agent.apply("n.barred", f"set +e\n{script}")
+    page.goto(f"{agent.url}/ui/runs/{agent.wait_final(agent.submit('n.barred'))['id']}")
+    expect(page.locator(".why samp")).to_have_text("KeyError: '<b>'")
+    expect(page.locator(".why", has_text="Warning:")).to_contain_text("shop.db")
+    page.get_by_role("link", name="Overview").click()
+    expect(page.locator(".attention > li", has_text="n.barred")).to_contain_text("KeyError: '<b>'")
+
+
 def test_a_failed_manual_run_shows_its_whole_name_and_its_last_error_as_text(agent: AgentProcess, page: Page) -> None:
     agent.apply("n.load", r"printf 'first\n\033[31mtry `prime x` <b>\033[0m\n\n' >&2; echo later; exit 1")
     page.goto(f"{agent.url}/ui/runs/{agent.wait_final(agent.submit('n.load'))['id']}")

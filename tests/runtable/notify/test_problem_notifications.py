@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec import msgpack
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
@@ -22,6 +23,14 @@ def test_only_the_first_announcement_and_its_end_are_notified() -> None:
     assert [announce(driver, "k", row) for row in rows] == ["ok", "ok", "ok", "stale"]
     assert [event.state for event in driver.table.rows.events.values()] == ["open", "gone"]
     assert not driver.table.rows.announced
+
+
+def test_an_announcement_without_an_exception_has_the_size_that_earlier_releases_count() -> None:
+    driver = Scheduling().found()
+    announce(driver, "k", announcement("k"))
+    (event,) = driver.table.rows.events.values()
+    for key, row in (("announced/k", announcement("k")), (f"event/{event.id}", event)):
+        assert driver.table.sizes[key] == len(key) + len(msgpack.encode(row)) - len(msgpack.encode(None))
 
 
 def test_announcements_are_bounded_p12(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -17,11 +17,12 @@ from msgspec.structs import replace
 
 from agent.days.problems.census.waits import strict_gates
 from agent.days.problems.freshness import patience_for_causes
+from agent.days.problems.survey.error_lines import LENGTH_MAX, ErrorLines, exception_in, has_only_progress, last_line
 from agent.days.problems.survey.run_causes import cause, first_failed, how_it_failed, is_unapproved
 from agent.errors import Refusal
 from agent.lineage.job_keys import path_in
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan, GateState
-from agent.runtable.rows.model import Instance, InstanceKind, Reason, Run, RunState
+from agent.runtable.rows.model import Attempt, Instance, InstanceKind, Reason, Run, RunState
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.approvals import step_of
 from agent.runtable.views.explain_gates import gate_sentence
@@ -40,11 +41,7 @@ AT_ONCE: Final = 4
 READ_S: Final = 10.0  # for the logs of one run
 PAUSE_S: Final = 0.05  # after each run, while no request waits
 AGAIN_S: Final = 60.0  # until a run is read again that was out of reach
-LENGTH_MAX: Final = 300  # characters of a line
 MOVED: Final = "its run belongs to the namespace that the job had before"
-_ESCAPE: Final = re.compile(r"\x1b\[[0-9;?]*[ -/]*[@-~]|\x1b.|[\x00-\x08\x0b-\x1f\x7f]")
-_REMARKS: Final = ("warning: ", "note: ")  # such lines can follow an error, and are not its cause
-_STREAMS: Final[tuple[Literal["stderr", "stdout"], ...]] = ("stderr", "stdout")
 
 
 class RunEnd(msgspec.Struct, frozen=True, gc=False):
@@ -81,7 +78,8 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         why_without_item: the same without that value.
         hook, step: the failed instance, if that is a hook; if it is a step, or the step of a failed item.
         output: the last line of the failed attempt's stderr, or else of its stdout.
-        output_explains: whether that line says why. It does not if the attempt was stopped.
+        exception: the Python exception that ended that attempt, "" if none did.
+        output_explains: whether these lines say why. They do not if the attempt was stopped.
         awaited: the job and the first and last tick of each gate that was not open.
         inputs: the same for the open gates that one failed tick would shut.
         previous_ms: as in `SubmitRun`, if its past has ended the run.
@@ -112,6 +110,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     step: str = ""
     unapproved: bool = False
     shut_by: Gate | None = None
+    exception: str = ""
 
     @classmethod
     def because(cls, why: str) -> Ending:
@@ -122,6 +121,11 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     def has_cause(self) -> bool:
         """Whether the cause is known. It is not if the record of the run is unavailable."""
         return bool(self.why_without_item)
+
+    @property
+    def error_line(self) -> str:
+        """The line of its log that best says why it failed."""
+        return self.exception or self.output
 
     def why_with(self, day_of: TickName) -> str:
         """Return why the run has ended. If a gate has ended it, `day_of` gives the words for the awaited tick."""
@@ -241,7 +245,8 @@ class Endings:
         ending = _from_record(run)
         try:
             async with asyncio.timeout(READ_S):
-                return replace(ending, output=await self._error_line(run))
+                lines = await self._error_lines_of_run(run)
+                return replace(ending, output=lines.output, exception=lines.exception)
         except (Refusal, LogsError, OSError, TimeoutError) as error:
             log.debug("a last line is not available", extra={"run": run.id, "error": str(error)})
             is_gone = isinstance(error, Refusal) and error.status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}
@@ -265,43 +270,31 @@ class Endings:
             log.warning("the record of a run cannot be read", extra={"run": run_id, "error": str(error)})
             return None
 
-    async def _error_line(self, run: Run) -> str:
-        """Return the last line of the attempt that made a run fail, or "" if no attempt did."""
+    async def _error_lines_of_run(self, run: Run) -> ErrorLines:
+        """Return the lines of the attempt that made a run fail, if one did."""
         failed = first_failed(run)
         # No instance has failed, it had no attempt, or only an operator has marked it as failed.
         if failed is None or failed.last is None or failed.reason is Reason.MARKED:
-            return ""
-        return await self.last_line(run, failed.plan.name, failed.last.number)
+            return ErrorLines()
+        return await self.error_lines(run, failed, failed.last)
 
-    async def last_line(self, run: Run, instance: str, number: int) -> str:
-        """Return the masked last line of an attempt's stderr, or else of its stdout. Raises as `ReadOutput`.
+    async def error_lines(self, run: Run, instance: Instance, attempt: Attempt) -> ErrorLines:
+        """Return the last line and the exception in an attempt's stderr, or else in its stdout. Raises as `ReadOutput`.
 
-        Empty lines, warnings and notes are skipped. The result is "" for an approval, which has no output, and as long
-        as the API has not set `read_output`.
+        Both are "" for an approval, which has no output, and as long as the API has not set `read_output`.
         """
-        named = run.instance(instance)
-        is_approval = named is not None and named.plan.kind is InstanceKind.APPROVAL
-        if self.read_output is None or is_approval:
-            return ""
-        for stream in _STREAMS:
-            text = await self.read_output(run, instance, number, stream)
-            for raw_line in reversed(text.splitlines()):
-                line = _ESCAPE.sub("", raw_line).strip()
-                if line and not line.startswith(_REMARKS):
-                    return _shortened(line)
-        return ""
-
-
-def _shortened(line: str) -> str:
-    """Return a line of at most LENGTH_MAX characters. Its end stays, because wrapped errors have their cause there."""
-    if len(line) <= LENGTH_MAX:
-        return line
-    end = f" ... {line[-LENGTH_MAX // 3 :]}"
-    return line[: LENGTH_MAX - len(end)] + end
+        if self.read_output is None or instance.plan.kind is InstanceKind.APPROVAL:
+            return ErrorLines()
+        text = await self.read_output(run, instance.plan.name, attempt.number, "stderr")
+        output = last_line(text)
+        if has_only_progress(text):
+            text = await self.read_output(run, instance.plan.name, attempt.number, "stdout")
+        has_exited = attempt.reason is Reason.EXIT_CODE  # otherwise it was stopped, and an exception is only the effect
+        return ErrorLines(output or last_line(text), exception_in(text, attempt.exit_code) if has_exited else "")
 
 
 def _from_record(run: Run) -> Ending:
-    """Return all of an ending that the record of the run has. Only the last line of output is lacking."""
+    """Return all of an ending that the record of the run has. Only the lines from its log are lacking."""
     passed_its_gates = run.shut_by is None
     return replace(
         _recorded_cause(run),

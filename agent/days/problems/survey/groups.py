@@ -17,6 +17,7 @@ from agent.days.problems.survey.root_causes import FREED, NOT_FOLLOWED, general_
 from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.survey.wait_nodes import Node
 from agent.days.problems.tick_ranges import one_tick
+from agent.runtable import levels
 from agent.util.pacing import Steps
 
 ID_CHARACTERS: Final = 8
@@ -39,6 +40,7 @@ class Group:
         closed: they have ended and are not open, but hold up open ticks.
         excluded: whether `backfill --except` left them out.
         former_ids: the ids that the roots of a repair would have by their causes, unless other groups have them.
+        last_line_ids: the ids that its roots had in 0.26.0, which grouped them by their last lines.
     """
 
     id: str
@@ -50,6 +52,7 @@ class Group:
     tick_count: int = 0
     holds_up_others: bool = False
     former_ids: dict[int, str] = field(default_factory=dict)
+    last_line_ids: set[str] = field(default_factory=set)
 
     @property
     def ids(self) -> set[str]:
@@ -87,11 +90,16 @@ def kind_of(node: Node) -> str:
 
 def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Group], dict[int, Group]]]:
     """Return the groups of some roots, by id and by root. The roots of one repair are a group whatever their causes."""
-    cause_ids = yield from _cause_ids(graph, roots)
+    last_line_ids = yield from _cause_ids(graph, roots, by_exception=False)
+    cause_ids = last_line_ids
+    if graph.finder.table.rows.level >= levels.EXCEPTIONS:  # until then, any agent that leads must find the same groups
+        cause_ids = yield from _cause_ids(graph, roots, by_exception=True)
     groups: dict[str, Group] = {}
     group_of = {}
     causes = yield from _with_exclusions(graph, roots, cause_ids)
-    for number, shared_id, (cause_id, excluded) in zip(roots, cause_ids, causes, strict=True):
+    for index, number in enumerate(roots):
+        shared_id = cause_ids[index]
+        cause_id, excluded = causes[index]
         node = graph.nodes[number]
         repair = _repair_of(graph, node)
         group_id = cause_id if repair is None else id_of(OpenKind.REPAIRING, repair)
@@ -102,6 +110,7 @@ def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Gro
 
         group = groups[group_id]
         group.roots.append(number)
+        group.last_line_ids.add(last_line_ids[index])
         group.tick_count += node.ticks.count
         if number in graph.below:
             group.holds_up_others = True
@@ -132,7 +141,7 @@ def _with_exclusions(graph: WaitGraph, roots: list[int], cause_ids: list[str]) -
     return causes
 
 
-def _cause_ids(graph: WaitGraph, roots: list[int]) -> Steps[list[str]]:
+def _cause_ids(graph: WaitGraph, roots: list[int], *, by_exception: bool) -> Steps[list[str]]:
     """Return the id of each root's cause.
 
     Two roots get the same id if their error lines have the same pattern, and their kinds and exit codes are equal.
@@ -144,8 +153,8 @@ def _cause_ids(graph: WaitGraph, roots: list[int]) -> Steps[list[str]]:
         node = graph.nodes[number]
         job = node.ticks.job_name
         cause = general_cause(graph, number)
-        if cause.output_explains:  # the task has exited with an error, so its last line says why
-            lines.append((job, cause.output))
+        if cause.output_explains:  # the task has exited with an error, so its log says why
+            lines.append((job, cause.error_line if by_exception else cause.output))
             detail = cause.why_without_item  # such as "exit code 2"
         else:
             why = cause.why_without_item

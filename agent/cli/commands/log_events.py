@@ -1,0 +1,58 @@
+"""The events of an attempt's log. A terminal gets only the final state of a line that a progress bar redraws."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from agent.cli import api
+
+LINE_MAX: Final = 64 * 1024  # characters kept of a line without an end
+_OVERWRITTEN: Final = rb"\A.*\r(?=[^\r])"
+_MOVES: Final = rb"\r|\x1b\[(?:[0-9]*[AK]|\?25[hl])"  # also: cursor up, erase the line, show or hide the cursor
+
+
+def log_events(
+    client: api.Client, run_id: str, instance: str, query: api.InstanceLogsQuery, *, for_terminal: bool
+) -> Iterator[Any]:
+    """Return the events of an attempt's log. Reading them raises ClientError."""
+    events = client.events(("runs", run_id, "instances", instance, "logs"), **query)
+    return without_redraws(events, is_live=bool(query.get("follow"))) if for_terminal else events
+
+
+def without_redraws(events: Iterable[Any], *, is_live: bool) -> Iterator[Any]:
+    """Hold back each redrawn line until it ends. is_live: pass on other unfinished lines, which may be prompts."""
+    held: dict[str, Any] = {}  # by stream
+    for event in events:
+        if event.name != "line":  # a gap or the end of the log
+            yield from map(_final, held.values())
+            held.clear()
+            yield event
+            continue
+        stream = event.data["stream"]
+        begun = line_bytes(held.pop(stream).data) if stream in held else b""
+        line = re.sub(_OVERWRITTEN, b"\r", begun + line_bytes(event.data))
+        may_wait = b"\r" in line or not is_live
+        if may_wait and event.data["partial"] and len(line) < LINE_MAX:
+            held[stream] = _with_line(event, line)
+        else:
+            yield _final(_with_line(event, line))
+
+
+def _final(event: Any) -> Any:
+    line = line_bytes(event.data)
+    return _with_line(event, re.sub(_MOVES, b"", line)) if b"\r" in line else event
+
+
+def _with_line(event: Any, line: bytes) -> Any:
+    content = {"text": line.decode(errors="replace"), "base64": base64.b64encode(line).decode()}
+    return replace(event, data=event.data | content)
+
+
+def line_bytes(line: api.LogLineEvent) -> bytes:
+    """Return the bytes that the task wrote."""
+    return base64.b64decode(encoded) if (encoded := line.get("base64")) else line["text"].encode()

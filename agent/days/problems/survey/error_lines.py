@@ -1,0 +1,135 @@
+"""The lines of a failed attempt's log that say why it failed: its last line, and the exception that ended it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from itertools import takewhile
+from typing import Final, NamedTuple
+
+from prime._contract import NO_RETRY
+
+LENGTH_MAX: Final = 300  # characters of a line
+SEARCHED_LINES: Final = 200  # at the end of each stream
+UNCAUGHT: Final = 1  # Python's exit code after an uncaught exception
+_ESCAPE: Final = re.compile(r"\x1b\[[0-9;?]*[ -/]*[@-~]|\x1b.|[\x00-\x08\x0b-\x1f\x7f]")
+_REMARKS: Final = ("warning: ", "note: ")  # such lines can follow an error, and are not its cause
+_HEADER: Final = "Traceback (most recent call last):"
+_GROUP_MARGIN: Final = re.compile(r"^ +\| ")  # before each line of an ExceptionGroup
+_FRAME: Final = re.compile(r'  File ".*", line \d+|╰─+╯')  # the box is that of Rich, which Typer uses
+_TOP_LEVEL: Final = (", in <module>", ", in _run_module_as_main")
+_EXCEPTION: Final = re.compile(r"[^\W\d][\w.<>]*(:|$)")
+_LOG_RECORD: Final = re.compile(r"\b(WARNING|ERROR|CRITICAL)\b")
+_IGNORED: Final = ("Exception ignored", "Exception in thread", "--- Logging error ---")  # Python goes on after these
+
+
+class ErrorLines(NamedTuple):
+    """The masked lines of a failed attempt. Each is "" if it is unknown."""
+
+    output: str = ""
+    exception: str = ""
+
+
+class _Line(NamedTuple):
+    text: str
+    is_redrawn: bool
+
+
+class _Traceback(NamedTuple):
+    """A traceback in a log. before: the line above it. rest: the line of its exception, and all lines below."""
+
+    before: str
+    first_frame: str
+    rest: Sequence[_Line]
+
+
+def last_line(log: str) -> str:
+    """Return the last line of a log that is no warning or note, or ""."""
+    for raw_line in reversed(log.splitlines()):
+        line = _ESCAPE.sub("", raw_line).strip()
+        if line and not line.startswith(_REMARKS):
+            return _shortened(line)
+    return ""
+
+
+def has_only_progress(log: str) -> bool:
+    """Return whether a log is empty apart from progress bars, warnings and notes."""
+    return all(line.is_redrawn for line in _lines(log))
+
+
+def exception_in(log: str, exit_code: int | None) -> str:
+    """Return the Python exception that ended a process with this log, or "" if none did."""
+    lines = _lines(log)
+    if exit_code == NO_RETRY and lines and lines[-1].is_redrawn:  # `prime.Fail` prints only its message
+        return next((_shortened(line.text) for line in reversed(lines) if not line.is_redrawn), "")
+    tracebacks = [one for one in _tracebacks(lines) if not one.before.startswith(_IGNORED)]
+    if not tracebacks or not _has_ended_process(tracebacks[-1], exit_code):
+        return ""
+    return _shortened(_message([line.text for line in tracebacks[-1].rest if not line.is_redrawn]))
+
+
+def _lines(log: str) -> list[_Line]:
+    """Return the lines of a log that have text, each in its final state."""
+    lines = []
+    for raw_line in log.split("\n"):
+        _earlier, carriage_return, state = raw_line.rstrip("\r").rpartition("\r")
+        text = _GROUP_MARGIN.sub("", _ESCAPE.sub("", state)).rstrip()
+        if text and not text.startswith(_REMARKS):
+            lines.append(_Line(text, bool(carriage_return)))
+    return lines
+
+
+def _tracebacks(lines: Sequence[_Line]) -> list[_Traceback]:
+    """Return the tracebacks in some lines. They are found by their frames, because a header may be cut off."""
+    found = []
+    before = ""
+    first_frame = ""
+    for number, (text, is_redrawn) in enumerate(lines):
+        if is_redrawn or text.endswith(_HEADER):
+            continue
+        if _FRAME.match(text):
+            first_frame = first_frame or text
+        elif not text.startswith(" "):
+            if first_frame and _EXCEPTION.match(text):
+                found.append(_Traceback(before, first_frame, lines[number:]))
+            before = text
+            first_frame = ""
+    return found
+
+
+def _has_ended_process(traceback: _Traceback, exit_code: int | None) -> bool:
+    """Return whether an exception ended its process, as opposed to one that was handled and logged.
+
+    It did if it is the last thing printed. Otherwise two of three signs must agree, because each can be absent: a
+    function's traceback does not start at the top level, a wrapper can change the exit code, and a log record can
+    precede any exception.
+    """
+    if all(line.is_redrawn for line in traceback.rest[1:]):
+        return True
+    signs = (
+        traceback.first_frame.endswith(_TOP_LEVEL),
+        exit_code == UNCAUGHT,
+        _LOG_RECORD.search(traceback.before) is None,
+    )
+    return sum(signs) >= 2
+
+
+def _message(lines: Sequence[str]) -> str:
+    """Return the exception in the first of some lines, with those that clearly continue its message."""
+    first, *below = lines
+    name, _colon, message = first.partition(":")
+    summary = " ".join(f"{name.rpartition('.')[2]}: {message}".split())
+    for line in below:  # a function repeats a message of several lines in one line
+        if line.startswith(summary):
+            return line
+    announced = below[:1] if first.endswith(":") else []
+    indented = takewhile(lambda line: line.startswith(" ") and "+--" not in line, below[len(announced) :])
+    return " ".join(line.strip() for line in (first, *announced, *indented))
+
+
+def _shortened(line: str) -> str:
+    """Return a line of at most LENGTH_MAX characters. Its end stays, because wrapped errors have their cause there."""
+    if len(line) <= LENGTH_MAX:
+        return line
+    end = f" ... {line[-LENGTH_MAX // 3 :]}"
+    return line[: LENGTH_MAX - len(end)] + end

@@ -1,0 +1,53 @@
+"""The exception that ended a process, found in what real Python programs print."""
+
+import subprocess
+import sys
+
+import pytest
+
+from agent.days.problems.survey.error_lines import LENGTH_MAX, exception_in
+from prime._contract import NO_RETRY
+
+PRELUDE = """\
+import atexit, logging, sys, threading
+def bar(): atexit.register(print, "\\r 10%|#\\r 50%|#####", file=sys.stderr)
+def footer(): atexit.register(print, "Finished: 3 pages", file=sys.stderr)
+def handled():
+    try: {}["page"]
+    except KeyError: logging.exception("trying again")
+"""
+PROGRAMS = [
+    ("bar(); {}['amount']", "KeyError: 'amount'"),
+    ("footer(); raise TimeoutError", "TimeoutError"),
+    ("footer(); print('\\r 5%|#', end='', file=sys.stderr); 1 / 0", "ZeroDivisionError: division by zero"),
+    ("footer(); handled(); logging.warning('giving up'); raise OSError('down')", "OSError: down"),
+    ("footer()\ntry: 1 / 0\nexcept Exception as e: raise OSError('outer') from e", "OSError: outer"),
+    ("raise ValueError('no table\\nLINE 1: select\\n     ^')", "ValueError: no table"),
+    ("footer(); raise ValueError('errors:\\namount\\n  is missing')", "ValueError: errors: amount is missing"),
+    ("try: raise OSError('b')\nexcept OSError as e: inner = e\nraise ExceptionGroup('all', [inner])", "OSError: b"),
+    ("footer(); exec('x = (')", "SyntaxError: '(' was never closed"),
+    ("atexit.register(int, 'x'); raise OSError('first')", "OSError: first"),
+    ("bar(); handled(); sys.exit(3)", "KeyError: 'page'"),
+    ("handled(); sys.exit('the quota is used up')", ""),
+    ("t = threading.Thread(target=int, args='x'); t.start(); t.join(); sys.exit('no rows')", ""),
+    ("bar(); sys.exit('Note: no rows')", ""),
+]
+
+
+@pytest.mark.parametrize(("program", "expected"), PROGRAMS)
+def test_only_the_exception_that_ended_a_program_is_found(program, expected):
+    done = subprocess.run([sys.executable, "-S", "-c", PRELUDE + program], capture_output=True, check=False)
+    assert exception_in(done.stderr.decode(), done.returncode) == expected
+
+
+def test_a_traceback_needs_no_header_and_a_long_message_is_shortened():
+    log = f'    load()\n  File "a.py", line 2, in load\n    get()\n\x1b[31mOSError\x1b[0m: {"x" * 999} end\nbye\n'
+    found = exception_in(log, 1)
+    assert (found[:10], len(found), found[-4:]) == ("OSError: x", LENGTH_MAX, " end")
+
+
+def test_a_function_keeps_its_whole_message_and_the_reason_of_prime_fail():
+    traceback = 'Traceback (most recent call last):\n  File "a.py", line 2, in load\nshop.Bad: one\ntwo\n'
+    assert exception_in(f"{traceback}Bad: one two\n\r50%\n", 1) == "Bad: one two"
+    assert exception_in(f"{traceback}on purpose\n\r50%\n", NO_RETRY) == "on purpose"
+    assert exception_in(f"{traceback}on purpose\n", NO_RETRY) == ""
