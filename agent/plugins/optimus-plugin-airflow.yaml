@@ -42,6 +42,7 @@ programs:
   - programs/airflow/variables.py
   - programs/airflow/version2.py
   - programs/airflow/version3.py
+  - programs/airflow/virtualenvs.py
   - programs/airflow/warm.py
   - lib/prime/__init__.py
   - lib/prime/_basics.py

@@ -38,6 +38,7 @@ from .task_process import (
     mask_output,
     own_part,
 )
+from .virtualenvs import share_packages
 
 SUPPORTED: Final = ("2.10", "2.11")
 _PICKLE: Final = "__pickle__"
@@ -454,6 +455,7 @@ class _Task:
         instance = self.instance
         if deferred:
             self._resume(deferred)
+        share_packages()
         debugs = debug(instance.task)
         handle_failure = instance.handle_failure
 

@@ -23,6 +23,7 @@ from .task_process import (
     mask_output,
     own_part,
 )
+from .virtualenvs import share_packages
 
 SUPPORTED: Final = ("3.2", "3.3", "3.4")
 _OF_A_TASK: Final = {
@@ -86,6 +87,7 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
             return instance.state, None, RuntimeError(order["failure"])
         if order["deferral"]:
             _resume(instance, order["deferral"], order["event"])
+        share_packages()
         debugs = debug(instance.task)
         state, message, error = real_run(instance, context, log)
         _ask("Failed", cause=cause_of(error) if error else "")
