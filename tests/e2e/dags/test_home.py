@@ -101,7 +101,7 @@ def test_queries_of_connections_variables_and_pools_get_what_the_task_can_read(p
         "lake": ["loader", True, {"region": "eu"}],
         "text": "chat.example.com",
         "variables": {"api-key": 18, "bucket": 7, "last-page": 1, "stage": 4},
-        "pools": {"db": 5, "default_pool": -1},
+        "pools": {"db": 5, "default_pool": 128},
         "deleted": 0,
         "in a fork": hosts,
         "on disk": [],
@@ -109,7 +109,10 @@ def test_queries_of_connections_variables_and_pools_get_what_the_task_can_read(p
     assert (values["adds"], values["replaces"]) == (["own.example.com", hosts], ["new.example.com"])
     warnings = {name: [line for line in project.log(run, name) if line.startswith("warning")] for name in values}
     assert (warnings["reads"], warnings["adds"]) == ([], [])
-    for name, subjects in (("replaces", ("My-Lake", "team_chat", "pool db")), ("unfilled", ("rendered_", "table dag"))):
+    for name, subjects in (
+        ("replaces", ("raw SQL", "My-Lake", "team_chat", "pool db")),
+        ("unfilled", ("rendered_", "table dag")),
+    ):
         assert all(subject in line for subject, line in zip(subjects, warnings[name], strict=True)), warnings
     secrets = project.agent.client().get(path("projects", "moved", "secrets"))["secrets"]
     assert [one["namespace"] for one in secrets if one["name"] == "AIRFLOW_VAR_STAGE"] == ["", "sales"]

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
-from .listing import DEFAULT_POOL, UNLIMITED, Listing
+from .listing import DEFAULT_POOL, Listing
 from .queries import caller_of
 
 _REFERENCE: Final = "prime-given:"  # then the table, the column and the name of the row, with colons between
@@ -87,7 +87,9 @@ class GivenRows:
 
         sqlalchemy.event.listen(settings.engine, "before_cursor_execute", self._before, retval=True)
 
-    def _before(self, connection: Any, cursor: Any, text: str, values: Any, *_others: object) -> tuple[str, Any]:
+    def _before(
+        self, connection: Any, cursor: Any, text: str, values: Any, context: Any, _many: object
+    ) -> tuple[str, Any]:
         tables = {_TABLES[name.lower()] for name in _NAMED.findall(text)}
         if not tables:
             return text, values
@@ -101,9 +103,19 @@ class GivenRows:
             database.execute(_view(table))
             if caller.is_of_project and not caller.is_of_hook:  # a hook has looked at the secrets already
                 self._complete(database, table, _texts_in(text, values))
-        if _WRITTEN.search(text):  # a view cannot be written
+        if written := _WRITTEN.search(text):  # a view cannot be written
+            if caller.is_of_project and context.is_text:
+                self._warn_of_raw_write(_TABLES[written[2].strip('"').lower()])
             text = _QUALIFIED.sub(rf"{_RESOLVE}(\g<0>)", _WRITTEN.sub(r"\1 main.\2", text))
         return text, values
+
+    def _warn_of_raw_write(self, table: _Table) -> None:
+        """Warn that raw SQL can miss rows, because an unqualified column holds a reference instead of its value."""
+        if table is not _POOLS:  # `warn_of_changes` reports these
+            self._source.warn(
+                f"raw SQL writes to Airflow's table {table.name}, and can miss rows if it filters on anything but "
+                f"{table.key}; use Airflow's {table.name.title()} class or `prime secret set`"
+            )
 
     def _complete(self, database: sqlite3.Connection, table: _Table, texts: set[str]) -> None:
         """Bring a table up to date. It uses the connection of the query, because that can hold SQLite's lock."""
@@ -129,7 +141,7 @@ class GivenRows:
         if table is _POOLS:
             if listing["pools"] is None:
                 self._source.refuse("prime cannot answer a query of pools here")
-            self._pools = {DEFAULT_POOL: UNLIMITED, **(listing["pools"] or {})}
+            self._pools = {DEFAULT_POOL: _default_slots(), **(listing["pools"] or {})}
             return {name: name for name in self._pools}
         asked = {secret_name(table.prefix, text): text for text in sorted(texts) if "%" not in text}
         known = {name: key for name, key in listing["keys"].items() if name.startswith(table.prefix)}
@@ -199,6 +211,13 @@ def written_variables(file: str) -> list[str]:
     """Return the keys of the Variables whose rows have got a value from the task, or from a process of it."""
     with closing(sqlite3.connect(file)) as database:
         return [key for key, value in database.execute("SELECT key, val FROM variable") if not _is_reference(value)]
+
+
+def _default_slots() -> int:
+    """Return the slots that Airflow gives its default pool. Its -1 for "unlimited" would mislead a DAG's arithmetic."""
+    from airflow.configuration import conf
+
+    return int(conf.get("core", "default_pool_task_slot_count"))
 
 
 def _reference(table: _Table, column: str, name: str) -> str:

@@ -9,7 +9,6 @@ from typing import Final, TypedDict
 from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
 DEFAULT_POOL: Final = "default_pool"
-UNLIMITED: Final = -1  # slots, as Airflow writes it
 _POOL: Final = "pool."
 _SETTINGS: Final = re.compile(r"(?i)executor|scheduler|(pool|retry|logs|dependency)\..*")  # of `project.config`
 

@@ -65,6 +65,7 @@ def replaces():
         session.add(Connection(conn_id="My-Lake", conn_type="http", host="new.example.com"))
         session.query(Connection).filter(Connection.host == "chat.example.com").delete(synchronize_session=False)
         session.query(Variable).filter_by(key="stage").one().val = "testing"
+        session.execute(text("UPDATE variable SET val = 'new' WHERE key = 'bucket' AND val = 'exports'"))
     Pool.create_or_update_pool("db", 1, "less", False)
     return hosts()
 
