@@ -146,6 +146,7 @@ class Folder(Reader):
         """Take the content of optimus.yaml, which also decides what the packer refuses."""
         self.project = project
         self.packer.checks_passwords = project is not None and project.check_passwords
+        self.packer.password_exemptions = frozenset(project.password_exemptions if project else ())
 
     def jobs(
         self, below: Path | None = None, *, chosen: Callable[[bytes], object] | None = None

@@ -6,15 +6,18 @@ that may be a placeholder does not count. No result contains the password itself
 
 from __future__ import annotations
 
+import hashlib
+import json
 import posixpath
 import re
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
 
 from agent.util.text import listed
 
 EXEMPTION: Final = "not a secret"  # in a comment on the same line
 PLACES_SHOWN: Final = 30
+DIGEST_LENGTH: Final = 8  # enough to notice an edit
 DATA: Final = (".csv", ".tsv", ".jsonl", ".parquet")  # files that are not searched
 _SETTINGS: Final = (".yml", ".yaml", ".ini", ".cfg", ".conf", ".properties", ".sh")  # their values need no quotes
 
@@ -47,28 +50,41 @@ _EXAMPLE: Final = re.compile(
 )
 
 
-def password_places(file: str, content: bytes) -> list[str]:
-    """Return the lines of a file that seem to have a password, such as `dags/load.py:12`."""
-    return _places(file, content, _patterns_for(file))
+class Finding(NamedTuple):
+    """A suspicious line.
+
+    Attributes:
+        place: such as `dags/load.py:12`.
+        exemption: its entry for `project.password_exemptions`. It survives moving the line, but not editing it.
+    """
+
+    place: str
+    exemption: str
+
+
+def find_passwords(file: str, content: bytes) -> list[Finding]:
+    """Return the lines of a file that seem to have a password."""
+    return _find(file, content, _patterns_for(file))
 
 
 def default_places(file: str, content: bytes) -> list[str]:
     """Return the lines where the variable for a password has a default. That is mostly one for laptops."""
-    return _places(file, content, [_AS_DEFAULT])
+    return [finding.place for finding in _find(file, content, [_AS_DEFAULT])]
 
 
-def _places(file: str, content: bytes, patterns: list[re.Pattern[str]]) -> list[str]:
+def _find(file: str, content: bytes, patterns: list[re.Pattern[str]]) -> list[Finding]:
     is_installed = "dbt_packages" in file.split("/")  # such packages have profiles for their own tests
     if is_installed or file.endswith(DATA) or b"\0" in content:
         return []
-    places = []
-    for number, line in enumerate(content.decode(errors="replace").split("\n"), start=1):
+    findings = []
+    for number, line in enumerate(content.decode("utf-8-sig", errors="replace").split("\n"), start=1):
         lowered = line.lower()
         if EXEMPTION in lowered or not _CLUE.search(lowered):
             continue
         if _has_password(line, patterns):
-            places.append(f"{file}:{number}")
-    return places
+            digest = hashlib.sha256(line.strip().encode()).hexdigest()[:DIGEST_LENGTH]
+            findings.append(Finding(f"{file}:{number}", f"{file}#{digest}"))
+    return findings
 
 
 def has_password_in_url(text: str) -> bool:
@@ -76,14 +92,16 @@ def has_password_in_url(text: str) -> bool:
     return _has_password(text, [_IN_URL])
 
 
-def about_passwords(places: list[str]) -> str:
-    """Return the message that names some places, and what to do."""
+def about_passwords(findings: Sequence[Finding]) -> str:
+    """Return the message that names some findings, and what to do."""
+    places = listed([finding.place for finding in findings], PLACES_SHOWN)
+    exemptions = list(dict.fromkeys(finding.exemption for finding in findings[:PLACES_SHOWN]))
     return (
-        f"there seems to be a password in {listed(places, PLACES_SHOWN)}, which every viewer could read. "
+        f"there seems to be a password in {places}, which every viewer could read. "
         "Store it with `prime secret set NAME`, give the job the config `NAME: '{{ .secret.NAME }}'`, and read that "
         "environment variable. If no task needs the file, list it in .primeignore. "
-        f"If the password is harmless, add the comment `{EXEMPTION}` to its line, "
-        "or remove check_passwords from optimus.yaml"
+        f"If a line is harmless, add the comment `{EXEMPTION}` to it, or list it under `project` in optimus.yaml: "
+        f"`password_exemptions: {json.dumps(exemptions, ensure_ascii=False)}`"
     )
 
 

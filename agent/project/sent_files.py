@@ -9,7 +9,7 @@ import hashlib
 import os
 import re
 import stat
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -58,10 +58,12 @@ class Packer:
 
     Attributes:
         checks_passwords: it refuses an entry with a file that seems to have a password.
+        password_exemptions: the findings that it accepts nevertheless.
     """
 
     def __init__(self, root: Path) -> None:
         self.checks_passwords = False
+        self.password_exemptions: Collection[str] = ()
         self._root = root.resolve()
         self._packed: dict[tuple[Path, str], Packed | str] = {}
         self._rules: dict[str, _Rules] = {}
@@ -150,7 +152,9 @@ class Packer:
                 executable.add(name)
         _refuse_captures(contents)
         if self.checks_passwords:
-            _refuse_passwords(contents)
+            folder = base.relative_to(self._root) if base.is_relative_to(self._root) else Path()
+            in_project = {(folder / name).as_posix(): content for name, content in contents.items()}
+            _refuse_passwords(in_project, self.password_exemptions)
         data, listing = pack(contents, executable)
         return Packed(hashlib.sha256(data).hexdigest(), data, listing)
 
@@ -294,15 +298,15 @@ def _refuse_captures(contents: Mapping[str, bytes]) -> None:
             raise ArchiveError(f"{name} {NEVER_SENT}")
 
 
-def _refuse_passwords(contents: Mapping[str, bytes]) -> None:
+def _refuse_passwords(contents: Mapping[str, bytes], exemptions: Collection[str]) -> None:
     """Raise ArchiveError if some of these files seem to have a password."""
-    from agent.project.passwords import about_passwords, password_places
+    from agent.project.passwords import about_passwords, find_passwords
 
-    places = []
+    findings = []
     for name, content in contents.items():
-        places += password_places(name, content)
-    if places:
-        raise ArchiveError(about_passwords(places))
+        findings += [finding for finding in find_passwords(name, content) if finding.exemption not in exemptions]
+    if findings:
+        raise ArchiveError(about_passwords(findings))
 
 
 def _exact(line: str) -> str:

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
 
 from agent.project.folder import load_folder
-from agent.project.passwords import default_places, password_places
+from agent.project.passwords import default_places, find_passwords
 from tests.plugins.attempts import write
+
+
+def password_places(file, content):
+    return [finding.place for finding in find_passwords(file, content)]
 
 
 @pytest.mark.parametrize(
@@ -65,3 +70,20 @@ def test_only_a_project_with_the_key_refuses_the_file(tmp_path: Path) -> None:
     write(tmp_path, {"optimus.yaml": "project: {name: shop, check_passwords: true}"})
     packed, (message,) = load_folder(tmp_path).packer.pack("", ["lib"])
     assert (packed, "lib/db.py:1" in message, "sesame" in message) == ({}, True, False)
+
+
+@pytest.mark.parametrize(("job", "entry"), [("", "lib"), ("lib/job.yaml", "./db.py")])
+def test_a_printed_exemption_covers_its_line_wherever_it_moves_and_nothing_else(tmp_path, job, entry):
+    def errors(code):
+        write(tmp_path, {"lib/db.py": code})
+        return load_folder(tmp_path).packer.pack(job, [entry])[1]
+
+    reviewed = "secret_key = 'key-name'"
+    write(tmp_path, {"optimus.yaml": "project: {name: shop, check_passwords: true}"})
+    (message,) = errors(reviewed)
+    (key,) = re.findall("`(password_exemptions: .*)`", message)
+    write(tmp_path, {"optimus.yaml": f"project: {{name: shop, check_passwords: true, {key}}}"})
+    assert errors(f"\ufeff{reviewed}") == errors(f"if True:\r\n    {reviewed}\r\n") == []
+    (message,) = errors(f"{reviewed}\npassword = 'sesame'")
+    assert re.findall(r"lib/db.py:\d", message) == ["lib/db.py:2"]
+    assert errors(reviewed.replace("key-name", "sesame"))

@@ -227,24 +227,24 @@ def _note_link_command(folder: Path) -> None:
 
 def _warn_of_passwords(folder: Path, sent: list[str]) -> None:
     """Name the lines for which `check_passwords` will refuse an apply, and the defaults that it lets pass."""
-    from agent.project.passwords import PLACES_SHOWN, about_passwords, default_places, password_places
+    from agent.project.passwords import PLACES_SHOWN, about_passwords, default_places, find_passwords
     from agent.project.sent_files import Packer
     from agent.util.text import listed
 
     root = folder.resolve()
-    places = []
+    findings = []
     defaults = []
     for path in sorted(set(Packer(root).paths("", sent))):
         if path.is_file() and os.access(path, os.R_OK):  # an apply reports a file that cannot be read
             file = path.relative_to(root).as_posix()
             content = path.read_bytes()
-            places += password_places(file, content)
+            findings += find_passwords(file, content)
             defaults += default_places(file, content)
     if defaults:
         lines = plain(listed(defaults, PLACES_SHOWN))
         formatting.note(f"warning: viewers can read the default for a password in {lines}; remove it if it is real")
-    if places:
-        formatting.note(plain(f"warning: an apply will fail, because {about_passwords(places)}"))
+    if findings:
+        formatting.note(plain(f"warning: an apply will fail, because {about_passwords(findings)}"))
 
 
 def _print_steps(folder: Path, own: list[str], capture: Path | None) -> None:

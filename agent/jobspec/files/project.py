@@ -30,7 +30,7 @@ EXTERNAL: Final = "external"  # another scheduler, until they are enabled here
 SCHEDULERS: Final = ("prime", EXTERNAL)
 DURATIONS: Final = (KEEP_LOGS, POKE_INTERVAL, RETRY_DELAY)
 _DOTTED_SETTINGS: Final = (*DURATIONS, RETRY_COUNT)  # no variable has such a name by chance
-_OF_PROJECT: Final = ("check_passwords", "preset_path")  # keys directly below `project`
+_OF_PROJECT: Final = ("check_passwords", "password_exemptions", "preset_path")  # keys directly below `project`
 _NOTES: Final = {"namespaces[].datastore": "has no effect; prime runs jobs and makes no tables"}
 
 
@@ -62,6 +62,7 @@ class ProjectConfig:
     variables: dict[str, str] = field(default_factory=dict)
     preset_path: str = ""
     check_passwords: bool = False
+    password_exemptions: tuple[str, ...] = ()
     namespaces: tuple[NamespaceConfig, ...] = ()
     auth: dict[str, str] = field(default_factory=dict, repr=False)  # credentials: not shown in logs
 
@@ -111,6 +112,7 @@ def read_project(reader: Reader) -> ProjectConfig:
         variables=plain_values(project, "variables"),
         preset_path=project.string("preset_path", ""),
         check_passwords=project.boolean("check_passwords", False),
+        password_exemptions=project.strings("password_exemptions"),
         namespaces=_namespaces(reader),
         auth=reader.string_map("auth"),
     )

@@ -18,7 +18,7 @@ from agent.project.airflow.setups import compose
 from agent.project.airflow.setups.repository import FILES_MAX, Unreadable, is_below, joined
 from agent.project.airflow.setups.setup import Setup, targets_in
 from agent.project.capture_marks import is_capture
-from agent.project.passwords import DATA, has_password_in_url, password_places
+from agent.project.passwords import DATA, find_passwords, has_password_in_url
 from agent.project.sent_files import IGNORE_FILE, LEFTOVER, NEVER_SENT
 
 CODE: Final = (".py", ".sql", ".sh")
@@ -63,7 +63,7 @@ class Sent:
     def leave_out_passwords(self, files: Iterable[str], is_needed: Callable[[str], bool]) -> None:
         """Count the files as private for which an apply would be refused, unless tasks seem to need them."""
         for file in files:
-            if password_places(file, self._repository.text(file).encode()) and not is_needed(file):
+            if find_passwords(file, self._repository.text(file).encode()) and not is_needed(file):
                 self.private.add(file)
 
     def is_for_services(self, file: str) -> bool:
