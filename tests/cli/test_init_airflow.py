@@ -529,6 +529,26 @@ def test_a_capture_beats_each_guess_and_is_never_sent(init: Init) -> None:
         assert part in made.notes
 
 
+def test_captured_settings_reach_tasks_and_the_omitted_ones_are_named(init: Init) -> None:
+    passed = {
+        "core.allowed_deserialization_classes_regexp": "shop.*",
+        "core.dagbag_import_timeout": "600",
+        "kubernetes_executor.namespace": "data",
+        "webserver.base_url": "https://airflow.example.com",
+        "shop.catalog": "main",
+    }
+    omitted = ["api.auth_backends", "core.remote_logging", "core.load_examples", "logging.logging_level"]
+    omitted += ["metrics.statsd_on", "openlineage.transport", "datahub.enabled", "my-section.key"]
+    settings = passed | dict.fromkeys(omitted, "x") | {"imap.password": "pw-of-mail"}
+    environment = {"AIRFLOW__DATAHUB__ENABLED": "x", "AIRFLOW__IMAP__PASSWORD_CMD": "cat /run/mail"}
+    capture = captured(python=PYTHON, settings=settings, environment=environment)
+    made = init({"dags/a.py": DAG, "../a": capture}, "--capture", "../a")
+    expected = {f"AIRFLOW__{name.replace('.', '__').upper()}": value for name, value in passed.items()}
+    expected["AIRFLOW__IMAP__PASSWORD"] = "{{ .secret.AIRFLOW__IMAP__PASSWORD }}"
+    assert {name: value for name, value in made.airflow.env.items() if name.startswith("AIRFLOW__")} == expected
+    assert ", ".join(sorted(omitted)) in made.notes
+
+
 @pytest.mark.parametrize("folder", ["/opt/airflow/dags/repo", "/opt/airflow/dags/repo/etl"])
 def test_the_files_of_git_sync_are_where_the_capture_has_them(init: Init, folder: str) -> None:
     dags = {"orders": {"file": "/opt/airflow/dags/repo/etl/orders.py", "paused": False}}

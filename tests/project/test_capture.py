@@ -96,7 +96,7 @@ def test_tasks_get_the_variables_of_the_project_and_none_of_the_pod() -> None:
         connections={"db": {"password": "open-sesame"}},
     )
     assert environment_of(read_capture(text.encode())) == (
-        plain | {"AIRFLOW__SMTP__SMTP_HOST": "mail"},
+        plain | {"AIRFLOW__SMTP__SMTP_HOST": "mail", "AIRFLOW__WEBSERVER__WORKERS": "2"},
         secret | {"AIRFLOW__SMTP__SMTP_PASSWORD": "e"},
     )
 

@@ -32,6 +32,16 @@ _OF_SERVICES: Final = re.compile(
     r"|azure\w*|providers\.\w+|astronomer|connection_test|state_store|profiling|sdk|callbacks|deadlines"
 )
 """The sections of Airflow and its providers. Only the settings in `_DEFAULTS` matter there."""
+_WITHHELD: Final = re.compile(
+    r"(database|celery\w*)\..*|core\.(sql_alchemy\w+|(dags|plugins)_folder|load_examples|fernet_key)"  # prime's own
+    r"|core\.(task_runner|database_access_isolation|(internal|execution)_api\w+)|dag_processor\.dag_bundle\w+"
+    r"|(logging|azure_remote_logging|elasticsearch\w*|opensearch\w*)\..*|aws\.cloudwatch\w+"
+    r"|(core|scheduler|webserver|api)\.(\w+_)?log(s|ging)?(_\w+)?"
+    r"|(metrics|traces|sentry|usage_data_collection|astronomer)\..*|scheduler\.stat\w+"  # telemetry
+    r"|(lineage|openlineage|atlas|datahub)\..*"
+    r"|(fab|ldap|github_enterprise|api_auth|\w+_auth_manager)\..*|(core|api|webserver)\.\w*(auth|secret_key)\w*"
+)
+"""The captured settings that prime replaces, and those for logs, telemetry, lineage and server authentication."""
 _DEFAULTS: Final = {
     "core.default_timezone": ("utc",),
     "core.default_task_retries": ("0",),
@@ -95,6 +105,11 @@ def is_for_tasks(variable: str) -> bool:
 def is_passed_on(variable: str) -> bool:
     """Return whether tasks get a variable of Airflow's containers. Those of the image would not fit an agent."""
     return is_for_tasks(variable) and not _OF_THE_IMAGE.fullmatch(variable)
+
+
+def is_withheld(setting: str) -> bool:
+    """Return whether tasks do not get a captured setting such as `logging.remote_logging`."""
+    return bool(_WITHHELD.fullmatch(setting)) or not variable_of(setting).isidentifier()
 
 
 def variable_of(setting: str) -> str:

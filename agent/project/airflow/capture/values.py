@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from agent.project.airflow.capture.content import Capture
 from agent.project.airflow.capture.script import fields_in, password_of
 from agent.project.airflow.secrets import checked
-from agent.project.airflow.settings import EXECUTOR, is_passed_on, is_secret, variable_of
+from agent.project.airflow.settings import EXECUTOR, is_passed_on, is_secret, is_withheld, variable_of
 from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
 _OF_THE_PROCESS: Final = re.compile(
@@ -53,13 +53,14 @@ class Secrets(NamedTuple):
 
 def environment_of(capture: Capture) -> Environment:
     """Return the variables that tasks get."""
-    settings = {variable_of(name): value for name, value in capture.settings.items()}
     services = _service_links(capture.environment)
+    withheld = set(map(variable_of, withheld_settings(capture)))
     given = {
         name: value
-        for name, value in (capture.environment | settings).items()
-        if _is_for_tasks(name) and not (services and services.fullmatch(name))
+        for name, value in capture.environment.items()
+        if _is_for_tasks(name) and name not in withheld and not (services and services.fullmatch(name))
     }
+    given |= passed_settings(capture)
     paths = capture.files.keys() | capture.folders.keys()
     hidden = {name for name, value in given.items() if value and value not in paths and _may_be_password(name, value)}
     passwords = {*_passwords(capture), *(given[name] for name in hidden if _OF_A_PASSWORD.search(name))} - paths
@@ -70,6 +71,16 @@ def environment_of(capture: Capture) -> Environment:
         plain={name: value for name, value in sorted(given.items()) if name not in hidden},
         secret={name: value for name, value in sorted(given.items()) if name in hidden},
     )
+
+
+def passed_settings(capture: Capture) -> dict[str, str]:
+    """Return the changed settings that tasks get, as environment variables."""
+    return {variable_of(name): value for name, value in capture.settings.items() if not is_withheld(name)}
+
+
+def withheld_settings(capture: Capture) -> list[str]:
+    """Return the names of the other changed settings."""
+    return sorted(filter(is_withheld, capture.settings))
 
 
 def identity_variables(capture: Capture) -> list[str]:

@@ -8,7 +8,12 @@ from collections.abc import Iterable
 from typing import Final
 
 from agent.project.airflow.capture.content import Capture
-from agent.project.airflow.capture.values import authority_variables, environment_of, identity_variables
+from agent.project.airflow.capture.values import (
+    authority_variables,
+    environment_of,
+    identity_variables,
+    withheld_settings,
+)
 from agent.project.airflow.settings import EXECUTOR, is_passed_on
 from agent.project.airflow.setups.repository import Repository, is_below, joined
 from agent.project.airflow.setups.setup import Mount, Setup, targets_in
@@ -62,6 +67,11 @@ def _take_variables(setup: Setup, capture: Capture) -> None:
     if dropped:
         names = listed(sorted(dropped), NAMES_SHOWN)
         setup.note(f"these variables of the repository are left out, because your Airflow does not have them: {names}")
+    if withheld := withheld_settings(capture):
+        setup.note(
+            "these changed settings are omitted, because prime replaces them or they configure logging, telemetry, "
+            f"lineage or authentication; add any that tasks need to airflow.env: {', '.join(withheld)}"
+        )
     if names_of_identity := identity_variables(capture):
         setup.note(
             f"Airflow has an identity from its cloud ({', '.join(names_of_identity)}); give the agents or the pods of "

@@ -210,7 +210,8 @@ class Compose:
         path = self._path_of(source, volume, part.folder)
         place = _place(part.file, volume)
         if path.startswith(("..", "/")) or _OF_THE_HOST.match(source):
-            setup.note(f"{place} mounts {source}, which is outside the project; tasks do not get it")
+            guide = "to provide it, see docs/from-airflow.md#files-in-the-home-directory"
+            setup.note(f"{place} mounts {source}, which is outside the project, so tasks do not get it; {guide}")
         elif "$" in target:
             setup.note(f"{place} is left out, because the path {target} is not known")
         else:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from agent.project.airflow.capture.values import passed_settings
 from agent.project.airflow.settings import EXECUTOR, is_passed_on, is_secret
 from agent.project.airflow.setups.repository import is_below
 from agent.project.airflow.setups.setup import Setup
@@ -30,10 +31,11 @@ class Variables(NamedTuple):
 def for_tasks(setup: Setup) -> Variables:
     """Return the variables that tasks get."""
     found = Variables({}, {}, {})
+    captured = passed_settings(setup.capture) if setup.capture else {}
     for name, value in setup.env.items():
         if (name, value.full) == (EXECUTOR, value.text):
             found.plain[name] = value
-        elif not is_passed_on(name):
+        elif name not in captured and not is_passed_on(name):
             continue
         elif _needs_secret(setup, name, value):
             found.secret[name] = value
