@@ -161,7 +161,9 @@ def save_frame_image(folder: Path) -> Path:
     return save_image(folder / "image.tar", FRAME_IMAGE, folder / "env")
 
 
-def save_image(path: Path, name: str = IMAGE, packages: Path | None = None, user: str = "") -> Path:
+def save_image(
+    path: Path, name: str = IMAGE, packages: Path | None = None, user: str = "", programs=(), variables=None
+) -> Path:
     """Write an image as `docker save` does. It has this machine's shell and Python, and nothing of prime.
 
     Args:
@@ -169,11 +171,14 @@ def save_image(path: Path, name: str = IMAGE, packages: Path | None = None, user
         name: the image's name and tag.
         packages: a virtual environment whose packages and commands it has. None: it has uv instead.
         user: its user; "" = root.
+        programs: further programs of this machine.
+        variables: its environment.
     """
-    layer = _layer(packages)
+    layer = _layer(packages, programs)
+    environment = [f"{key}={value}" for key, value in {"PATH": "/env/bin:/usr/bin", **(variables or {})}.items()]
     system = {"os": "linux", "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]}
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
-    config = {**system, "config": {"Env": ["PATH=/env/bin:/usr/bin"], "User": user}, "rootfs": rootfs}
+    config = {**system, "config": {"Env": environment, "User": user}, "rootfs": rootfs}
     manifest = [{"Config": "config.json", "RepoTags": [name], "Layers": ["layer.tar"]}]
     texts = {"config.json": json.dumps(config).encode(), "manifest.json": json.dumps(manifest).encode()}
     with tarfile.open(path, "w") as archive:
@@ -184,9 +189,10 @@ def save_image(path: Path, name: str = IMAGE, packages: Path | None = None, user
     return path
 
 
-def _layer(packages: Path | None) -> bytes:
+def _layer(packages: Path | None, more_programs) -> bytes:
     library = Path(sysconfig.get_path("stdlib"))
     programs = {"sh": Path("/bin/sh"), "python3": Path(sys.executable)}
+    programs |= {name: Path(shutil.which(name)) for name in more_programs}
     programs |= {} if packages else {"uv": Path(sys.executable).with_name("uv")}
     modules = [*library.glob("lib-dynload/*.so"), *(packages.rglob("*.so") if packages else ())]
     command = ["ldd", *programs.values(), *modules]
@@ -198,7 +204,7 @@ def _layer(packages: Path | None) -> bytes:
     }
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True, format=tarfile.GNU_FORMAT) as archive:
-        writable = dict.fromkeys(("tmp", "opt/airflow") if packages else ("tmp",), "")
+        writable = dict.fromkeys(("tmp", "opt/airflow", "home/airflow") if packages else ("tmp",), "")
         for name, target in {"bin": "usr/bin", "lib": "usr/lib", "lib64": "usr/lib", **writable}.items():
             member = tarfile.TarInfo(name)
             member.type, member.linkname, member.mode = tarfile.SYMTYPE if target else tarfile.DIRTYPE, target, 0o1777
