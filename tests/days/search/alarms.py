@@ -14,6 +14,10 @@ def _named(job: Job, tick: float) -> str:
     return f"{job.name} of {date_of(job.days_of(tick)[-1])}"
 
 
+def _is_due_today(job: Job, now: float) -> bool:
+    return job.due_days(now) != job.due_days(now - DAY)
+
+
 class Alarms:
     """What has happened, as far as it justifies an alert or a run.
 
@@ -30,7 +34,7 @@ class Alarms:
         self._dismissed: set[tuple[str, float]] = set()
         self._troubles: list[tuple[float, float]] = []
         self._superseded: dict[tuple[str, float], float] = {}  # when a rebuild's tick got a later success
-        self._first_successes: dict[tuple[str, float], float] = {}  # when each tick first succeeded
+        self._recoveries: dict[tuple[str, int], float] = {}  # by job and day, its first success after a failure
         self._failed_reloads: set[tuple[str, float]] = set()
         self._failed_retries: dict[tuple[str, int], set[float]] = {}  # by load and night
         self._unlimited_until = 0.0  # up to this time, all failed reloads may get a try
@@ -84,7 +88,8 @@ class Alarms:
         if (job.name, tick) in self._failed_reloads:
             self._failed_reloads.remove((job.name, tick))
             self._unlimited_until = max(self._unlimited_until, now + DAY)
-        self._first_successes.setdefault((job.name, tick), now)
+        if job.name in self._has_failed and tick not in self._warehouse.succeeded[job.name]:
+            self._recoveries[job.name, job.days_of(tick)[-1]] = now
         ticks = {tick}
         if job.kind == "build":  # its success stands for all earlier ticks
             earlier = {day * DAY + job.at for day in range(int(tick // DAY))}
@@ -141,13 +146,21 @@ class Alarms:
             if (job.name, tick) in self._dismissed:
                 raise Broken(FALSE_ALARM, f"{_named(job, tick)} was dismissed, and is missing again")
 
-    def check_alert(self, job: Job, tick: float, at: float, *, is_follow_up: bool) -> None:
+    def check_alert(self, job: Job, tick: float, at: float, blocked: Iterable[Job], *, is_follow_up: bool) -> None:
         """Raise Broken if an alert about a tick of the past has no cause in the last day, or is about a closed one."""
         if self._superseded.get((job.name, tick), at) < at - 1:
             raise Broken(FALSE_ALARM, f"an alert about {_named(job, tick)}, which a later success has closed")
         if is_follow_up:  # it corrects the command of an alert that the user has left open
             return
-        if job.after and self._first_successes.get((job.above[0], tick), 0) > at - DAY:
-            return  # an automatic repair has just loaded its input, but never sends a mail
+        if self._has_new_input(job, job.days_of(tick)[-1], at - DAY):  # a repair has left this job out
+            return
+        if any(one.weekly and one.namespace != job.namespace and _is_due_today(one, at) for one in blocked):
+            return  # that team has had no reason to hear of it before
         if tick < at - DAY and self.is_quiet(at - DAY, at):
             raise Broken(FALSE_ALARM, f"an alert about {_named(job, tick)} after a quiet day")
+
+    def _has_new_input(self, job: Job, day: int, since: float) -> bool:
+        """Return whether an upstream job has recovered a missing day since some time."""
+        above = [self._warehouse.jobs[name] for name in job.above]
+        has_recovered = any(self._recoveries.get((one.name, day), since) > since for one in above)
+        return has_recovered or any(self._has_new_input(one, day, since) for one in above)

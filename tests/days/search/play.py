@@ -145,7 +145,8 @@ class Player:
             if facts.job_count == 1 and event.kind is EventKind.PROBLEM:
                 job = self._warehouse.jobs[facts.jobs[0].partition("/")[2]]
                 is_follow_up = self._story.on_call and previous not in (None, facts.command)
-                self._alarms.check_alert(job, tick, at, is_follow_up=is_follow_up)
+                blocked = [self._warehouse.jobs[path.partition("/")[2]] for path in facts.blocked]
+                self._alarms.check_alert(job, tick, at, blocked, is_follow_up=is_follow_up)
         return named
 
     def _missing(self, found: Any) -> Iterator[tuple[Job, list[float]]]:
