@@ -134,7 +134,7 @@ async def test_the_hours_between_two_zones_are_loaded_with_a_warning_of_doubled_
     await p.until(day(13, 12))
     assert await p.gaps() == {("load", "changed"): [(day(11), day(11, 4))]}
     assert await p.load("load", 10) == [(name, day(10, 4), day(11, 4)) for name in ("copy", "load")]
-    assert all("may double" in tick["why"] for tick in p.plan["ticks"])
+    assert all("may be duplicated" in tick["why"] for tick in p.plan["ticks"])
     await p.repair(stale=True)
     await p.check_complete(day(9), day(13))
 

@@ -112,7 +112,7 @@ def test_a_run_with_the_same_data_is_unchanged_and_the_log_says_why_another_is_n
     jobs_file = project.root / "jobs/jobs.py"
     jobs_file.write_text(jobs_file.read_text().replace('writes=["raw.orders"],', 'writes=["raw.orders"], revision=2,'))
     project("job", "apply")
-    assert "1 of 2 runs done, 1 not needed" in project("repair", "--stale", "--yes", "--wait")
+    assert "1 of 2 runs done, 1 not run" in project("repair", "--stale", "--yes", "--wait")
 
     source.write_text("[[1, 350], [1, 350]]")
     project(*BACKFILL, "--again", "orders", "stepped")

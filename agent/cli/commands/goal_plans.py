@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 ROWS_MAX: Final = 100  # of each table; beyond that, a row has all ticks of a job with one reason
 RISKY_JOBS_MAX: Final = 5  # beside one risk
 _CAUSES: Final = {
-    "late": "its input is loaded late or again, or rebuilt by a dbt job above",
-    "old_code": "a macro or a parent model has changed",
-    "changed": "its SQL or its materialization has changed, or that of a model above",
+    "late": "its input was loaded late, reloaded or rebuilt",
+    "old_code": "a macro or a parent model changed",
+    "changed": "its SQL or materialization changed, or that of an upstream model",
     "revision": "the job has a new revision",
     "interrupted": "its first build or its refresh did not finish",
 }
@@ -86,7 +86,7 @@ def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     _show_risks(plan, is_first=not ticks and not left_out and not plan.get("models"))
     formatting.note(_summary(plan, kind))
     if plan.get("done_total"):
-        formatting.note(f"loaded already: {count(plan['done_total'], 'run')}; --again repeats them")
+        formatting.note(f"already loaded: {count(plan['done_total'], 'run')}; --again repeats them")
     if plan["under_way_total"]:
         formatting.note(f"already under way, and not part of this {kind}: {count(plan['under_way_total'], 'run')}")
     show_applied(plan)
@@ -156,7 +156,7 @@ def _what_of_model(model: api.PlannedModelView) -> str:
         return f"full refresh: {cause}"
     cure = "it needs a run with --full-refresh"
     if not model["refreshable"]:
-        cure = "it or a model above has `full_refresh: false`, or is built by several steps"
+        cure = "it or an upstream model has `full_refresh: false`, or is built by several steps"
     return f"stays out of date: {cause}; {cure}"
 
 

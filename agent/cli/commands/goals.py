@@ -29,12 +29,12 @@ _QUESTIONS: Final[dict[Literal["older", "full_refresh", "stale"], str]] = {
         "`behavior` in the job, and prime does not ask again."
     ),
     "full_refresh": (  # before "stale", which alone would run dbt without mending the models
-        "Left out: {runs} of {jobs}, which would read incremental dbt models that lack data. A full refresh builds "
-        "these models again from their sources. They then lose rows that the sources no longer have."
+        "Left out: {runs} of {jobs}, which would read incremental dbt models that lack data. A full refresh rebuilds "
+        "these models, and drops any rows that are no longer in their sources."
     ),
     "stale": (
-        "Left out: {runs} of {jobs}, whose task has succeeded before. If the task appends rows, a second run doubles "
-        "them. A task that first deletes the rows of its day is always safe to run again."
+        "Left out: {runs} of {jobs}, whose task has succeeded before. If the task appends rows, a rerun duplicates "
+        "them. A task that first deletes the rows of its day is always safe to rerun."
     ),
 }
 
@@ -121,7 +121,7 @@ def run(
     started = response["repair"]
     if plan != shown and not response["duplicate"] and not formatting.wants_document():
         if shown is not None:
-            formatting.note("the plan has changed meanwhile:")
+            formatting.note("the plan changed while you were deciding:")
         show_plan(plan, kind)
     if started is not None and wait:
         formatting.note(f"{kind} {started['id']} is accepted")
@@ -160,7 +160,7 @@ def _planning(client: api.Client) -> Progress:
     """Return the progress of a long request. A short one first finds an agent that responds."""
     if len(client.hosts) > 1:
         client.get(("projects",))
-    return Progress("the agent is making the plan", counts=False)
+    return Progress("planning", counts=False)
 
 
 def _with_answers(client: api.Client, body: api.RepairBody, planned: api.RepairPlanAnswer) -> api.RepairPlanAnswer:
@@ -225,7 +225,7 @@ def _result(ended: api.RepairView | api.ReplayView) -> str:
     state = formatting.coloured(ended["state"], formatting.COLOURS.get(ended["state"]))
     runs = count(ended["ticks"], "run")
     if ended["state"] == "success":
-        saved = f", {ended['passed']} not needed" if ended["passed"] else ""
+        saved = f", {ended['passed']} not run" if ended["passed"] else ""
         outcome = f"{sum(ended['counts'].values())} of {runs} done{saved}"
     else:
         outcome = f"{ended['counts'].get('success', 0)} of {runs} succeeded"

@@ -43,7 +43,7 @@ def job_code(client: api.Client, name: str | None, diff: int | None, project: st
 def _show_jobs(found: api.OldCodeAnswer) -> None:
     jobs = found["jobs"]
     if not jobs:
-        formatting.note("no job has days of old code")
+        formatting.note("no job has days written by old code")
         return
     if with_days := [job for job in jobs if job["old"]["ticks"]]:
         rows = (
@@ -63,7 +63,7 @@ def _show_jobs(found: api.OldCodeAnswer) -> None:
 def _show_models(job: str, found: api.OldModelsView) -> None:
     """Print the dbt models of a job that keep old code."""
     if not found["count"]:
-        formatting.note(f"no incremental model of {_name(job)} keeps old code")
+        formatting.note(f"no incremental model of {_name(job)} was built by old code")
         return
     names = _model_names(found)
     rows = []
@@ -75,7 +75,7 @@ def _show_models(job: str, found: api.OldModelsView) -> None:
         project = job.partition("/")[0]
         formatting.note(f"readers: {listed([path.removeprefix(f'{project}/') for path in found['readers']])}")
     if found["command"]:
-        formatting.note(f"to rebuild them, which loses the rows that the sources no longer have: {found['command']}")
+        formatting.note(f"to rebuild them, which drops any rows that are no longer in the source: {found['command']}")
     dismiss = shlex.join(["prime", "problems", "dismiss", _name(job), "--model", names[0], "--reason", "TEXT"])
     formatting.note(f"to accept the rows of a model: {plain(dismiss)}")
 
@@ -90,7 +90,7 @@ def _show_codes(found: api.JobCodesAnswer) -> None:
         return
     if not found["recorded"]:
         kinds = "a rebuild, a dbt job without built incremental models, or a job with state or without a schedule"
-        formatting.note(f"{_name(found['job'])} has no days of its own, so it has no record of codes: it is {kinds}")
+        formatting.note(f"{_name(found['job'])} has no days of its own, so it has no code versions: it is {kinds}")
         return
     labels = {found["present"]: " (present)", 0: " (earlier)"}
     are_days = all(code["unit"] == "day" for code in found["codes"] if code["ticks"])

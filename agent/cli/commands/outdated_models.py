@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 
 _NAMES_MAX: Final = 50
 _CAUSES: Final = {
-    "late": "a source was loaded late or again",
-    "changed": "its SQL or its materialization, or that of a model above, has changed",
+    "late": "a source was loaded late or reloaded",
+    "changed": "its SQL or materialization changed, or that of an upstream model",
     "revision": "built before the job's new revision",
     "interrupted": "a first build or a refresh did not finish",
 }
-_LATE_FOR_ALL_DAYS: Final = "its input has changed for all days, as after a refresh in a dbt job above"
+_LATE_FOR_ALL_DAYS: Final = "its input changed for all days, for example through an upstream full refresh"
 
 
 def lines_of(response: api.ProblemsAnswer, effects: Mapping[str, Sequence[str]]) -> Iterator[str]:
@@ -53,7 +53,7 @@ def _paragraph(models: Sequence[api.OutdatedModelView], effects: Sequence[str]) 
     yield from effects
     if first["refreshable"]:
         yield f"  repair    {completed(first['command'])}"
-        yield "  note      a refresh loses the rows that the sources no longer have; the plan names the models first"
+        yield "  note      a full refresh drops any rows that are no longer in the source; the plan lists the models"
         if effects:
             yield "  note      afterwards, `prime problems` shows whether anything is left to repair"
     else:
@@ -82,4 +82,4 @@ def show_dismissed(response: api.DismissalView, *, dry_run: bool) -> None:
         click.echo("no such models are out of date or have old code; nothing was dismissed")
         return
     click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {count(len(ids), 'model')}: {_names(ids)}")
-    formatting.note("note: their readers keep their data; if you have corrected rows, backfill these with --again")
+    formatting.note("note: downstream jobs keep their data; if you corrected any rows, backfill them with --again")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
@@ -160,7 +161,7 @@ def show_unrepairable(response: api.ProblemsAnswer) -> None:
     """Print the problems that have no tick to repair, each with its own command."""
     lines = list(_without_ticks(response, _Names(with_project=True)))
     if lines:
-        click.echo("\n".join(["", "no repair mends these:", *lines]))
+        click.echo("\n".join(["", "a repair cannot fix these:", *lines]))
 
 
 def _without_ticks(response: api.ProblemsAnswer, names: _Names) -> Iterator[str]:
@@ -273,17 +274,21 @@ def _period(problem: api.ProblemGroupView) -> str:
     days = {formatting.day(root) or when(root["last"]) for root in roots}
     if number == len(roots) and len(days) == 1:
         return days.pop()
-    unit = _unit(roots, number) if problem["root_jobs"] == 1 else "run"
-    return f"{count(number, unit)} since {_first_day(problem) or when(problem['since'])}"
+    oldest = _first_day(problem) or when(problem["since"])
+    if problem["root_jobs"] > 1:  # they need not all have begun then
+        return f"{count(number, 'run')}, oldest {oldest}"
+    return f"{count(number, _unit(roots, number))} since {oldest}"
 
 
 def summary(response: api.ProblemsAnswer) -> str:
-    """Return the first line, with the totals. Scripts can rely on its beginning `no missing ticks`."""
+    """Return the first line, with the totals. When piped, scripts can rely on its beginning `no missing ticks`."""
     parts = [_missing_total(response)]
     for finding in findings_of(response):
         if finding["kind"] in {"missing", "notes"} or not finding["count"]:  # notes go to stderr
             continue
         parts.append(_stale_total(response) if finding["kind"] == "stale" else finding["words"])
+    if sys.stdout.isatty() and not response["open_ticks"]:
+        parts = parts[1:] or parts  # bad news should not begin like good news
     if asking := response.get("asking_runs"):
         parts.append(f"{count(asking, 'run')} {formatting.ASKING}, see `prime approval list`")
     return "; ".join(parts)
@@ -351,9 +356,9 @@ def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.Prob
     if stale.get("revision"):
         why = f"written before revision {stale['revision']} of {names.one(stale)}"
     elif stale.get("lookback"):
-        why = f"{names.one(stale)} loads these days again (lookback)"
+        why = f"{names.one(stale)} reloads these days (lookback)"
     else:
-        why = f"the input from {names.one(stale)} has run again since, or was marked as failed"
+        why = f"the input from {names.one(stale)} was rerun or marked as failed afterwards"
     alone = stale["stale_jobs"] == 1
     jobs = names.some(stale["ticks"], stale["stale_jobs"])
     subject = jobs if alone else count(stale["stale_jobs"], "job")
@@ -642,8 +647,8 @@ def _show_dismissed(response: api.DismissalView, *, dry_run: bool) -> None:
     click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {what}{cut}")
     if response["unfinished"]:
         formatting.note(
-            f"note: not ended yet: {count(response['unfinished'], 'run')}. A failure or a cancel lists them again. "
-            "To close them for good, stop any catch-up, cancel the runs, and dismiss again"
+            f"note: not finished yet: {count(response['unfinished'], 'run')}. They are listed again if they fail or "
+            "are cancelled. To dismiss them permanently, stop any catch-up, cancel the runs, and dismiss again"
         )
     if response["still_blocked"]:
         ticks = count(response["still_blocked"], "run")

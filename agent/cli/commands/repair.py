@@ -64,7 +64,7 @@ def repair(
         fail("--all selects by jobs and days; leave out --problem, --match, --since and --until", USAGE)
     old_code = options.pop("old_code")
     if old_code and all_listed:
-        fail("old code is no problem, so --all does not select it; run `prime repair JOB --old-code` by itself", USAGE)
+        fail("--all does not select days written by old code; run `prime repair JOB --old-code` by itself", USAGE)
     if old_code and not options["jobs"]:
         fail("--old-code needs a job or a pattern; `prime job code` lists the jobs with days of old code", USAGE)
     here = project or job_of("")[0]

@@ -183,7 +183,7 @@ def _check_new_name(name: str, option: str, names: ConfigNames, *, alone: bool) 
         fail(f"{option}: the task's config has no {name!r}{nearest(name, known)}", USAGE)
     if not alone:
         fail(f"{option}: the task's config has no {name!r}; give each pair an option of its own", USAGE)
-    formatting.note(f"note: {option}: the task's config has no {name}; its program gets the value all the same")
+    formatting.note(f"note: {option}: the task's config has no {name}; its program still receives the value")
 
 
 def params_of(texts: tuple[str, ...]) -> dict[str, str]:

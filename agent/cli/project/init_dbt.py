@@ -44,7 +44,7 @@ task:
 {config}"""
 REPLACE_BATCHES: Final = (
     'REPLACE_BATCHES: "true"           # a reloaded day replaces its rows in microbatch models,',
-    "                                  # which loses the rows of that day that the source no longer has",
+    "                                  # which drops that day's rows that are no longer in the source",
 )
 """Lines of the config for PostgreSQL, whose adapter only merges a batch."""
 _LOGIN: Final = {"user": "DBT_USER", "password": "DBT_ENV_SECRET_PASSWORD", "schema": "DBT_SCHEMA"}

@@ -16,7 +16,7 @@ export const STATES = {
 };
 /** Why a dbt model is out of date. @type {Record<string, string>} */
 export const CAUSES = {
-  late: "its source was loaded late or again, or rebuilt by a dbt job above",
+  late: "its source was loaded late, reloaded or rebuilt",
   old_code: "a macro or a parent model has changed",
   changed: "its SQL or its materialization, or that of a model above, has changed",
   revision: "its job has a new revision",

@@ -187,7 +187,7 @@ def _problem_summary(facts: ProblemFacts, data: DataDays | None, *, gone: bool) 
 
     when = timestamp(facts.since_ms) if data is None else data.label
     if facts.ticks > 1:
-        when = f"{facts.ticks} runs since {when}"
+        when = f"{facts.ticks} runs, oldest {when}"
     subject = f"{jobs} ({when})"
     if facts.kind == EventKind.DOUBTFUL:
         return f"Resolved: {subject} is no longer listed as doubtful" if gone else f"{subject} is doubtful: {facts.why}"

@@ -11,7 +11,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec.bundle import INCREMENTAL
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.jobspec import JobSpec, WindowSpec
+from agent.jobspec.jobspec import JobSpec, NeedsTicks, WindowSpec
 from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.timing.window import NO_TRUNCATION
 from agent.lineage import job_links
@@ -236,6 +236,8 @@ class JobApplier:
         found = {}
         for name, blob in blobs.items():
             if blob.job.state:  # its cursor says what a run covers
+                continue
+            if blob.job.behavior.needs_ticks is NeedsTicks.LATEST:  # it says that each run replaces all data
                 continue
             if blob.job.schedule.interval and blob.job.task.window == WindowSpec(truncate_to=NO_TRUNCATION):
                 row = self._catalog.applied(project, name)

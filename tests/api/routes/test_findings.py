@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from agent.cli.commands.findings import findings_of
+from agent.cli.commands.problems import summary
 from agent.days.findings import Found, Kind, counted
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.repairing import job, settle, warehouse
@@ -60,6 +61,9 @@ async def test_a_new_kind_reaches_the_headline_and_both_exit_codes_without_an_ed
         assert report["counts"] == NOTHING | {"leaks": 2}
         assert [finding["verdict"] for finding in report["findings"]] == ["Some pipes leak"]
         assert (await typed(agent)).out.splitlines()[0] == "no missing ticks; 2 leaks"
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("sys.stdout.isatty", lambda: True)
+            assert summary(report) == "2 leaks"
         assert await exit_codes(agent) == (0, 1)
 
         kinds.append(Kind("fires", find, counted("fire", "fires"), "Some pipes burn", fails_check=True))

@@ -185,7 +185,7 @@ async def test_a_problem_names_the_input_that_has_failed_after_its_run(tmp_path:
         await settle(house, job("load", days=2), job("core", "load", days=2), ticks=4)
         await house.act("load", "mark", **BAD)
         (core,) = (each for each in (await problems(house.agent))["problems"] if each["roots"][0]["job"] == "core")
-        assert core["advice"][-1] == "its input from load has failed since; repair that first"
+        assert core["advice"][-1] == "its input from load failed later; repair that first"
 
         await dismiss(house, "load")
         (core,) = (await problems(house.agent))["problems"]

@@ -22,9 +22,9 @@ from tests.api.harness import in_loop
 from tests.api.repairing import BAD, LATEST, PLANS, Warehouse, dismiss, job, settle, warehouse
 from tests.cli.terminal import Answer, prime
 
-DOUBLES = "a task that appends doubles its rows"
+DOUBLES = "an append-only task writes duplicate rows"
 OLDER = "an old day may replace newer data"
-CANCELLED = "an operator has cancelled it"
+CANCELLED = "an operator cancelled it"
 
 
 async def typed(house: Warehouse, line: str, answers: str = "", folder: Path | None = None) -> Answer:
@@ -153,7 +153,7 @@ async def test_a_refresh_needs_its_option_also_for_a_model_that_lacks_a_chosen_d
         first = await typed(house, "repair --all --yes --wait")
         assert (first.code, dbt.refreshed) == (1, [])
         assert command_for_rest(first) == "prime repair --all --full-refresh"
-        refresh = ("a refresh loses rows", ["p/models"], "--full-refresh")
+        refresh = ("a full refresh drops rows missing from the source", ["p/models"], "--full-refresh")
         assert refresh in await risks_of(house, jobs=["models"], **{"from": "2024-01-02", "to": "2024-01-02"})
         assert await risks_of(house, **{"from": "2024-01-01", "to": "2024-01-01"}) == []
 

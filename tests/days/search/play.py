@@ -242,7 +242,7 @@ class Player:
             self._disturb()
             days = job.days_of(tick) if job.has_days else range(int(tick // DAY) + 1)
             self._warehouse.excused |= {(job.name, day) for day in days}
-            if "not ended yet" not in output:  # else prime has warned that a new result lists the tick again
+            if "not finished yet" not in output:  # else prime has warned that a new result lists the tick again
                 self._alarms.dismissed(job, tick)
 
     def mark(self, action: Action) -> None:

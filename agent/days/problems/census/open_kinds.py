@@ -11,12 +11,12 @@ from agent.runtable.rows.tick_rows import TickState
 ONLY_NAMED: Final = {
     TickState.CANCELLED: "it was cancelled",
     TickState.CANCELLED_AFTER_TASK: "it was cancelled",
-    TickState.OVERLAP_CANCELLED: "a later run has cancelled it (behavior.overlap), perhaps halfway",
+    TickState.OVERLAP_CANCELLED: "a later run cancelled it (behavior.overlap), possibly midway",
     TickState.RESTORED: "it may have run before the cluster was restored",
     TickState.LATE: "its job forbids a late start (behavior.start_within)",
     TickState.STARTED_LATE: "its job forbids a late start (behavior.start_within)",
     TickState.FAILED_ELSEWHERE: "another scheduler ran it, and may run it again",
-    TickState.LOST: "its run was lost, and may have finished or may still be at work",
+    TickState.LOST: "its run was lost, and may have finished or may still be running",
 }
 """The states in which a tick runs only if the request names it, each with the reason."""
 

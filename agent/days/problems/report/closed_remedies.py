@@ -78,7 +78,7 @@ def add_lost_inputs(
         add_dismissed_inputs(remedy, finder, dismissed, windows)
     if failed_jobs:
         names = listed(sorted(name for _project, name in failed_jobs))
-        remedy.advice.append(f"its input from {names} has failed since; repair that first")
+        remedy.advice.append(f"its input from {names} failed later; repair that first")
 
 
 def add_dismissed_inputs(
@@ -109,9 +109,9 @@ def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWi
     """Return a repair of dismissed ticks, with advice on how to go on without their data instead."""
     count = sum(node.ticks.count for node in nodes)
     if count > 1:
-        what = f"{count} runs were dismissed, but others wait for them. To go on without the data of the last"
+        what = f"{count} runs were dismissed, but others wait for them. To continue without the last one's data"
     else:
-        what = "it was dismissed, but other runs wait for it. To go on without its data"
+        what = "it was dismissed, but other runs wait for it. To continue without its data"
     newest = max(nodes, key=_oldest_first)
     remedy = Remedy("prime repair", advice=[f"{what}: `{_give_up_command(newest, windows)}`"])
     _name_dismissed(remedy, finder, nodes, windows)
@@ -141,9 +141,9 @@ def _for_other_closed(finder: OpenTickFinder, nodes: Sequence[Node], windows: Jo
         return Remedy(advice=[f"{ticks.job_name} is not applied: apply it again, or cancel the runs that wait for it"])
     give_up = _give_up_command(nodes[-1], windows)
     if finder.is_superseded(ticks.path, ticks.last_ms):
-        why = "a later run has succeeded, so a repair skips this one. The command ends only the waits for this one"
+        why = "a later run succeeded, so repairs skip this one. The command only releases the runs that wait for it"
         return Remedy(give_up, advice=[*_advice_on_needs(finder, nodes), why])
-    advice = f"to go on without its data: `{give_up}`"
+    advice = f"to continue without its data: `{give_up}`"
     options = needed_options(finder, ticks)
     command = backfill_command(ticks.path, ticks.first_ms, ticks.last_ms, windows, options)
     return Remedy(command, advice=[advice], names_ticks=True)

@@ -74,7 +74,7 @@ async def doubt_entry(finder: OpenTickFinder, path: str, doubt: Doubt, days: Dat
 def _reload(finder: OpenTickFinder, success: Ticks, day: date | None) -> Remedy:
     """Return the command that loads the day of a tick again with all below it, or only advice if there is no day."""
     if day is None:
-        return Remedy(advice=["check its source; no backfill can load this run again"])
+        return Remedy(advice=["check its source; this run cannot be reloaded by a backfill"])
     remedy = Remedy(f"prime backfill {success.path} --day {day} --again --downstream")
     remedy.add_options(list(needed_options(finder, success)))  # `--older`, if a later day could be overwritten
     return remedy

@@ -41,13 +41,13 @@ from agent.util.pacing import Steps
 NAMED_MAX: Final = 3  # ticks in a command
 RESUMED_MAX: Final = 10  # cancelled ticks whose replay is looked for
 _NO_RUN: Final = WITHOUT_RUN | {TickState.FAILED_ELSEWHERE}
-CHANGED_TASK: Final = "only a hook has failed. If you have changed the task too, add --stale to run it again"
-_NO_FILES: Final = "the files of its successful task are gone. Add --stale to run that task again"
+CHANGED_TASK: Final = "only a hook failed. If you also changed the task, add --stale to rerun it"
+_NO_FILES: Final = "the task succeeded, but its files are gone. Add --stale to rerun the task"
 _SKIPPED_INPUT_ADVICE: Final = (
     "a repair would skip it again. Dismiss it, or to run it with partial input, "
     "first give its dependency `trigger_rule: none_failed_min_one_success`"
 )
-_MAY_RUN: Final = "its work may still run on a lost agent. Make sure that it has ended before you repair it"
+_MAY_RUN: Final = "it may have finished, or may still run on a lost agent. Check before you repair it"
 
 
 @dataclass(slots=True)
@@ -117,7 +117,7 @@ def remedy_of(
         remedy.advice += _about_obstacles(work, starts)
         if general_cause(graph, roots[0]).why == NOT_FOLLOWED:  # such as a mail, after a backfill with `--except`
             dismissal = dismiss_command(group)
-            remedy.advise_on_command(f"if you have left it out on purpose, do not repair it, but use `{dismissal}`")
+            remedy.advise_on_command(f"if you left it out on purpose, dismiss it instead: `{dismissal}`")
         yield from _advise_resume(remedy, finder.table, to_name)
         # Inputs that have failed since the roots ran would hold up the repair.
         yield from add_lost_inputs(remedy, graph, roots, {ticks.path for ticks in starts}, windows)
@@ -249,11 +249,11 @@ def _about_approvals(graph: WaitGraph, group: Group, roots: Sequence[int], *, re
     nodes = [graph.nodes[number] for number in roots]
     for node in nodes:
         if node.run_id in graph.finder.table.asking:
-            yield f"a person must decide: `prime run show {node.run_id}` has the question"
+            yield f"approval is needed: `prime run show {node.run_id}` shows the request"
             break
     was_refused = any(node.ending is not None and node.ending.unapproved for node in nodes)
     if repairable and was_refused:
-        yield f"a repair asks for approval again; to do without this data: `{dismiss_command(group)}`"
+        yield f"a repair asks for approval again; to skip this data: `{dismiss_command(group)}`"
 
 
 def _advise_resume(remedy: Remedy, table: Table, to_name: Sequence[Ticks]) -> Steps[None]:

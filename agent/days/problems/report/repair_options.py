@@ -17,7 +17,7 @@ from agent.util.timestamps import timestamp
 
 RISKS: Final = {
     "older": "--older runs old days after newer ones. Leave it out if each run replaces all data",
-    "stale": "--stale runs successful days again. A load that only appends would double its rows",
+    "stale": "--stale reruns successful days. An append-only load would write duplicate rows",
 }
 
 

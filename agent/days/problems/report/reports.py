@@ -293,7 +293,7 @@ def _about_differing_errors(graph: WaitGraph, roots: Sequence[int]) -> Iterator[
     compared = roots[:COMPARED_MAX]
     lines = [(graph.nodes[number].ticks.job_name, general_cause(graph, number).error_line) for number in compared]
     if differ_in_words(lines):
-        yield "these jobs have similar errors, but not the same. To see each: `prime run explain JOB`"
+        yield "these jobs have similar but not identical errors. To see each one: `prime run explain JOB`"
 
 
 def _ready_advice(ticks: Ticks, windows: JobWindows) -> str:

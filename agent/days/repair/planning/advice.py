@@ -55,7 +55,7 @@ def _obstacle(planning: Planning, reader: PlannedTick, upstream: Tick) -> _Obsta
     if not planning.caller_may_run(key):
         return _Obstacle(f"you may not run; {ask_owner(planning.table, key)}")
     if planning.finder.is_superseded(path, tick_ms):  # a later success of its job has closed it
-        return _Obstacle("can no longer run; `prime problems` shows how to go on without it")
+        return _Obstacle("can no longer run; `prime problems` shows how to continue without it")
     planned = planning.plan.find(*upstream)
     if planned is not None:  # the plan has it: it runs on stale input, or does not run
         return _Obstacle("will be stale" if planned.gets_result else "is left out")
@@ -67,7 +67,7 @@ def _obstacle(planning: Planning, reader: PlannedTick, upstream: Tick) -> _Obsta
     if planning.finder.is_dismissed(path, tick_ms):
         return _Obstacle("was dismissed", f"add {option}, or mark it as a success", is_dismissed=True)
     if state_of(planning.table, *upstream) in _WAITED_FOR_INPUT:
-        return _Obstacle("is held up too", f"see `prime problems --job {path}`")
+        return _Obstacle("is also blocked", f"see `prime problems --job {path}`")
     return _Obstacle("is not in this repair", f"add {option}, or see `prime problems --job {path}`")
 
 

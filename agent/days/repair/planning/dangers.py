@@ -15,7 +15,7 @@ from agent.runtable.rows.tick_rows import UNDER_WAY, TickState
 from agent.runtable.ticks.awaited_ticks import is_under_way
 from agent.runtable.ticks.tick_data import has_newer_data
 
-_OLDER: Final = "a later day has run, and old data might replace its data"
+_OLDER: Final = "a later day has already run, and old data might overwrite it"
 _UNDECIDED: Final = UNDER_WAY | {TickState.NONE}
 
 

@@ -104,7 +104,9 @@ class DbtJobs:
             causes = {outdated.cause for outdated in dbt_job.standing.mendable.values()}
             if causes:  # so even a fresh success must run again
                 is_old_code = causes == {ledger_rows.OutdatedCause.OLD_CODE}
-                dbt_job.why_models_need_run = "its models keep old code" if is_old_code else "it has out-of-date models"
+                dbt_job.why_models_need_run = (
+                    "its models were built by old code" if is_old_code else "it has out-of-date models"
+                )
             if self._takes_old_code(key):
                 dbt_job.config |= OLD_CODE_CONFIG
         if self._takes_old_code(key):
@@ -115,7 +117,7 @@ class DbtJobs:
         """Let a job of `--old-code` build its changed views and tables, and warn of those in jobs outside the plan."""
         standing = dbt_job.standing
         if standing.awaits_build and not dbt_job.why_models_need_run:
-            dbt_job.why_models_need_run = "its views and tables get their new code"
+            dbt_job.why_models_need_run = "its views and tables are rebuilt with the new code"
             dbt_job.config = refresh_config(()) | dbt_job.config  # with that config, the leader runs a fresh success
         running = {upstream.key for upstream in above if upstream.writing_ticks}
         flow = standing.job.listing.flow

@@ -121,23 +121,21 @@ class Exclusions:
         if run is None or run.only_waits:  # the repair can replace a run that has not begun
             return None
         if has_failed(run):  # a part has failed, and the rest goes on
-            return Exclusion(
-                LeftOut.RUNNING, f"its run {run.id} cannot succeed any more; repair again when it has ended"
-            )
+            return Exclusion(LeftOut.RUNNING, f"its run {run.id} can no longer succeed; repair again when it finishes")
         return Exclusion(LeftOut.RUNNING, "it is running")
 
     def _needs_no_repair(self, case: Candidate) -> Exclusion | None:
         """Return a reason if a tick whose inputs will arrive can be left to its waiting run or to its schedule."""
         tick = case.tick
         if self._rules.is_retry and self._follows_retry(case):
-            return Exclusion(LeftOut.RUNNING, "it follows the retry by itself")
+            return Exclusion(LeftOut.RUNNING, "it runs automatically after the retry")
         if case.job.why_models_need_run or self._planning.runs_input_of(tick):
             return None
         run = case.unfinished_run
         if run is not None:
             new_run_would_differ = tick.job_changed or _awaits_other_ticks(run, case.upstream.gates)
             if not new_run_would_differ:
-                return Exclusion(LeftOut.RUNNING, "its run waits, and a repair would not help it")
+                return Exclusion(LeftOut.RUNNING, "its run is waiting, and a repair would not help")
         is_asked_for = self._rules.is_backfill or self._planning.is_named(tick) or self._planning.why_extra(tick)
         if is_asked_for or tick.only_for_readers:  # or it is a build that planned readers may need
             return None
@@ -184,7 +182,7 @@ class Exclusions:
             if has_succeeded or (self._rules.is_backfill and not is_first_load):
                 return Exclusion(LeftOut.EXCEPTED, why_not_repeated(tick.job_name))
         if tick.key in self._planning.selection.excepted or not self._planning.caller_may_run(tick.key):
-            return Exclusion(LeftOut.EXCEPTED, "you have excluded its job")
+            return Exclusion(LeftOut.EXCEPTED, "you excluded its job")
         return None
 
     def _would_read_outdated_model(self, case: Candidate, *, repeats_success: bool) -> Exclusion | None:
@@ -283,7 +281,7 @@ class Exclusions:
         """
         if missing is None or not self._rules.is_backfill:
             return None
-        # Other work runs the tick, or you have excluded its job, so the load is not the reason.
+        # Other work runs the tick, or you excluded its job, so the load is not the reason.
         if case.tick.why_left_out in LEFT_TO_OTHER_WORK or case.tick.why_left_out is LeftOut.EXCEPTED:
             return None
         key = missing.key
@@ -307,9 +305,9 @@ class Exclusions:
         waits_for_input = any(gate.waits for gate in run.gates)
         if may_hold and waits_for_input and self._would_write_old_data(case):
             tick.hold = Hold.END_RUN
-            tick.add_to_cause("its waiting run is ended")
+            tick.add_to_cause("its waiting run will be cancelled")
         elif not lacks_input:
-            tick.add_to_cause("its waiting run goes on by itself, with the job as it was")
+            tick.add_to_cause("its waiting run continues with the earlier version of the job")
 
     def _would_write_old_data(self, case: Candidate) -> bool:
         """Return whether the waiting run of a left-out tick would do harm once its input arrives.

@@ -33,7 +33,7 @@ def notes_on(planning: Planning) -> Iterator[str]:
     plan = planning.plan
     need_older = dict.fromkeys(tick.job_name for tick in plan.left_out if Including.OLDER in tick.cured_by)
     if need_older:
-        cure = "write `needs_ticks: all` under `behavior`, and its older days are no longer left out"
+        cure = "set `behavior.needs_ticks: all` to include its older days"
         yield f"{listed(need_older)}: if each run writes only its own day, {cure}"
     yield from _notes_on_kept_steps(plan)
     yield from _notes_on_older_batches(planning)
@@ -62,7 +62,7 @@ def notes_on_retry(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[s
     """Yield which ticks below a retried run follow it, and which do not. repair_id: "" = none follows."""
     if repair_id:
         names = listed([plan.name_of(tick) for tick in plan.ticks])
-        yield f"the repair {repair_id} runs these after it, with the jobs as they are applied now: {names}"
+        yield f"the repair {repair_id} runs these after it, using the current version of each job: {names}"
     left = [plan.name_of(tick) for tick in plan.left_out if tick.why_left_out not in _RUN_ELSEWHERE_OR_SUPERSEDED]
     if left:
         yield f"these do not follow it: {listed(left)}; `prime repair --dry-run` shows why"

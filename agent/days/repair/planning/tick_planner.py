@@ -45,15 +45,15 @@ _UNFINISHED_OR_UNDECIDED: Final = UNDER_WAY | {TickState.NONE}  # an automatic r
 _NO_OWN_FAILURE: Final = frozenset({TickState.UPSTREAM_FAILED, TickState.BLOCKED, TickState.SUCCESS})
 _FIRST_LOAD: Final = "it has never loaded anything, so its tables may be empty; it runs once first"
 _ADDED: Final = "no tick had this data"
-_REPEATS: Final = "its window includes loaded time, so appended rows may double"
+_REPEATS: Final = "its window includes loaded time, so appended rows may be duplicated"
 _WHY_IT_RUNS: Final = {
-    TickState.RUNNING: "its run waits",
+    TickState.RUNNING: "its run is waiting",
     TickState.STALE: "it gets new input",
     TickState.MARKED_FAILED: "it was marked as failed",
     TickState.UPSTREAM_FAILED: "it could not start",
     TickState.BLOCKED: "it could not start",
-    TickState.FAILED: "it has failed",
-    TickState.FAILED_AFTER_TASK: "it has failed",
+    TickState.FAILED: "it failed",
+    TickState.FAILED_AFTER_TASK: "it failed",
     TickState.SKIPPED: "it was skipped",
     TickState.OVERLAP_SKIPPED: "it was skipped",
     TickState.INPUT_SKIPPED: "it was skipped",
@@ -61,7 +61,7 @@ _WHY_IT_RUNS: Final = {
 }
 _WHY_ITS_JOB_OUTDATES_IT: Final = {
     StaleCause.REVISION: "it was written by an earlier revision",
-    StaleCause.LOOKBACK: "its lookback loads it again",
+    StaleCause.LOOKBACK: "its lookback reloads it",
 }
 
 
@@ -259,7 +259,7 @@ class TickPlanner:
         if tick.only_for_readers:  # a build that the plan has added by itself
             return
         if not self._rules.is_backfill:
-            plan.notes.append(f"{plan.name_of(tick)} has succeeded; `prime backfill --again` runs it again")
+            plan.notes.append(f"{plan.name_of(tick)} succeeded; `prime backfill --again` reruns it")
             return
         if not self._planning.caller_may_run(job.key):
             return
@@ -363,7 +363,7 @@ class TickPlanner:
             return
         plans = case.job.prepared.plans
         if is_discarded(case.run, plans):
-            case.tick.why += "; all steps run again, because of `discards_steps`"
+            case.tick.why += "; all steps are rerun, because of `discards_steps`"
         elif kept:
             finished = {one.name for one in kept if one.state is not InstanceState.PENDING}
             repeated = {one.plan.name for one in case.run.instances} - finished

@@ -18,7 +18,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import in_slices
 from agent.util.text import listed
 
-_DOUBTFUL: Final = "it has written far fewer rows than usual"
+_DOUBTFUL: Final = "it wrote far fewer rows than usual"
 
 
 class ListedWork:
@@ -52,8 +52,8 @@ class ListedWork:
                 selection.extra.setdefault(key, {})[doubt.tick_ms] = _DOUBTFUL
         if not_repeated:
             names = listed(sorted(name for _project, name in not_repeated))
-            reason = "a job with `state` or `on_stale: ignore` repeats no success"
-            selection.notes.append(f"the doubtful days of {names} are not loaded again, because {reason}")
+            reason = "a job with `state` or `on_stale: ignore` never reruns a successful day"
+            selection.notes.append(f"the doubtful days of {names} are not reloaded, because {reason}")
 
     async def _add_dbt_jobs(self, selection: Selection, scope: Scope, readable: Reach) -> None:
         """Select the dbt jobs whose models lack data of the days, although their own ticks may have other days."""

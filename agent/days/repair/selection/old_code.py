@@ -71,7 +71,7 @@ def _old_ticks(
     for number, written in written_ticks(record, codes, timeline):
         if number == codes.present:
             continue
-        why = "earlier code has written it" if number == EARLIER else f"code {number} has written it"
+        why = "it was written by earlier code" if number == EARLIER else f"it was written by code version {number}"
         for period in periods:
             first_ms = max(written.first_ms, period.first_ms)
             last_ms = min(written.last_ms, period.last_ms)

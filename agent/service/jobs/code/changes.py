@@ -39,6 +39,7 @@ from agent.service.jobs.code.old_bundles import bundle_of_code
 from agent.service.jobs.code.versions import DBT, Version
 from agent.store.errors import BlobError
 from agent.util.text import keeping_their_code, listed, printable
+from prime._contract import CALL
 
 log: Final = logging.getLogger(__name__)
 
@@ -237,7 +238,8 @@ class CodeChanges:
         job = edit.job
         key = self._project, job.name
         parts = [printable(part.label) for part in edit.difference.parts] if edit.difference else []
-        what = f": {listed(parts, _PARTS_IN_LINE)}" if parts else ""
+        words = [part.replace(f"config {CALL}", "the function's name or arguments") for part in parts]
+        what = f": {listed(words, _PARTS_IN_LINE)}" if parts else ""
         if edit.change is None or not has_own_days(job, self._settings.presets):
             return CodeChangeView(None, None, parts[:PARTS_MAX], None, [], "", [f"new code{what}"])
         record = record_of(self._table, key)
