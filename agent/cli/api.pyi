@@ -379,6 +379,8 @@ class DayCell(TypedDict, closed=True):
     code_change: CodeStep | None
     uncovered: bool
     awaits_load: bool
+    blocked: bool
+    shown_as: str
 
 DayData: TypeAlias = Literal["complete", "gap", "missing", "none", "running", "stale", "unloaded"]
 
@@ -673,6 +675,7 @@ class GraphModelView(TypedDict, closed=True):
     table: str
     kind: str | None
     state: TableState
+    blocked: bool
     result: str | None
     outdated: OutdatedCause | None
     parents: list[ModelParentView]
@@ -973,6 +976,7 @@ LineageEdgeView = TypedDict("LineageEdgeView", {
 class LineageTableView(TypedDict, closed=True):
     name: str
     state: TableState
+    blocked: bool
 
 class LineageView(TypedDict, closed=True):
     tables: list[LineageTableView]
@@ -2003,6 +2007,7 @@ class TableAnswer(TypedDict, closed=True):
     total_rows: int | None
     uncovered_since: str | None
     uncovered_day: str | None
+    blocked: bool
     upstream: list[str]
     downstream: list[str]
     above: list[TableLinkView]
@@ -2032,6 +2037,7 @@ class TableLinkView(TypedDict, closed=True):
     table: str
     state: TableState
     job: str
+    blocked: bool
 
 class TableSqlView(TypedDict, closed=True):
     sql: str
@@ -2056,6 +2062,7 @@ class TableTickView(TypedDict, closed=True):
     asking: bool
     doubt: str
     exception: str
+    blocked: bool
 
 class TableView(TypedDict, closed=True):
     name: str
@@ -2074,6 +2081,7 @@ class TableView(TypedDict, closed=True):
     total_rows: int | None
     uncovered_since: str | None
     uncovered_day: str | None
+    blocked: bool
 
 class TablesAnswer(TypedDict, closed=True):
     tables: list[TableView]

@@ -63,6 +63,7 @@ EXAMPLES: Final = {
         "prime problems --check -o json",
         "prime problems --strict",
     ),
+    "days": ("prime days", "prime days --problems", "prime days orders --from 2026-01-01 --to 2026-01-31"),
     "problems dismiss": (
         'prime problems dismiss --problem 3f9a1c2e --reason "the source has no data for that day"',
         'prime problems dismiss load --to 2026-01-04 --reason "loaded by hand"',

@@ -91,7 +91,7 @@ def _form() -> str | None:
     return context.meta.get(FORM) if context is not None else None
 
 
-def _width() -> int:
+def terminal_width() -> int:
     """Return the columns of the terminal that output has to fit, 0 for a pipe, a file and `-o wide`."""
     return shutil.get_terminal_size((0, 0)).columns if sys.stdout.isatty() and _form() != "wide" else 0
 
@@ -103,7 +103,7 @@ def advice(text: str) -> None:
 
 def sentence(text: str) -> None:
     """Print a text. On a terminal its lines end between words."""
-    if width := _width():
+    if width := terminal_width():
         from agent.cli.terminal import fitting
 
         text = "\n".join(fitting.lines(text, width))
@@ -125,7 +125,7 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
         for row in texts:
             click.echo(row[0])
         return
-    width = _width()
+    width = terminal_width()
     if width:
         from agent.cli.terminal import fitting
 

@@ -3,7 +3,7 @@ import { get, getNewer, query } from "./api.js";
 import { showCodeChange } from "./code-diff.js";
 import { say } from "./dialogs.js";
 import { draw, el, own, thead } from "./dom.js";
-import { DAY, ZONE, count, dated, during } from "./format.js";
+import { DAY, ZONE, count, dated, during, monthLabel } from "./format.js";
 import { showHint } from "./hints.js";
 import { button, pagedList } from "./paged-list.js";
 import { backfill, repair } from "./repair.js";
@@ -20,6 +20,7 @@ import { fullName, jobPath, named } from "./states.js";
 export const CELLS = {
   complete: ["✓", "complete"],
   missing: ["✕", "missing"],
+  blocked: ["↑", "blocked by upstream"],
   stale: ["≠", "stale"],
   doubtful: ["?", "doubtful, few rows"],
   running: ["▸", "running or waiting"],
@@ -33,14 +34,15 @@ export const CELLS = {
 const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowDown: [1, 0] };
 
 const WEEKDAY = new Intl.DateTimeFormat("en-GB", { weekday: "narrow", timeZone: "UTC" });
-/** @param {Cell} cell */
-export function stateOf({ state, unloaded, doubtful, asking, data, uncovered, awaits_load }) {
-  if (state === "running" && asking) return "approval";
-  if (uncovered && !["missing", "stale", "running"].includes(state)) return "uncovered";
-  if (doubtful && state !== "missing" && state !== "stale") return "doubtful";
-  if (data) return awaits_load ? "none" : data;
-  return state === "gap" && unloaded ? "unloaded" : state;
-}
+/** An older agent sends no summary. @param {Cell} cell */
+export const stateOf = (cell) => cell.shown_as ?? cell.data ?? cell.state;
+/** The legend entries for the states in use. @param {string[]} states */
+export const legendOf = (states) =>
+  Object.entries(CELLS)
+    .filter(([state]) => states.includes(state))
+    .map(([state, [sign, text]]) =>
+      el("span", {}, el("i", { class: `cell ${state}`, "aria-hidden": "true" }, sign), text),
+    );
 /** The ticks of some successive cells of a job, as a range for a repair. @param {Row} row @param {Cell[]} cells */
 function rangeOf({ project, job }, cells) {
   const some = cells.filter((cell) => cell.first);
@@ -56,9 +58,13 @@ function changeMark(row, { code_change: change }) {
   const on = { click: () => openChange(row, change) };
   return el("button", { type: "button", class: "code-mark", tabindex: -1, "aria-label": told, "data-hint": told, on });
 }
-const codeLegend = () => [
-  el("span", {}, el("i", { class: "cell complete old-code", "aria-hidden": "true" }, CELLS.complete[0]), "old code"),
-  el("span", {}, el("i", { class: "code-mark", "aria-hidden": "true" }), "code changes"),
+/** @param {Cell[]} cells */
+const legend = (cells) => [
+  legendOf(cells.map(stateOf)),
+  cells.some((cell) => cell.old_code) &&
+    el("span", {}, el("i", { class: "cell complete old-code", "aria-hidden": "true" }, CELLS.complete[0]), "old code"),
+  cells.some((cell) => cell.code_change) &&
+    el("span", {}, el("i", { class: "code-mark", "aria-hidden": "true" }), "code change"),
 ];
 /** @param {Cell} cell */
 const lacksData = ({ data }) => data === "missing" || data === "stale";
@@ -293,6 +299,7 @@ export default function days() {
           el(
             "th",
             { key: day, scope: "col", "data-cell": true, "aria-label": names[place] },
+            monthLabel(day, days[place - 1]?.day),
             WEEKDAY.format(Date.parse(day)),
             el("br"),
             Number(day.slice(8)),
@@ -354,14 +361,7 @@ export default function days() {
           { class: "head" },
           title,
           el("span", { class: "quiet" }, "Data of ", during(days.map((one) => one.day))),
-          el(
-            "span",
-            { class: "legend" },
-            Object.entries(CELLS).map(([state, [sign, text]]) =>
-              el("span", {}, el("i", { class: `cell ${state}`, "aria-hidden": "true" }, sign), text),
-            ),
-            jobs.some((row) => row.cells.some((cell) => cell.old_code || cell.code_change)) && codeLegend(),
-          ),
+          el("span", { class: "legend" }, legend(jobs.flatMap((row) => row.cells))),
         ),
         list.filters(
           el("span", { class: "row end" }, button("Earlier", move(-1)), button("Later", given.has("until") && move(1))),

@@ -42,6 +42,9 @@ export const clockIn = (moment, timeZone) => format({ hour: "2-digit", minute: "
 const CALENDAR = format({ weekday: "short", day: "numeric", month: "short", timeZone: "UTC" });
 /** Format a day of data, which is the same in each zone: "Mon 8 Jan". @param {string} day as `YYYY-MM-DD` */
 export const dated = (day) => CALENDAR.format(Date.parse(day));
+/** The month above the first of its columns in a grid. @param {string} day @param {string} [before] */
+export const monthLabel = (day, before) =>
+  day.slice(0, 7) !== before?.slice(0, 7) && el("b", {}, dated(day).split(" ").at(-1));
 /** Format the first and the last of some days of data. @param {string[]} days */
 export const during = (days) => [...new Set([days[0], days[days.length - 1]])].map(dated).join(" to ");
 

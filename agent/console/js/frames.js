@@ -5,7 +5,7 @@ import { el } from "./dom.js";
 import { count } from "./format.js";
 import { parameters, remember, session } from "./session.js";
 import { reached, linksOf } from "./stage.js";
-import { STATES, jobOf, shortName } from "./table-names.js";
+import { jobOf, shortName, tableState } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas["JobModelsView"]} Frame */
 /** @typedef {Frame["models"][number]} Model */
@@ -63,7 +63,7 @@ export function foldButton(frame) {
 function stateOf(model) {
   if (model.result === "failed") return ["failed", "Failed"];
   if (model.outdated) return ["stale", "Out of date"];
-  return STATES[model.state];
+  return tableState(model);
 }
 
 /** Return the boxes of a job and of its models. @param {Box} job @param {Frame} [frame] @returns {Box[]} */

@@ -1,6 +1,6 @@
 // A project's jobs and dbt models as a graph, with their states now or at an earlier time, and their last days.
 import { get, getNewer, part } from "./api.js";
-import { CELLS, stateOf } from "./days.js";
+import { CELLS, legendOf, stateOf } from "./days.js";
 import { say } from "./dialogs.js";
 import { el, svg, thead } from "./dom.js";
 import { DAY, ZONE, count, dated, during, now, when } from "./format.js";
@@ -291,8 +291,8 @@ export default function graph() {
               { class: "legend" },
               el("span", {}, mark(null), "declared"),
               el("span", {}, mark("4 3"), "inferred"),
-              dates &&
-                el("span", {}, el("i", { class: "cell complete", "aria-hidden": "true" }, "✓"), `data of ${dates}`),
+              dates && el("span", {}, `Data for ${dates}:`),
+              legendOf([...days.values()].flat().map((day) => day.kind)),
             ),
           ],
         ),

@@ -1,14 +1,15 @@
 // Places in a graph: columns follow the dependencies, lanes are namespaces. Steps have one unnamed lane.
 // A frame is a job with the items within it. It takes several columns, at the top of its lane.
+// A vertical graph is the same layout turned on its side: its columns are drawn as rows, and `y` runs to the right.
 
 export const WIDE = 188;
 export const TALL = 28;
-export const STEP = 252;
+export const STEP = 236;
 export const PAD = 12;
 export const FRAME_PAD = 6;
-const FRAMED_TALL = 40;
+export const FRAMED_TALL = 40;
 const GAP = 8;
-const LANE_HEAD = 28;
+export const LANE_HEAD = 28;
 
 /** `frame` is the id of the job within which it lies. @typedef {{id: string, lane: string, frame?: string}} Item */
 /** @typedef {{job: string, on: string, inferred: boolean}} Edge */
@@ -21,9 +22,11 @@ const LANE_HEAD = 28;
 
 /**
  * Lay out the jobs. An edge that spans several columns reserves space in each, so that it never crosses a job.
- * @param {Item[]} items @param {Edge[]} edges @param {number} tall the height of a box
+ * @param {Item[]} items @param {Edge[]} edges
+ * @param {(item: Item) => number} sizeOf the space that a box takes in its column
+ * @param {number} laneHead the space before the boxes of a named lane
  */
-export function place(items, edges, tall) {
+export function place(items, edges, sizeOf, laneHead) {
   const { depth, frames } = framedColumns(items, edges);
   const inside = edges.filter((edge) => depth.has(edge.on) && depth.has(edge.job) && edge.on !== edge.job);
   // The lanes whose jobs come first are above, so that most edges lead down.
@@ -49,8 +52,7 @@ export function place(items, edges, tall) {
   };
   /** @type {Map<string, Spot>} */
   const spots = new Map();
-  for (const item of items)
-    spots.set(item.id, put(areaOf(item), depth.get(item.id) ?? 0, item, item.frame ? FRAMED_TALL : tall));
+  for (const item of items) spots.set(item.id, put(areaOf(item), depth.get(item.id) ?? 0, item, sizeOf(item)));
   /** Within a frame, the edges from one item share their way. @type {Map<string, Spot>} */
   const shared = new Map();
   /** Return where an edge passes a column. @param {Spot} start @param {Spot} end @param {number} column */
@@ -104,7 +106,7 @@ export function place(items, edges, tall) {
   const settle = () => {
     let y = PAD;
     for (const lane of lanes) {
-      const free = level(y + (lane ? LANE_HEAD : 0));
+      const free = level(y + (lane ? laneHead : 0));
       for (const frame of framesByLane.get(lane) ?? []) {
         frame.top = Math.max(...free.slice(frame.first, frame.last + 1));
         const belowHead = stack(`head ${frame.id}`, level(frame.top + FRAME_PAD));

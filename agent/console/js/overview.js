@@ -350,7 +350,7 @@ function activity(data, ruler) {
     (sum, step) => sum + Object.values(step.ended).reduce((one, other) => one + other, 0),
     0,
   );
-  const failed = data.activity.reduce((sum, step) => sum + failedIn(step), 0);
+  const failed = data.activity.reduce((sum, step) => sum + (step.ended.failed ?? 0), 0);
   /** @param {string} name @param {string} text @param {number} y */
   const key = (name, text, y) =>
     el(
@@ -381,6 +381,7 @@ function activity(data, ruler) {
         { class: "legend" },
         key("success", "succeeded", 0),
         key("failed", "failed", 7),
+        data.activity.some((step) => step.ended.upstream_failed) && key("upstream_failed", "upstream failed", 7),
         key("running", "unfinished", 0),
         key("planned", "scheduled", 0.5),
       ),
@@ -447,21 +448,17 @@ function drawRuler(place, steps) {
       );
       top -= tall;
     }
-    const failed = failedIn(step);
-    if (failed)
-      parts.push(
-        svg("rect", {
-          class: "fill-failed",
-          x: left,
-          y: line + 1,
-          width: wide - gap,
-          height: 6 + 12 * (failed / worst),
-        }),
-      );
+    let y = line + 1;
+    for (const state of ["failed", "upstream_failed"].filter((one) => step.ended[one])) {
+      const tall = (6 / failedIn(step) + 12 / worst) * step.ended[state];
+      parts.push(svg("rect", { class: `fill-${state}`, x: left, y, width: wide - gap, height: tall }));
+      y += tall;
+    }
     const start = Date.parse(step.start);
     const said = [
       [step.ended.success, "succeeded"],
-      [failed, "failed"],
+      [step.ended.failed, "failed"],
+      [step.ended.upstream_failed, "upstream failed"],
       [otherIn(step), "skipped or cancelled"],
       [step.unfinished, "unfinished"],
       [step.scheduled, "scheduled"],

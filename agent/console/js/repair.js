@@ -10,14 +10,16 @@ import { fullName, projectMark } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RepairPlanAnswer"]["plan"]} Plan */
-/** @typedef {Tick & {state: string, cause: string, topic: string, options: string[]}} LeftOut */
+/** @typedef {Tick & {state: string, cause: string, topic: string, options: string[], ends_run?: boolean}} LeftOut */
 /** @typedef {{project: string, job: string, scheduled_at: string, data?: import("./format.js").Data | null}} Tick */
 
 const LISTED = 200; // jobs in the plan
 const NAMED = 4; // jobs beside a reason
 
+/** @param {Tick} tick */
+const keyOf = (tick) => `${tick.project}/${tick.job}`;
 /** @template {Tick} T @param {T[]} ticks */
-const byJob = (ticks) => [...groups(ticks, (tick) => `${tick.project}/${tick.job}`).values()];
+const byJob = (ticks) => [...groups(ticks, keyOf).values()];
 /** @template T @param {T[]} all @param {(one: T) => string} key */
 function groups(all, key) {
   /** @type {Map<string, T[]>} */
@@ -50,6 +52,11 @@ function spanOf(ticks) {
 function whyOfFirst(ticks) {
   const { cause } = ticks[0];
   return ticks.every((tick) => tick.cause === cause) ? cause : `${cause} (likewise for the others)`;
+}
+/** The note for left-out ticks whose waiting runs the repair ends. @param {LeftOut[]} ticks */
+function endedRuns(ticks) {
+  const ended = ticks.filter((tick) => tick.ends_run).length;
+  return ended > 0 && ` The repair marks ${count(ended, "waiting run")} as upstream failed.`;
 }
 /** The options that a request has a key for: their ticks, the risk and the cure. @type {Record<string, string[]>} */
 const OPTIONS = {
@@ -195,22 +202,25 @@ export function repair(title, selection, closed = [], replay = undefined) {
           named(ticks),
           el("br"),
           name in OPTIONS ? withCode(OPTIONS[name][1]) : withCommands(sentence(whyOfFirst(ticks))),
+          !chosen.has(name) && endedRuns(ticks),
         ],
       ),
     );
   }
-  /** @param {Plan["ticks"]} ticks of one job */
-  function line(ticks) {
+  /** @param {Plan["ticks"]} ticks of one job @param {number} covered earlier runs that these make unnecessary */
+  function line(ticks, covered) {
     const kept = [...new Set(ticks.flatMap((tick) => tick.keeps))];
     const notes = [
       ticks.some((tick) => tick.changed) && "the job has changed",
       ticks.some((tick) => tick.action === "take_over") && "takes over a waiting run",
+      covered > 0 && `also covers ${count(covered, "earlier run")}`,
       kept.length > 0 && `keeps ${listed(kept, 3)}`,
     ].filter(Boolean);
-    const reasons = groups(ticks, (tick) => tick.why);
+    const reasons = [...groups(ticks, (tick) => tick.why).values()];
+    const spans = groups(reasons, spanOf); // ticks with different reasons can load the same day
     return el(
       "li",
-      { key: `${ticks[0].project}/${ticks[0].job}` },
+      { key: keyOf(ticks[0]) },
       el(
         "span",
         {},
@@ -219,14 +229,19 @@ export function repair(title, selection, closed = [], replay = undefined) {
         " ",
         el("span", { class: "quiet" }, notes.join(", ")),
       ),
-      el("span", {}, ticks.length > 1 && `${count(ticks.length, "run")}, `, spanOf(ticks)),
-      [...reasons].map(([why, some]) =>
-        el(
-          "p",
-          { class: `wide small ${some[0].ends_stale ? "is-stale" : "quiet"}` },
-          reasons.size > 1 ? `${count(some.length, "run")}, ${spanOf(some)}: ${why}.` : sentence(why),
-        ),
+      el(
+        "span",
+        {},
+        [ticks.length > 1 && count(ticks.length, "run"), spans.size === 1 && spanOf(ticks)].filter(Boolean).join(", "),
       ),
+      [...spans].map(([span, same]) => {
+        const why = same.map(([tick]) => tick.why).join("; ");
+        return el(
+          "p",
+          { class: `wide small ${same.some(([tick]) => tick.ends_stale) ? "is-stale" : "quiet"}` },
+          spans.size > 1 ? `${span}: ${why}.` : sentence(why),
+        );
+      }),
     );
   }
   /** @param {string} name @param {string} text */
@@ -278,14 +293,17 @@ export function repair(title, selection, closed = [], replay = undefined) {
       plan.ticks = whole(plan.ticks, plan.more_ticks);
       plan.left_out = whole(plan.left_out, plan.more_left_out);
       if (!body.ticks.length) ranges = byJob([...plan.ticks, ...plan.left_out]).map(rangeOf);
+      // A later run in the plan loads the data of superseded ticks, so they are not listed as left out.
+      const superseded = plan.left_out.filter((tick) => tick.reason === "superseded");
+      const covered = groups(superseded, keyOf);
+      plan.left_out = plan.left_out.filter((tick) => tick.reason !== "superseded");
       const offered = [...new Set(plan.left_out.flatMap(offers))];
       const left = new Map(offered.map((name) => [name, plan.left_out.filter((tick) => offers(tick).includes(name))]));
       for (const name of options.keys()) if (!chosen.has(name) && name !== CLOSED) options.delete(name);
       for (const [name, ticks] of left) if (name && !chosen.has(name)) options.set(name, ticks);
-      const excluded = plan.left_out_total - plan.under_way_total;
+      const excluded = plan.left_out_total - plan.under_way_total - superseded.length;
       const unwell = (left.get("") ?? []).filter((tick) => !tick.under_way);
       const fixed = [...groups(unwell, (tick) => tick.topic).values()];
-      const ended = plan.left_out.filter((tick) => tick.ends_run);
       const jobs = byJob(plan.ticks);
       const stale = plan.ticks.filter((tick) => tick.ends_stale).length;
       const idle = options.size ? "Runs nothing, unless you include runs below." : "Runs nothing.";
@@ -305,7 +323,11 @@ export function repair(title, selection, closed = [], replay = undefined) {
         stale > 0 &&
           el("p", { class: "is-stale" }, `${count(stale, "run")} will be stale, because an input stays stale.`),
         plan.total > 0 &&
-          el("ul", { class: "list pairs choices", tabindex: 0, "aria-label": "Plan" }, jobs.slice(0, LISTED).map(line)),
+          el(
+            "ul",
+            { class: "list pairs choices", tabindex: 0, "aria-label": "Plan" },
+            jobs.slice(0, LISTED).map((ticks) => line(ticks, covered.get(keyOf(ticks[0]))?.length ?? 0)),
+          ),
         plan.jobs > LISTED && el("p", {}, `And ${count(plan.jobs - LISTED, "more job")}.`),
         selection.stale &&
           plan.total > 0 &&
@@ -328,7 +350,9 @@ export function repair(title, selection, closed = [], replay = undefined) {
               { class: "left choices" },
               fixed
                 .slice(0, LISTED)
-                .map((ticks) => el("li", {}, `${named(ticks)}: `, withCommands(whyOfFirst(ticks)), ".")),
+                .map((ticks) =>
+                  el("li", {}, `${named(ticks)}: `, withCommands(whyOfFirst(ticks)), ".", endedRuns(ticks)),
+                ),
             ),
           ),
         plan.under_way_total > 0 &&
@@ -337,8 +361,6 @@ export function repair(title, selection, closed = [], replay = undefined) {
             { class: "quiet" },
             `Already under way, and not part of this ${kind.toLowerCase()}: ${count(plan.under_way_total, "run")}.`,
           ),
-        ended.length > 0 &&
-          el("p", {}, `Ends the waiting runs of ${named(ended)} as upstream failed, so that they do not begin.`),
         (plan.warnings ?? []).map(({ message }) =>
           el("p", { class: "is-stale" }, el("b", {}, "Warning: "), withCode(`${message}.`)),
         ),

@@ -1,6 +1,6 @@
 // A backfill, repair or replay as jobs by days of data, and its progress as a bar that is split by state.
 import { draw, el, own, roving, svg, thead } from "./dom.js";
-import { count, dated, during } from "./format.js";
+import { count, dated, during, monthLabel } from "./format.js";
 import { session } from "./session.js";
 import { jobPath, projectMark, runPath, word } from "./states.js";
 
@@ -89,10 +89,8 @@ function neighbour(from, way) {
   return null;
 }
 /** The day of the month, below the month where one begins. @param {string} day @param {string} [before] */
-function heading(day, before) {
-  const month = day.slice(0, 7) !== before?.slice(0, 7) && el("b", {}, dated(day).split(" ").at(-1));
-  return el("th", { key: day, scope: "col", "aria-label": dated(day) }, month, Number(day.slice(8)));
-}
+const heading = (day, before) =>
+  el("th", { key: day, scope: "col", "aria-label": dated(day) }, monthLabel(day, before), Number(day.slice(8)));
 
 /** The section of a replay's page. A row is drawn only when it has changed, as there can be 10,000 cells. */
 export function replayGrid() {

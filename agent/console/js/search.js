@@ -4,7 +4,7 @@ import { at, draw, el } from "./dom.js";
 import { tickText } from "./format.js";
 import { session } from "./session.js";
 import { icon, jobPath, runPath, shownState } from "./states.js";
-import { STATES, shortName, tablePath } from "./table-names.js";
+import { shortName, tablePath, tableState } from "./table-names.js";
 
 const field = at("find");
 const results = at("found");
@@ -34,9 +34,10 @@ async function look() {
     href: jobPath(job),
   }));
   if (tables.status === "rejected") return show(found, `The search for tables failed: ${tables.reason.message}`);
-  for (const { name, state, matched_columns: [column] = [] } of tables.value?.tables ?? []) {
+  for (const table of tables.value?.tables ?? []) {
+    const { name, matched_columns: [column] = [] } = table;
     const [shown, kind] = column ? [`${shortName(name)}.${column}`, "column"] : [shortName(name), "table"];
-    found.push({ state: STATES[state][0], name: shown, kind, href: tablePath(name) });
+    found.push({ state: tableState(table)[0], name: shown, kind, href: tablePath(name) });
   }
   if (runs.status === "rejected") return show(found, `The search for runs failed: ${runs.reason.message}`);
   for (const run of runs.value?.runs ?? []) {

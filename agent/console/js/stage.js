@@ -1,7 +1,7 @@
 // A graph of boxes and arrows that scrolls and zooms: the jobs of a project, or the steps of a run.
 import { draw, el, own, roving, svg } from "./dom.js";
 import { shortened } from "./format.js";
-import { FRAME_PAD, PAD, STEP, TALL, WIDE, place } from "./layout.js";
+import { FRAMED_TALL, FRAME_PAD, LANE_HEAD, PAD, STEP, TALL, WIDE, place } from "./layout.js";
 import { icon, looks } from "./states.js";
 
 /** @typedef {import("./layout.js").Edge} Edge */
@@ -15,13 +15,35 @@ import { icon, looks } from "./states.js";
 
 export const LETTERS = 22;
 const NOTE_LETTERS = 26;
-const READABLE = 0.85; // the smallest zoom of a picture that has to scroll anyway
-const LEGIBLE = 0.65; // the smallest one, if it shows the whole width
+const READABLE = 0.85; // the smallest automatic zoom; a larger picture scrolls
+const ROW_GAP = 32; // between the rows of a vertical graph
+const HEIGHT_MIN = 420; // of a graph that fills the window
+/** The arrow keys of a vertical graph, as those of a horizontal one. @type {Record<string, string>} */
+const TURNED = { up: "left", down: "right", left: "up", right: "down" };
 const DAYS_TALL = 20; // what the days add to the height of a box
 
 /**
+ * Lay out a graph from left to right, or from top to bottom if only that is readable in the available width.
+ * @param {Box[]} boxes @param {Edge[]} edges @param {number} tall the height of a job's box @param {number} room
+ */
+function arranged(boxes, edges, tall, room) {
+  const across = place(boxes, edges, (box) => (box.frame ? FRAMED_TALL : tall), LANE_HEAD);
+  const width = PAD * 2 + (across.columns - 1) * STEP + WIDE;
+  const horizontal = { ...across, width, isVertical: false, first: PAD, step: STEP, long: WIDE };
+  if (width * READABLE <= room) return horizontal;
+  const down = place(boxes, edges, () => WIDE, PAD);
+  if (down.height * READABLE > room) return horizontal;
+  const long = Math.max(tall, FRAMED_TALL);
+  const first = PAD + LANE_HEAD;
+  const step = long + ROW_GAP;
+  const height = first + (down.columns - 1) * step + long + PAD;
+  return { ...down, width: down.height, height, isVertical: true, first, step, long };
+}
+
+/**
  * @param {string} title @param {(id: string) => void} pick is called with the box that the user selects
- * @param {boolean} [keepsSize] whether the zoom stays when the selection changes
+ * @param {boolean} [keepsSize] for a graph within a page: it stays horizontal, and its zoom does not follow the
+ * selection. Otherwise the graph fills the window.
  */
 export function stageView(title, pick, keepsSize = false) {
   const stage = own(el("div", { class: "stage" }));
@@ -42,56 +64,60 @@ export function stageView(title, pick, keepsSize = false) {
     if (!stage.isConnected) drawn = "";
     const ids = new Set(shown.map((item) => item.id));
     const inside = between.filter((edge) => ids.has(edge.on) && ids.has(edge.job));
+    // The room includes the side panel, so that selecting a job does not turn the graph.
+    const room = keepsSize ? Infinity : (stage.parentElement?.clientWidth ?? 0);
     const signature = JSON.stringify([
       shown.map((item) => [item.id, item.told, item.name, item.days]),
       chosen,
       !near,
       inside,
+      room,
     ]);
     if (signature === drawn || !stage.clientWidth) return;
     const moved = JSON.parse(drawn || "[[],null]");
-    const fresh = moved[1] !== chosen || moved[0].length !== shown.length;
+    const fresh = moved[1] !== chosen || moved[0].length !== shown.length || (!keepsSize && moved[4] !== room);
     drawn = signature;
     const tall = TALL + (shown.some((item) => item.days?.length) ? DAYS_TALL : 0);
-    const plan = place(shown, inside, tall);
-    const width = PAD * 2 + (plan.columns - 1) * STEP + WIDE;
-    /** @param {import("./layout.js").Spot} spot */
-    const x = (spot) => PAD + spot.column * STEP;
+    const plan = arranged(shown, inside, tall, room);
+    const { isVertical, width, height } = plan;
+    /** Return [x, y]. Dependencies run `along` the graph. @param {number} along @param {number} across */
+    const point = (along, across) => (isVertical ? [across, along] : [along, across]);
+    /** @param {string} kind @param {number[]} corner @param {number[]} size @param {number} rx */
+    const area = (kind, [x, y], [width, height], rx) => svg("rect", { class: kind, x, y, width, height, rx });
+    /** @param {number} column */
+    const along = (column) => plan.first + column * plan.step;
+    /** @param {import("./layout.js").Item | null} item */
+    const heightOf = (item) => (item?.frame ? FRAMED_TALL : tall);
     const lanes = plan.lanes.filter(Boolean).map((lane) => {
       const [top, bottom] = /** @type {[number, number]} */ (plan.heights.get(lane));
+      const name = isVertical ? { x: top + PAD, y: PAD + 12 } : { class: "pinned", x: PAD, y: top + 17 };
       return [
-        svg("rect", { class: "lane", x: 4, y: top - 2, width: width - 8, height: bottom - top, rx: 6 }),
-        svg("text", { x: PAD, y: top + 17 }, lane),
+        area("lane", point(4, top - 2), point((isVertical ? height : width) - 8, bottom - top), 6),
+        svg("text", name, lane),
       ];
     });
-    const frames = [...plan.frames.values()].map((frame) =>
-      svg("rect", {
-        class: "frame",
-        x: PAD + frame.first * STEP - FRAME_PAD,
-        y: frame.top,
-        width: (frame.last - frame.first) * STEP + WIDE + 2 * FRAME_PAD,
-        height: frame.bottom - frame.top,
-        rx: 8,
-      }),
-    );
+    const frames = [...plan.frames.values()].map(({ first, last, top, bottom }) => {
+      const size = point((last - first) * plan.step + plan.long + 2 * FRAME_PAD, bottom - top);
+      return area("frame", point(along(first) - FRAME_PAD, top), size, 8);
+    });
     const lines = plan.paths.map((path) => {
       const [start, ...rest] = path.whole;
-      let from = [x(start) + WIDE, start.y + start.tall / 2];
-      let line = `M${from[0]} ${from[1]}`;
+      let from = along(start.column) + (isVertical ? heightOf(start.item) : WIDE);
+      let level = start.y + start.tall / 2;
+      let line = `M${point(from, level)}`;
       for (const spot of rest) {
-        const to = [x(spot) - (spot.item ? 6 : 0), spot.y + spot.tall / 2];
-        const bend = Math.max(20, (to[0] - from[0]) / 2);
-        line += `C${from[0] + bend} ${from[1]} ${to[0] - bend} ${to[1]} ${to[0]} ${to[1]}`;
-        from = to;
-        if (!spot.item) {
-          line += `H${x(spot) + WIDE}`;
-          from = [x(spot) + WIDE, to[1]];
-        }
+        const to = along(spot.column) - (spot.item ? 6 : 0);
+        const next = spot.y + spot.tall / 2;
+        const bend = Math.max(20, (to - from) / 2);
+        line += `C${point(from + bend, level)} ${point(to - bend, next)} ${point(to, next)}`;
+        level = next;
+        from = spot.item ? to : to + plan.long;
+        if (!spot.item) line += `L${point(from, level)}`;
       }
       const lit = near ? (near.has(path.on) && near.has(path.job) ? " lit" : " dim") : "";
       return [
         svg("path", { class: `edge${path.inferred ? " read" : ""}${lit}`, d: line }),
-        svg("path", { class: `arrow${lit}`, d: `M${from[0] + 6} ${from[1]}l-7 -3.5v7z` }),
+        svg("path", { class: `arrow${lit}`, d: `M${point(from + 6, level)}l${point(-7, -3.5)} ${point(0, 7)}z` }),
       ];
     });
     const nodes = shown.map((item) => {
@@ -102,7 +128,7 @@ export function stageView(title, pick, keepsSize = false) {
         {
           key: item.id,
           class: `node is-${looks(item.state)}${near && !near.has(item.id) ? " dim" : ""}`,
-          transform: `translate(${x(spot)} ${spot.y})`,
+          transform: `translate(${point(along(spot.column), spot.y)})`,
           role: "button",
           "data-id": item.id,
           "aria-current": item.id === chosen ? "true" : null,
@@ -115,7 +141,7 @@ export function stageView(title, pick, keepsSize = false) {
           x: 0.5,
           y: 0.5,
           width: WIDE - 1,
-          height: spot.tall - 1,
+          height: heightOf(item) - 1,
           rx: item.round ? TALL / 2 : 5,
         }),
         icon(item.state || "none", { x: 7, y: 7, width: 14, height: 14 }),
@@ -136,7 +162,7 @@ export function stageView(title, pick, keepsSize = false) {
       svg(
         "svg",
         {
-          viewBox: `0 0 ${width} ${plan.height}`,
+          viewBox: `0 0 ${width} ${height}`,
           role: "group",
           "aria-label": `${title}. The arrow keys follow dependencies.`,
         },
@@ -151,10 +177,12 @@ export function stageView(title, pick, keepsSize = false) {
     const middle = centred && chosen && plan.spots.get(chosen);
     centre = () => {
       if (!middle) return;
-      stage.scrollTo((x(middle) + WIDE / 2) * zoom - stage.clientWidth / 2, middle.y * zoom - stage.clientHeight / 2);
+      const [x, y] = point(along(middle.column), middle.y);
+      stage.scrollTo((x + WIDE / 2) * zoom - stage.clientWidth / 2, y * zoom - stage.clientHeight / 2);
     };
     if (fresh) centre();
-    roving(stage, ".node", (from, way, all) => {
+    roving(stage, ".node", (from, key, all) => {
+      const way = isVertical ? TURNED[key] : key;
       const id = /** @type {any} */ (from).dataset.id;
       const here = /** @type {import("./layout.js").Spot} */ (plan.spots.get(id));
       const column = [...plan.spots.values()]
@@ -182,17 +210,17 @@ export function stageView(title, pick, keepsSize = false) {
   }
   /** Keep the names of the lanes in view, because the boxes leave out their namespace. */
   function keepLaneNames() {
-    for (const name of stage.querySelectorAll(".lane + text"))
-      name.setAttribute("x", String(PAD + stage.scrollLeft / zoom));
+    for (const name of stage.querySelectorAll(".pinned")) name.setAttribute("x", String(PAD + stage.scrollLeft / zoom));
   }
   stage.addEventListener("scroll", keepLaneNames);
   /** Fit the graph to the window, but keep the text readable. */
   function fit() {
     const [, , width, height] = (stage.firstElementChild?.getAttribute("viewBox") ?? "0 0 1 1").split(" ").map(Number);
-    const wholeWidth = stage.clientWidth / width;
-    const wholeHeight = (innerHeight - 204) / height;
-    const smallest = wholeWidth >= LEGIBLE ? Math.min(READABLE, wholeWidth) : READABLE;
-    size(Math.min(keepsSize ? 1 : 1.2, Math.max(smallest, Math.min(wholeWidth, wholeHeight))));
+    const below = innerHeight - (keepsSize ? 204 : stage.getBoundingClientRect().top + scrollY + PAD);
+    const room = Math.max(HEIGHT_MIN, below);
+    if (!keepsSize) stage.style.maxHeight = `${room}px`;
+    const whole = Math.min(stage.clientWidth / width, room / height);
+    size(Math.min(keepsSize ? 1 : 1.3, Math.max(READABLE, whole)));
   }
   stage.addEventListener("click", (event) => {
     const node = /** @type {any} */ (event.target).closest(".node");
@@ -207,8 +235,8 @@ export function stageView(title, pick, keepsSize = false) {
   const watcher = new ResizeObserver(() => {
     const isResized = lastWidth > 0 && stage.offsetWidth > 0 && stage.offsetWidth !== lastWidth;
     lastWidth = stage.offsetWidth || lastWidth;
-    if (!drawn) again();
-    else if (isResized) centre();
+    if (!drawn || isResized) again();
+    if (isResized) centre();
   });
   watcher.observe(stage);
   const sizes = () =>

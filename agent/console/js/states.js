@@ -60,7 +60,7 @@ const LOOKS = {
   unknown: "late",
   missed: "late",
   overdue: "late",
-  blocked: "waiting",
+  blocked: "upstream_failed",
   repairing: "running",
   unfinished: "waiting",
 };

@@ -6,8 +6,9 @@ import { session } from "./session.js";
 import { badge, fullName, jobPath } from "./states.js";
 
 /** The state whose look a table's state has, its word, and what it means. @type {Record<string, string[]>} */
-export const STATES = {
+const STATES = {
   open: ["failed", "Missing data", "Some ticks have failed, are overdue, or wait for missing data."],
+  blocked: ["blocked", "Blocked", "This table lacks data because an upstream job or model failed or is late."],
   stale: ["stale", "Stale", "Some of its data is out of date, and must be written again."],
   complete: ["success", "Complete", ""],
   empty: ["queued", "Empty", "No tick of its writer has succeeded yet."],
@@ -26,8 +27,11 @@ export const CAUSES = {
 export const KINDS = ["view", "table", "incremental", "microbatch", "snapshot", "seed", "materialized_view"];
 /** Whether a build writes only the new rows of a model, which can be none. @param {string | null} kind */
 export const addsRows = (kind) => ["incremental", "microbatch", "snapshot"].includes(kind ?? "");
-/** @param {string} state */
-export const tableBadge = (state) => badge(STATES[state][0], STATES[state][1]);
+/** @typedef {{state: string, blocked?: boolean}} Stated */
+/** The look, word and meaning of a table's state. @param {Stated} table */
+export const tableState = (table) => STATES[table.blocked ? "blocked" : table.state];
+/** @param {Stated} table */
+export const tableBadge = (table) => badge(tableState(table)[0], tableState(table)[1]);
 /** The result of a dbt model. @param {string} result */
 export const resultWord = (result) =>
   result === "failed" ? el("b", { class: "is-failed" }, result) : result.replace("unknown", "not run");

@@ -11,7 +11,6 @@ import { badge, fullName, fullyNamed } from "./states.js";
 import { build, oldCode, showSql, tableContent } from "./table-model.js";
 import {
   CAUSES,
-  STATES,
   addsRows,
   completeThrough,
   firstOf,
@@ -23,6 +22,7 @@ import {
   tableBadge,
   tableLink,
   tablePath,
+  tableState,
 } from "./table-names.js";
 import { tickChart, tickList } from "./table-ticks.js";
 
@@ -34,15 +34,14 @@ const LISTED = 500; // names of neighbours
 /** The boxes and arrows of a table's lineage. @param {Table} table @param {boolean} whole or only its neighbours */
 function lineageOf(table, whole) {
   const { tables, edges } = (whole && table.lineage) || {
-    tables: [table, ...[...table.above, ...table.below].map((one) => ({ name: one.table, state: one.state }))],
+    tables: [table, ...[...table.above, ...table.below].map((one) => ({ ...one, name: one.table }))],
     edges: [
       ...table.above.map((one) => ({ from: one.table, to: table.name, job: one.job })),
       ...table.below.map((one) => ({ from: table.name, to: one.table, job: one.job })),
     ],
   };
   const writers = new Map(edges.map((edge) => [edge.to, `\nWritten by ${fullName(jobOf(edge.job))}`]));
-  const boxes = [...new Map(tables.map((one) => [one.name, one.state]))].map(([name, state]) => {
-    const [look, told] = STATES[state];
+  const boxes = [...new Map(tables.map((one) => [one.name, tableState(one)]))].map(([name, [look, told]]) => {
     const own = name.replace(/^sql:\/\/[^/]*\//, "");
     const end = own.replace(/^.*[/:](?=.)/, "…");
     const isFile = /\/\/.*\//.test(own); // its end after a dot says nothing
@@ -132,19 +131,16 @@ export default function table() {
   function head() {
     const [through, { model, rows }] = [completeThrough(found), found];
     const failed = model?.failed_tests.length ?? 0;
-    const error = model && found.ticks.find((tick) => tick.cell === "missing")?.output;
+    const error = model && found.ticks.find((tick) => ["missing", "blocked"].includes(tick.cell))?.output;
     const outdated = found.outdated && `This model is out of date: ${CAUSES[found.outdated]}.`;
-    const why = error || outdated || STATES[found.state][2];
+    const why = error || outdated || tableState(found)[2];
     const owners = [...new Set(jobsOf(found.writers).map((one) => one.owner))].join(", ");
     return crown(
       [el("a", { href: `/ui/tables${query({ project: session.chosen })}` }, "Tables"), found.name],
-      [
-        el("h1", {}, shortName(found.name)),
-        outdated && !error ? badge("stale", "Out of date") : tableBadge(found.state),
-      ],
+      [el("h1", {}, shortName(found.name)), outdated && !error ? badge("stale", "Out of date") : tableBadge(found)],
       [
         found.description && el("p", { class: "prose" }, found.description),
-        why && el("p", { class: `prose ${error ? "is-failed" : "soft"}` }, withCommands(why)),
+        why && el("p", { class: `prose ${error && !found.blocked ? "is-failed" : "soft"}` }, withCommands(why)),
         model?.old_code && oldCode(found, model),
         found.uncovered_day &&
           el(
@@ -186,7 +182,10 @@ export default function table() {
       found = await get("/table", { ...wanted, lineage: true }).catch((error) =>
         error.code === "invalid" ? get("/table", wanted) : Promise.reject(error),
       ); // an older agent refuses the key
-      for (const tick of found.ticks) if (tick.asking && tick.cell === "running") tick.cell = "approval";
+      for (const tick of found.ticks) {
+        if (tick.asking && tick.cell === "running") tick.cell = "approval";
+        if (tick.blocked) tick.cell = "blocked";
+      }
     },
     view: () =>
       el(

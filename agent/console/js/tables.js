@@ -32,7 +32,7 @@ const line = (table) =>
   el(
     "tr",
     { key: table.name },
-    el("td", { class: "status" }, table.outdated ? badge("stale", "Out of date") : tableBadge(table.state)),
+    el("td", { class: "status" }, table.outdated ? badge("stale", "Out of date") : tableBadge(table)),
     el(
       "td",
       { class: "what" },

@@ -46,6 +46,7 @@ class TickDay(NamedTuple):
 
     state: DayData
     span: Bounds | None
+    is_blocked: bool
 
 
 class HeldDay(NamedTuple):
@@ -57,6 +58,7 @@ class HeldDay(NamedTuple):
         is_outdated: an out-of-date dbt model of the job covers it.
         is_undated: it comes only from tables that each run replaces, and which have no days of their own.
         awaits_load: it is complete only in a part of the sources, and the load of the day is not yet due.
+        is_blocked: it is missing only because upstream data is missing.
     """
 
     state: DayData
@@ -65,6 +67,7 @@ class HeldDay(NamedTuple):
     is_outdated: bool = False
     is_undated: bool = False
     awaits_load: bool = False
+    is_blocked: bool = False
 
 
 ReadTicks = Callable[[JobKey], Awaitable[tuple[DataWindows, list[TickDay]]]]
@@ -141,19 +144,19 @@ class BuildDays:
         """Return a day of a job whose sources prime does not load. A success on 5 March also holds the days before."""
         if day.span is not None and day.span[1] <= self._finder.succeeded_ms("/".join(job)):
             return self._built(job, HeldDay(DayData.COMPLETE, tick_ms=day.span[1]))
-        return HeldDay(day.state)
+        return HeldDay(day.state, is_blocked=day.is_blocked)
 
     def _built(self, job: JobKey, source: HeldDay) -> HeldDay:
         """Return what a build has made of one day of its sources."""
         if source.state is not DayData.COMPLETE:
-            return source
+            return source._replace(is_blocked=source.state is DayData.MISSING)
         key = "/".join(job)
         record = self._table.rows.records[key]
         for began, ended in record.builds:
             if began >= max(source.since_index, record.revised_index):
                 return source._replace(since_index=ended)
-        if self._finder.open_ticks(key):
-            return HeldDay(DayData.MISSING)
+        if missing := self._finder.open_ticks(key):
+            return HeldDay(DayData.MISSING, is_blocked=all(ticks.is_blocked for ticks in missing))
         was_built_before = source.tick_ms <= self._finder.succeeded_ms(key)
         return HeldDay(DayData.STALE if was_built_before else DayData.RUNNING)
 
@@ -193,7 +196,10 @@ def _with_own_trouble(held: list[HeldDay], own: list[TickDay]) -> list[HeldDay]:
     """Keep a failed tick of a build visible. A stale one too, unless a day of its sources shows why it is stale."""
     is_explained = any(day.state in (DayData.MISSING, DayData.STALE) for day in held)
     kept = {DayData.MISSING} if is_explained else {DayData.MISSING, DayData.STALE}
-    return [HeldDay(ticks.state) if ticks.state in kept else day for day, ticks in zip(held, own, strict=True)]
+    return [
+        HeldDay(ticks.state, is_blocked=ticks.is_blocked) if ticks.state in kept else day
+        for day, ticks in zip(held, own, strict=True)
+    ]
 
 
 @lru_cache(maxsize=500)

@@ -76,6 +76,9 @@ class DayCell(msgspec.Struct, frozen=True):
     - `old_code`: how many have succeeded with other code than the applied one. That does not change their state.
     - `code_change`: the last change of code that follows one of its successes; null if there is none.
     - `uncovered`: no run has covered some of this day's data. That does not change its state.
+    - `blocked`: the day is missing only because upstream data is missing. The job itself has not failed.
+    - `shown_as`: the summary that the web UI and `prime days` show: `complete`, `missing`, `blocked`, `stale`,
+      `doubtful`, `running`, `approval`, `uncovered`, `unloaded`, `gap` or `none`.
     """
 
     state: str
@@ -93,6 +96,8 @@ class DayCell(msgspec.Struct, frozen=True):
     code_change: CodeStep | None = None
     uncovered: bool = False
     awaits_load: bool = False
+    blocked: bool = False
+    shown_as: str = ""
 
 
 class JobDays(msgspec.Struct, frozen=True):
@@ -236,7 +241,8 @@ class DayGrids:
             row = await self._with_data(builds, row, wanted.reach)
         if wanted.only_problems and not any(map(_is_troubled, row.cells)):
             return None
-        return row
+        cells = [msgspec.structs.replace(cell, shown_as=_shown_as(cell)) for cell in row.cells]
+        return msgspec.structs.replace(row, cells=cells)
 
     async def _with_gaps(self, path: str, days: Sequence[Day], cells: list[DayCell]) -> list[DayCell]:
         """Return the cells of a job, in which the days that no run has covered are marked."""
@@ -257,7 +263,9 @@ class DayGrids:
         if not held:  # it has just been changed or deleted
             return row
         cells = [
-            msgspec.structs.replace(cell, data=day.state, outdated=day.is_outdated, awaits_load=day.awaits_load)
+            msgspec.structs.replace(
+                cell, data=day.state, outdated=day.is_outdated, awaits_load=day.awaits_load, blocked=day.is_blocked
+            )
             for cell, day in zip(row.cells, held, strict=True)
         ]
         table = self._catalog.table
@@ -275,11 +283,24 @@ class DayGrids:
         spans = _data_spans(windows, dates, timeline.latest_ms(finder.now_ms) or 0)
         cells = _cells(finder, key, spans, needs_all=not windows.latest, earlier=True)
         days = zip(cells, spans, strict=True)
-        return windows, [TickDay(_data_of(cell), _first_and_last(of_day)) for cell, of_day in days]
+        return windows, [TickDay(_data_of(cell), _first_and_last(of_day), cell.blocked) for cell, of_day in days]
 
 
 def _data_of(cell: DayCell) -> DayData:
     return DayData.UNLOADED if cell.state == "gap" and cell.unloaded else DayData(cell.state)
+
+
+def _shown_as(cell: DayCell) -> str:
+    """Return the one word that describes a day best."""
+    if cell.state == "running" and cell.asking:
+        return "approval"
+    if cell.uncovered and cell.state not in ("missing", "stale", "running"):
+        return "uncovered"
+    if cell.doubtful and cell.state not in ("missing", "stale"):
+        return "doubtful"
+    if cell.blocked:
+        return "blocked"
+    return "none" if cell.awaits_load else cell.data or _data_of(cell)
 
 
 def _is_troubled(cell: DayCell) -> bool:
@@ -327,9 +348,11 @@ def _cells(finder: OpenTickFinder, key: str, days: _Spans, *, needs_all: bool, e
     through_ms = max((last_ms for _first_ms, last_ms in spans), default=0)
     ranges = ranges_within(finder.table, key, timeline, after_ms, through_ms)
     ticks = [each for each in ranges if earlier or each.state != EARLIER]
+    missing = finder.open_ticks(key)
     kinds: tuple[Iterable[TickRange | Ticks], ...] = (
         ticks,
-        finder.open_ticks(key),
+        missing,
+        (each for each in missing if each.is_blocked),
         finder.stale_ticks(key),
         chain((each for each in ticks if each.state in _COMING), _queued(finder, key, ticks)),
         (each for each in ticks if each.state == TickState.SUCCESS),
@@ -363,10 +386,12 @@ def _queued(finder: OpenTickFinder, key: str, ranges: list[TickRange]) -> Iterat
 
 
 def _cell(span: Bounds, counts: tuple[int, ...]) -> DayCell:
-    ticks, open_ticks, stale, coming, done, unloaded, asking, doubtful = counts
+    ticks, open_ticks, blocked, stale, coming, done, unloaded, asking, doubtful = counts
     states = {"missing": open_ticks, "stale": stale, "running": coming, "gap": ticks - done, "complete": done}
     state = next((state for state, count in states.items() if count), "none")
-    return DayCell(state, ticks, open_ticks, stale, unloaded, moment(span[0]), moment(span[1]), asking, doubtful)
+    first, last = map(moment, span)
+    is_blocked = 0 < blocked == open_ticks
+    return DayCell(state, ticks, open_ticks, stale, unloaded, first, last, asking, doubtful, blocked=is_blocked)
 
 
 def _is_ordered(spans: Sequence[Bounds]) -> bool:

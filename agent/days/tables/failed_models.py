@@ -59,11 +59,13 @@ class Damage(NamedTuple):
         spared: the identities of the tables that it has built and tested.
         models: the other models, failed ones first.
         advice: about the first model for which dbt advises a refresh.
+        skipped: the identities of the tables that dbt skipped because an upstream model or test failed.
     """
 
     spared: frozenset[str] = frozenset()
     models: Sequence[ProblemModelView] = ()
     advice: RefreshAdvice | None = None
+    skipped: frozenset[str] = frozenset()
 
     def sparing_nothing(self) -> Damage:
         """Return the same damage, but counting for all tables."""
@@ -202,6 +204,7 @@ def _damage(listing: Listing, results: Sequence[_InstanceResult]) -> Steps[Damag
         return ABSENT if of_instance is None else of_instance.letter_of(node)
 
     spared = set()
+    skipped = set()
     affected = []
     for table, models in listing.of.items():  # several steps or items can build one table
         result = model_result([letter_of(model) for model in models])
@@ -214,9 +217,11 @@ def _damage(listing: Listing, results: Sequence[_InstanceResult]) -> Steps[Damag
             name = whole_name(models[0].table, listing.project)
             view = ProblemModelView(id=models[0].id, table=name, result=result, failed_tests=sorted(failed_tests))
             affected.append(view)
+        if result == "skipped":
+            skipped.add(table)
         yield
     affected.sort(key=urgency)
-    return Damage(frozenset(spared), affected, _refresh_advice(listing, results))
+    return Damage(frozenset(spared), affected, _refresh_advice(listing, results), frozenset(skipped))
 
 
 def _refresh_advice(listing: Listing, results: Sequence[_InstanceResult]) -> RefreshAdvice | None:

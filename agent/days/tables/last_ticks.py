@@ -39,12 +39,14 @@ class _Troubles(NamedTuple):
     Attributes:
         spared: failed ticks of a dbt job whose runs have still built and tested this table.
         queued: ticks that a running backfill has yet to start.
+        blocked: missing ticks that lack their data only because of other ticks.
     """
 
     spared: Sequence[int]
     queued: Sequence[Ticks]
     missing: Sequence[Ticks]
     stale: Sequence[Ticks]
+    blocked: Sequence[Ticks]
 
     def cell(self, tick_ms: int, recorded_state: str) -> str:
         """Return how a tick is shown, by the names of the cells of Days. `gap` is a closed tick without a success."""
@@ -73,6 +75,7 @@ class LastTicks:
         project, job = job_of(path)
         state_by_tick = dict(islice(_past_ticks(finder, path), TICKS))
         troubles = _troubles(look, path, entry)
+        skipped = look.skipped(path, entry)
         runs = await look.shared.runs.runs([(path, tick_ms) for tick_ms in state_by_tick], look.reach)
         rows = await _rows(look, path, entry, runs)
         await self._read_causes(runs.values())
@@ -108,6 +111,7 @@ class LastTicks:
                 exception=ending.exception,
                 asking=tick_ms in asking,
                 doubt=doubts.get(tick_ms, ""),
+                blocked=cell == "missing" and (tick_ms in skipped or _has(troubles.blocked, tick_ms)),
             )
             views.append(view)
         return views
@@ -132,8 +136,10 @@ def _troubles(look: Look, path: str, entry: Entry) -> _Troubles:
     """Return the spared, queued, missing and stale ticks of a job, as they count for one of its tables."""
     finder = look.finder
     spared = look.spared(path, entry)
-    missing = still_lacking(finder, finder.open_ticks(path), spared)
-    return _Troubles(spared, finder.queued_ticks(path), missing, finder.stale_ticks(path))
+    open_ticks = finder.open_ticks(path)
+    missing = still_lacking(finder, open_ticks, spared)
+    blocked = [ticks for ticks in open_ticks if ticks.is_blocked]
+    return _Troubles(spared, finder.queued_ticks(path), missing, finder.stale_ticks(path), blocked)
 
 
 async def _rows(look: Look, path: str, entry: Entry, runs: Mapping[JobTick, Run]) -> dict[JobTick, int | None]:

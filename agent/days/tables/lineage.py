@@ -112,7 +112,10 @@ class Lineage:
         """Return the name and the state of each of some tables."""
         look = self._look
         await look.prepare(entries)
-        return [v.LineageTableView(name=entry.name, state=look.state(entry)) async for entry in in_slices(entries)]
+        return [
+            v.LineageTableView(name=entry.name, state=look.state(entry), blocked=look.is_blocked(entry))
+            async for entry in in_slices(entries)
+        ]
 
 
 def _edge(near: Entry, link: Link, direction: _Direction) -> v.LineageEdgeView:

@@ -18,7 +18,7 @@ from agent.days.tables.data_ends import DataEnd
 from agent.days.tables.failed_models import Damage, ticks_that_spare
 from agent.days.tables.index import Entry, TableIndex
 from agent.days.tables.model_history import RUNS, History
-from agent.days.tables.progress import LACKING, Progress, TableState, progress_of, state_of, worst
+from agent.days.tables.progress import LACKING, Progress, TableState, progress_of, state_of, still_lacking, worst
 from agent.days.tables.shared import Shared
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of, path_of
@@ -66,6 +66,7 @@ class Look:
         self._inputs: dict[str, dict[_Origins, int]] = {}  # of a build: the origins of its inputs, with their masks
         # The results of methods, by their arguments:
         self._progress: dict[tuple[str, tuple[int, ...]], Progress] = {}
+        self._has_failed: dict[tuple[str, tuple[int, ...]], bool] = {}
         self._read_by_builds: dict[tuple[_Origins, int], _Origins] = {}
         self._ends: dict[tuple[tuple[str, int], ...], DataEnd | None] = {}
 
@@ -162,6 +163,20 @@ class Look:
                 counting.append(progress)
         return state_of(counting)
 
+    def is_blocked(self, entry: Entry) -> bool:
+        """Return whether a table lacks data only because an upstream job or dbt model does."""
+        if self.state(entry) is not TableState.OPEN:
+            return False
+        return not any(self._has_own_failure(path, entry) for path in entry.writers)
+
+    def _has_own_failure(self, path: str, entry: Entry) -> bool:
+        """Return whether a job has a missing tick that is not blocked, and whose run did not spare or skip a table."""
+        excused = (*self.spared(path, entry), *self.skipped(path, entry))
+        if (path, excused) not in self._has_failed:
+            failed = [ticks for ticks in self.finder.open_ticks(path) if not ticks.is_blocked]
+            self._has_failed[path, excused] = bool(still_lacking(self.finder, failed, excused))
+        return self._has_failed[path, excused]
+
     def progress(self, entry: Entry) -> dict[str, Progress]:
         """Return the progress of each job that counts for a table: its writers, and the sources of builds."""
         by_job: dict[str, Progress] = {}
@@ -224,6 +239,10 @@ class Look:
     def spared(self, path: str, entry: Entry) -> tuple[int, ...]:
         """Return the failed ticks of a dbt job that do not count for a table, because their runs have built it."""
         return ticks_that_spare(entry.identity, self._damage.get(path, {}))
+
+    def skipped(self, path: str, entry: Entry) -> list[int]:
+        """Return the failed ticks of a dbt job whose runs skipped a table because of an upstream failure."""
+        return [tick_ms for tick_ms, damage in self._damage.get(path, {}).items() if entry.identity in damage.skipped]
 
     def outdated(self, entry: Entry) -> OutdatedCause | None:
         """Return why the dbt model of a table is out of date, or None if it is not."""

@@ -29,7 +29,7 @@ class ModelParentView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GraphModelView(msgspec.Struct, frozen=True, kw_only=True):
-    """A dbt model. `kind`, `state`, `result` and `outdated` are those of its table.
+    """A dbt model. `kind`, `state`, `blocked`, `result` and `outdated` are those of its table.
 
     `parents` and `readers` (`project/job`) have at most 100 entries.
     """
@@ -38,6 +38,7 @@ class GraphModelView(msgspec.Struct, frozen=True, kw_only=True):
     table: str
     kind: str | None
     state: TableState
+    blocked: bool
     result: str | None
     outdated: OutdatedCause | None
     parents: list[ModelParentView]
@@ -125,6 +126,7 @@ async def _model(look: Look, path: str, listing: Listing, entry: Entry) -> Graph
         table=entry.name,
         kind=model.kind or None,
         state=look.state(entry),
+        blocked=look.is_blocked(entry),
         result=result,
         outdated=look.outdated(entry),
         parents=parents[:LINKS_MAX],

@@ -53,6 +53,7 @@ async def _summary(look: Look, entry: Entry, written: Mapping[str, Written], mat
         complete_data=end.data if end else None,
         rows=_rows(look, entry, written),
         matched_columns=matched_columns,
+        blocked=look.is_blocked(entry),
     )
 
 

@@ -225,5 +225,7 @@ async def _most_urgent_links(look: Look, links: Sequence[Link]) -> list[v.TableL
     views = []
     async for link in in_slices(links):
         state = look.state(link.table)
-        views.append(v.TableLinkView(table=link.table.name, state=state, job=link.job))
+        views.append(
+            v.TableLinkView(table=link.table.name, state=state, job=link.job, blocked=look.is_blocked(link.table))
+        )
     return heapq.nsmallest(LINKS_MAX, views, key=lambda view: (_URGENCY[view.state], place_of(view.table)))

@@ -35,6 +35,7 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
     - `uncovered_since`: the start of the first gap of its writers, or of what they have read; null without one. A gap
       is time that no run has covered. It changes neither `state` nor the keys `complete_*`.
     - `uncovered_day`: the day of that start, in the time zone of the job with the gap.
+    - `blocked`: the state is `open` only because an upstream job or dbt model lacks data.
     """
 
     name: str
@@ -53,6 +54,7 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
     total_rows: int | None = None
     uncovered_since: datetime | None = None
     uncovered_day: date | None = None
+    blocked: bool = False
 
 
 class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,6 +67,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     - `exception`: the Python exception that ended that attempt, "" if none did.
     - `asking`: its run is waiting for approval.
     - `doubt`: why the tick is doubtful, "" if it is not. It can name another table of the job.
+    - `blocked`: the tick is missing only because an upstream job or dbt model lacks data.
     """
 
     job: str
@@ -82,6 +85,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     asking: bool = False
     doubt: str = ""
     exception: str = ""
+    blocked: bool = False
 
 
 class TableLinkView(msgspec.Struct, frozen=True, kw_only=True):
@@ -90,6 +94,7 @@ class TableLinkView(msgspec.Struct, frozen=True, kw_only=True):
     table: str
     state: TableState
     job: str
+    blocked: bool = False
 
 
 class TableJobView(msgspec.Struct, frozen=True, kw_only=True):
@@ -158,6 +163,7 @@ class LineageTableView(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     state: TableState
+    blocked: bool = False
 
 
 class LineageEdgeView(msgspec.Struct, frozen=True, kw_only=True):

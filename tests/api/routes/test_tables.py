@@ -82,7 +82,7 @@ async def test_complete_through_stops_at_a_failed_tick_and_moves_on_after_its_re
         shown = await agent.ok("GET", f"{TABLE}?name=Raw.Orders")
         assert (shown["complete_until"], shown["complete_day"]) == (day(2), "2024-01-02")
         assert (shown["upstream"], shown["downstream"], shown["model"]) == (["s3://drop"], ["sql://p/mart.daily"], None)
-        assert shown["below"] == [{"table": "sql://p/mart.daily", "state": "open", "job": "p/daily"}]
+        assert shown["below"] == [{"table": "sql://p/mart.daily", "state": "open", "job": "p/daily", "blocked": True}]
         assert [tick["cell"] for tick in shown["ticks"]] == ["complete", "missing", "complete", "complete"]
         failed = shown["ticks"][1]
         assert (failed["day"], failed["why"], failed["output"]) == (

@@ -77,10 +77,10 @@ def test_days_offers_the_refresh_unchecked_and_a_dismissal_ends_the_problem(dbt:
 
 
 def test_a_graph_opens_with_all_its_jobs_and_a_narrow_lineage_with_its_model(dbt: Dbt, page: Page) -> None:
-    for width, boxes in ((1000, 7), (800, 3)):  # the models are folded if they would be too small
+    for width in (1280, 800):  # from left to right, and from top to bottom
         page.set_viewport_size({"width": width, "height": 900})
         visit(page, dbt, "graph")
-        expect(page.locator(".stage .node")).to_have_count(boxes)
+        expect(page.locator(".stage .node")).to_have_count(7)
         for job in ("load:", "report:"):
             expect(page.locator(".stage").get_by_role("button", name=job)).to_be_in_viewport(ratio=1)
 

@@ -59,7 +59,7 @@ def test_the_headline_names_a_kind_of_problem_that_the_console_does_not_know(age
         finding = {"kind": "leaks", "count": 2, "words": "2 leaks", "verdict": "Some pipes leak"}
         route.fulfill(json=route.fetch().json() | {"findings": [finding]})
 
-    apply(agent, {"orders": "true"}, catch_up=False)
+    apply(agent, {"pipes": "true"}, catch_up=False)
     page.route("**/api/v1/problems?*", with_leaks)
     page.goto(f"{agent.url}/ui/")
     expect(page.get_by_role("heading", level=1)).to_have_text("Some pipes leak")

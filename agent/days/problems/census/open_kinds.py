@@ -68,6 +68,11 @@ class OpenTicks(Ticks, frozen=True, gc=False):
     kind: OpenKind
     run_id: str = ""
 
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the ticks lack their data only because of other ticks, and have not failed themselves."""
+        return self.kind in (OpenKind.UPSTREAM_FAILED, OpenKind.BLOCKED)
+
 
 def as_open(ticks: Ticks, kind: OpenKind, run_id: str = "") -> OpenTicks:
     """Return a range of ticks together with the reason for which it is open."""

@@ -1,0 +1,116 @@
+"""`prime days`: the web UI's grid of jobs by days, in the terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import date, timedelta
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from agent.cli.commands.days import option_of_a_day, zones_of_choice
+from agent.cli.common import USAGE, fail, folder_here, format_option, online, project_name
+from agent.cli.lazy import Command
+from agent.cli.option_types import Day, now, resolved
+from agent.cli.terminal import formatting
+from agent.cli.terminal.day_grid import grid_lines
+
+if TYPE_CHECKING:
+    from agent.cli import api
+
+DAYS: Final = 14
+DAYS_MAX: Final = 100  # the limit of the API
+PAGE: Final = 100
+WIDTH: Final = 80  # without a terminal
+
+
+@click.command(cls=Command)
+@click.argument("words", nargs=-1, metavar="[WORD...]")
+@click.option("-p", "--project", help="Only this project. Default: from optimus.yaml; outside a project folder, all.")
+@click.option("--namespace", help="Only jobs in this namespace.")
+@click.option("--problems", is_flag=True, help="Only jobs with missing or stale data on these days.")
+@option_of_a_day("--from", "first", text=f"First day to show. Default: show {DAYS} days.")
+@option_of_a_day("--to", "last", text=f"Last day to show. Default: today in UTC, up to {DAYS_MAX} days in all.")
+@click.option("-L", "--limit", default=100, show_default=True, type=click.IntRange(1), help="Maximum number of jobs.")
+@format_option
+@online
+def days(
+    client: api.Client,
+    words: Sequence[str],
+    project: str | None,
+    namespace: str | None,
+    first: Day | None,
+    last: Day | None,
+    limit: int,
+    *,
+    problems: bool,
+) -> None:
+    """Show which days of data are complete, missing or stale, with a row for each scheduled job.
+
+    Each search word must be part of the job's name. A day with several runs shows the most urgent of their states.
+    """
+    project = project_name(project) if project or folder_here() is not None else None
+    zones = zones_of_choice(client, project, {"jobs": [f"*{word}*" for word in words], "namespace": namespace})
+    first, last = _period(resolved(first, zones), resolved(last, zones))
+    query: api.ListDaysQuery = {
+        "project": project,
+        "namespace": namespace,
+        "search": " ".join(words),
+        "only_problems": problems,
+        "by": "data",
+        "until": last.isoformat(),
+        "days": (last - first).days + 1,
+    }
+    jobs: list[api.JobDays] = []
+    while len(jobs) < limit:
+        response = client.get(("days",), **query | {"limit": min(limit - len(jobs), PAGE)})
+        jobs += response["jobs"]
+        if not response["next_cursor"]:
+            break
+        query["cursor"] = response["next_cursor"]
+
+    if jobs:
+        formatting.output({**response, "jobs": jobs}, lambda _: _show(response["days"], jobs))
+    elif problems:
+        formatting.output(response, f"no matching job has missing or stale data from {first} to {last}")
+    elif words or namespace:
+        formatting.output(response, "no scheduled jobs match")
+    else:
+        formatting.output(response, "no scheduled jobs; add a schedule to a job and run `prime job apply`")
+    if response["next_cursor"]:
+        formatting.note("there are more jobs; use --problems or a search word, or raise --limit")
+
+
+def _period(first: date | None, last: date | None) -> tuple[date, date]:
+    """Return the first and the last day to show. Exits with code 2 if the API cannot list them."""
+    for flag, day in (("--from", first), ("--to", last)):
+        if day is not None and not 1971 <= day.year <= 9997:
+            fail(f"{flag} {day}: expected a year from 1971 to 9997", USAGE)
+    today = now().date()
+    if first is None:
+        last = last or today
+        return last - timedelta(days=DAYS - 1), last
+    latest = first + timedelta(days=DAYS_MAX - 1)
+    last = last or max(first, min(today, latest))
+    if first > last:
+        fail(f"--from {first} is after --to {last}", USAGE)
+    if last > latest:
+        fail(f"at most {DAYS_MAX} days can be shown at a time; use --to {latest} or a later --from", USAGE)
+    return first, last
+
+
+def _show(columns: Sequence[api.Day], jobs: Sequence[api.JobDays]) -> None:
+    has_projects = len({row["project"] for row in jobs}) > 1
+    rows = {f"{row['project']}/{row['job']}" if has_projects else row["job"]: row for row in jobs}
+    states_by_job = {name: [_state(cell) for cell in row["cells"]] for name, row in rows.items()}
+    dates = [date.fromisoformat(column["day"]) for column in columns]
+    for line in grid_lines(dates, states_by_job, formatting.terminal_width() or WIDTH):
+        click.echo(line)
+    for name, row in rows.items():
+        if row["note"]:
+            formatting.note(f"note: {name} is shown by scheduled time, because its window is unknown: {row['note']}")
+
+
+def _state(cell: api.DayCell) -> str:
+    """Return the state that a cell shows. Agents before 0.27 send no summary."""
+    return cell.get("shown_as") or cell.get("data") or cell["state"]
