@@ -107,6 +107,9 @@ OF_MUTANTS = {
     ),
 }
 FOUND = {
+    "a rerun that moves the newest window back leaves old rows that no later tick reloads": GapStory(
+        "weekly", "daily", (Event(52, "start_later", hours=30), Event(26, "zone", "America/New_York", revises=True))
+    ),
     "a window that overlaps two old ones needs five rounds": GapStory(
         "a day later",
         "after",

@@ -211,6 +211,15 @@ def test_a_job_is_judged_from_the_start_of_its_oldest_replaced_window() -> None:
     assert coverage.between(march(20, 2), march(25, 2)) == (march(19), march(24))  # older ticks are not judged
 
 
+@pytest.mark.parametrize(("last_day", "end"), [("", 22), ("2026-03-25", 25)])
+def test_a_job_is_judged_to_the_end_of_a_replaced_window_that_no_later_tick_will_load(last_day, end) -> None:
+    timeline = Timeline.of(replace(schedule(DAILY), end_date=last_day))
+    lagging = WindowRule(3, WindowSpec(size="1d", shift_by="-3d"))
+    replaced = (Era(march(9, 3), march(9, 4), DAY), Era(march(24, 2), march(25, 2), DAY))
+    coverage = Coverage(timeline, timeline, lagging, replaced=replaced)
+    assert coverage.between(march(10, 2), march(25, 2)) == (march(6), march(end))
+
+
 def test_a_gap_that_a_rerun_has_vacated_gets_its_own_explanation() -> None:
     days = data_days(date(2026, 3, 7), date(2026, 3, 8))
     gaps = Gaps(GapCause.EARLIER, ((march(7), march(9)),), days, ZoneInfo("UTC"))

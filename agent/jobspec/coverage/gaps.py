@@ -146,7 +146,8 @@ class Coverage:
             bounds = regular.bounds(max(first_ms - 1, era.after_ms), min(newest_ms, era.through_ms))
             starts += (window_of(regular, era.rule, tick_ms)[0] for tick_ms in bounds or ())
         start_ms = min((*starts, *self._replaced_starts(first_ms)), default=0)
-        return start_ms, min(max(starts, default=0), newest_ms)
+        end_ms = max((*starts, *self._replaced_ends(newest_ms)), default=0)
+        return start_ms, min(end_ms, newest_ms)
 
     def loadable_until_ms(self, now_ms: int) -> int:
         """Return the end of the newest window that the present schedule would have had by now, or 0."""
@@ -187,6 +188,16 @@ class Coverage:
             bounds = self.timeline.regular.bounds(era.after_ms, era.through_ms)
             if bounds is not None and bounds[0] >= first_ms:
                 yield window_of(self.timeline, era.rule, bounds[0])[0]
+
+    def _replaced_ends(self, newest_ms: int) -> Iterator[int]:
+        """Yield where the replaced windows ended, without the time that the next tick is going to load."""
+        regular = self.timeline.regular
+        for era in self.replaced:
+            bounds = regular.bounds(era.after_ms, era.through_ms)
+            if bounds is not None:
+                next_ms = regular.next_ms(newest_ms)
+                next_start_ms = END_MS if next_ms is None else window_of(regular, self.present, next_ms)[0]
+                yield min(window_of(regular, era.rule, bounds[1])[1], next_start_ms)
 
 
 @lru_cache(maxsize=4096)
