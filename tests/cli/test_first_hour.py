@@ -59,9 +59,21 @@ def test_a_failure_is_reported_by_its_exception(ask, folder):
     ask("backfill", "orders", "--day", "2025-03-01", "--yes", "--wait")
     for words in (("problems", "--job", "orders"), ("run", "explain", "orders")):
         said = ask(*words).out
-        assert ("KeyError: 'amount'" in said, "50%" in said) == (True, False)
+        assert (said.count("KeyError: 'amount'"), "50%" in said) == (1, False)
     ask("job", "run", "quota", "--wait")
     assert ok(ask, "run", "logs", "quota").out.splitlines()[-1] == "used up"
+
+
+def test_an_on_demand_run_shows_its_exception(ask, folder):
+    write(folder, {"jobs/jobs.py": JOBS})
+    ok(ask, "job", "apply")
+    waited = ask("job", "run", "load", "--param", "fails=True", "--wait")
+    assert (waited.code, "AssertionError" in waited.err, "prime run logs" in waited.err) == (1, True, True)
+    assert ok(ask, "run", "explain", "load").out.count("AssertionError") == 1
+
+    pipeline = ok(ask, "job", "run", "load", "--downstream", "--param", "fails=True").out.split()[0]
+    assert ask("run", "wait", pipeline).code == 1
+    assert "load/python: AssertionError" in ok(ask, "run", "explain", pipeline).out
 
 
 def test_deleted_files_are_shown_with_the_run_and_bars_only_in_their_final_state(ask, folder, agent):

@@ -231,9 +231,9 @@ def _after_submit(client: api.Client, started: api.RunView, *, wait: bool, follo
     if follow:
         if started["gates"]:
             formatting.note(f"the run does not start yet: `prime run explain {run_id}` shows what it waits for")
-        end(follow_run(client, run_id, err=formatting.wants_document()), shown=True)
+        end(client, follow_run(client, run_id, err=formatting.wants_document()), shown=True)
     elif wait:
-        end(wait_for_run(client, run_id))
+        end(client, wait_for_run(client, run_id))
     else:
         formatting.output({"run": started}, lambda _: _show_id(run_id))
 

@@ -202,6 +202,9 @@ def _show_explained(current: api.PipelineView, explained: dict[str, api.ExplainA
     if len(explained) < len(current["runs"]):
         formatting.note(f"{count(len(current['runs']) - len(explained), 'run')} of the pipeline succeeded")
     _note_forgotten(current)
+    for run_id, response in explained.items():
+        for text in formatting.exceptions(response):
+            click.echo(f"{names[run_id]}/{text}")
     for run in current["runs"]:
         if run["state"] == "failed":
             formatting.note(f"output of {names[run['id']]}: `prime run logs {run['id']}`")

@@ -684,24 +684,23 @@ def explain(client: api.Client, run_id: str) -> None:
     if pipelines.is_pipeline(run_id):
         pipelines.explain(client, run_id)
         return
-    formatting.output(client.get(("runs", run_id, "explain")), lambda response: _show_explained(response, run_id))
+    formatting.output(client.get(("runs", run_id, "explain")), _show_explained)
 
 
-def _show_explained(response: api.ExplainAnswer, run_id: str) -> None:
+def _show_explained(response: api.ExplainAnswer) -> None:
     from agent.cli.commands.problems import show_outlook
 
-    show_outlook(response.get("outlook"))  # older agents send none
+    outlook = response.get("outlook")  # older agents send none
+    show_outlook(outlook)
     if trigger := response.get("trigger"):
         click.echo(f"started by {formatting.cell(trigger)}")
     if not response["explanations"]:
         formatting.note("this run was imported: another scheduler ran it and reported how it ended")
     formatting.table(["INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], formatting.explained(response))
-    for explanation in response["explanations"]:
-        if explanation.get("exception") and not response.get("outlook"):  # an outlook has shown it
-            click.echo(f"{explanation['instance']}: {formatting.cell(explanation['exception'])}")
-    for member in response["run"]["instances"]:
-        if (member["state"], member["reason"]) == ("failed", "exit_code") and not member.get("items"):
-            formatting.note(f"output of {member['name']}: `prime run logs {run_id} --instance {member['name']}`")
+    root_causes = [root.get("exception") for root in outlook["roots"]] if outlook else []
+    for text in formatting.exceptions(response, without=root_causes):
+        click.echo(text)
+    formatting.note_failed_logs(response["run"])
     pipelines.show_gates(response["gates"])
     formatting.show_notifications(response)
 
@@ -717,4 +716,4 @@ def wait(client: api.Client, run_id: str) -> None:
     if pipelines.is_pipeline(run_id):
         pipelines.end(pipelines.wait_for_pipeline(client, run_id))
         return
-    end(wait_for_run(client, run_id))
+    end(client, wait_for_run(client, run_id))

@@ -8,7 +8,7 @@ import re
 import shutil
 import sys
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -335,6 +335,22 @@ def show_run(
     for text, *repeated in remarks.values():
         sentence(f"{text} ({len(repeated) + 1} times in all)" if repeated else text)
     show_audit(run["audit"])
+
+
+def exceptions(response: api.ExplainAnswer, without: Container[str | None] = ()) -> list[str]:
+    """Return a line for each instance that an exception ended. without: exceptions that are already shown."""
+    return [
+        f"{one['instance']}: {cell(one['exception'])}"
+        for one in response["explanations"]
+        if one.get("exception") and one["exception"] not in without  # older agents send none
+    ]
+
+
+def note_failed_logs(run: api.RunView) -> None:
+    """Print the command that shows the log of each instance that exited with an error."""
+    for member in run["instances"]:
+        if (member["state"], member["reason"]) == ("failed", "exit_code") and not member.get("items"):
+            note(f"output of {member['name']}: `prime run logs {run['id']} --instance {member['name']}`")
 
 
 def show_audit(audit: Iterable[api.AuditView]) -> None:
