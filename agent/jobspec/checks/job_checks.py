@@ -253,13 +253,16 @@ def _waits(
     name = pool_of(scheduler, pools) if pools is not None else ""
     if pools is not None and name and name not in pools:
         hint = nearest(name, pools)
-        message = f"the project has no pool {name!r}{hint}; what waits for it does so until its config has pool.{name}"
-        yield "pool", message
+        advice = f"tasks will wait until you add `pool.{name}: SLOTS` to project.config in optimus.yaml"
+        yield "pool", f"the project has no pool {name!r}{hint}; {advice}"
     elif pools is not None and name and pools[name] < scheduler.pool_slots:
         yield "pool_slots", f"the pool {name} has {pools[name]}, so that this work cannot start until it has more"
     queue = scheduler.queue if scheduler.queue != DEFAULT_QUEUE else ""
     if queues is not None and queue and queue not in queues:
-        yield "queue", f"no agent has the label {QUEUE_LABEL}={queue}; what waits for it does so until one has"
+        yield (
+            "queue",
+            f"no agent has the label {QUEUE_LABEL}={queue}; tasks in this queue will wait until one does",
+        )
 
 
 def _check_instance(
