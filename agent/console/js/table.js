@@ -131,7 +131,8 @@ export default function table() {
   function head() {
     const [through, { model, rows }] = [completeThrough(found), found];
     const failed = model?.failed_tests.length ?? 0;
-    const error = model && found.ticks.find((tick) => ["missing", "blocked"].includes(tick.cell))?.output;
+    const missing = model && found.ticks.find((tick) => ["missing", "blocked"].includes(tick.cell));
+    const error = missing?.exception || missing?.output;
     const outdated = found.outdated && `This model is out of date: ${CAUSES[found.outdated]}.`;
     const why = error || outdated || tableState(found)[2];
     const owners = [...new Set(jobsOf(found.writers).map((one) => one.owner))].join(", ");
