@@ -78,7 +78,7 @@ chaos: setup ## real agents under load and real faults, then the whole history i
 kill: setup ## SIGKILL agents at random moments, many times: KILLS=100
 	KILLS=$${KILLS:-100} .venv/bin/pytest -q tests/e2e/test_kill.py
 soak: setup ## 200 schedules on three agents whose leader is killed every 40 s, with backups and the mirror: SOAK=1800 seconds, SCHEDULES=200, LATE=1 second
-	SOAK=$${SOAK:-1800} .venv/bin/pytest -q -s tests/e2e/test_schedules.py
+	SOAK=$${SOAK:-1800} .venv/bin/pytest -q -s --basetemp .venv/soak tests/e2e/test_schedules.py
 
 ##@ Integrations
 airflow: ## the example DAG in a real Airflow, which is installed beside .venv's own packages; 2.x also checks a year of ticks: AIRFLOW=2.11.2

@@ -1,7 +1,7 @@
 """Schedules on three real agents whose leader is killed again and again: every tick has exactly one run.
 
 `make soak` does this for half an hour with 200 jobs, backups and the mirror. It never kills the first agent, and
-reports that agent's memory, open files and disk for each quarter of the run.
+reports that agent's memory, open files and disk for each quarter of the run. The agents' logs stay in `.venv/soak`.
 """
 
 from __future__ import annotations
