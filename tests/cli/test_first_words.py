@@ -17,7 +17,7 @@ DATES = ("--from", "2024-03-01", "--to", "2024-03-03")
 
 def test_the_help_begins_with_the_everyday_commands():
     listed = re.findall(r"(?m)^  ([a-z]+)  ", prime("--help").out)
-    assert listed[:7] == ["init", "dev", "job", "run", "problems", "repair", "backfill"]
+    assert listed[:8] == ["init", "dev", "job", "run", "problems", "days", "repair", "backfill"]
 
 
 def test_a_backfill_is_listed_cancelled_resumed_and_awaited_and_these_words_can_name_jobs(ask, folder):

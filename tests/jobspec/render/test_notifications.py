@@ -116,7 +116,7 @@ def test_a_job_whose_wishes_can_be_fulfilled_has_no_problem() -> None:
 
 
 def test_a_draft_whose_time_is_none_is_judged_all_the_same() -> None:
-    text = HEAD % "" + notify("{on: sla_miss, config: {duration: 2 hours}, channels: ['slack://#a']}")
+    text = HEAD % "" + notify("{on: sla_miss, config: {duration: soon}, channels: ['slack://#a']}")
     parsed = parse_job(text, "job.yaml")
     assert [one.key for one in parsed.problems] == ["behavior.notify[0].config.duration"]
     assert parsed.draft is not None
