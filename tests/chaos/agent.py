@@ -234,9 +234,8 @@ class AgentProcess:
         renderer: Any = SimpleNamespace(
             blobs=real.blobs, bundle=real.bundle, question=real.question, in_thread=real.in_thread, keyring=None
         )
-        worker = Worker(
-            self.replica, cast("Any", host.journal), nothing, executors, renderer, nothing, settings, leases
-        )
+        logs: Any = SimpleNamespace(directory=lambda *_attempt: Path("/nonexistent"))
+        worker = Worker(self.replica, cast("Any", host.journal), nothing, executors, renderer, logs, settings, leases)
         preparer = cast("Any", Preparing(self))
         for part in (worker, worker.runner, worker.runner.finder, worker.orphans):
             part._preparer = preparer
