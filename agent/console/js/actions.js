@@ -17,14 +17,14 @@ import { diffOf } from "./tabs.js";
 /** @typedef {keyof typeof WORDS} Action */
 
 const WORDS = { retry: "Retry", clear: "Clear", cancel: "Cancel", mark: "Mark" };
-const DONE = { retry: "Retrying", clear: "Running again:", cancel: "Cancelling", mark: "Marked" };
+const DONE = { retry: "Retrying", clear: "Rerunning", cancel: "Cancelling", mark: "Marked" };
 const ACTIONS = /** @type {Action[]} */ (Object.keys(WORDS));
 const UNFINISHED = new Set(["pending", "scheduled", "running", "up_for_retry", "unknown"]);
 const AT_ONCE = 4; // requests for the plans of several runs
 export const NAMED = 5; // items in a sentence, and failed ones with their reasons
 
 /** @param {{project: string, job: string} & Parameters<typeof tickText>[0]} run */
-const titleOf = (run) => `${fullName(run)} of ${tickText(run)}`;
+const titleOf = (run) => `${fullName(run)} for ${tickText(run)}`;
 /** @param {Run} run @param {Action} action @param {object} [sent] @returns {Promise<Plan>} */
 const planOf = (run, action, sent) => postOnce(`/runs/${run.id}/plans`, { action, ...sent });
 /** The result that a mark gives, unless the user chooses. @param {Run} run */
@@ -49,8 +49,8 @@ export async function plansOf(run) {
 export function buttons(run, plans) {
   /** @type {Record<string, string>} */
   const hints = {
-    clear: "Runs selected instances again, even if they succeeded.",
-    mark: "Sets the result by hand. Jobs that wait for this run use it.",
+    clear: "Reruns the selected instances, even if they succeeded.",
+    mark: "Sets the result manually. Downstream jobs use the new result.",
   };
   const result = plans.refusedSuccess ? "failed" : run.finished_at && opposite(run);
   return ACTIONS.filter((action) => plans[action] && !plans[action].refused).map((action) =>
@@ -87,7 +87,7 @@ function effectOf(plan, run) {
   return (
     [
       plan.stops.length && `Stops ${some([...agents.keys()], (name) => `${named(name)} on ${agents.get(name)}`)}.`,
-      plan.runs.length && `Runs ${some(plan.runs)} again.`,
+      plan.runs.length && `Reruns ${some(plan.runs)}.`,
       ends.length &&
         "Sets " +
           listed(
@@ -98,14 +98,12 @@ function effectOf(plan, run) {
           ) +
           ".",
       plan.keeps.length && (plan.runs.length || plan.stops.length) && `Keeps the result of ${some(plan.keeps)}.`,
-      plan.later_runs.length &&
-        `${count(plan.later_runs.length, "later run")} that waited for it ` +
-          `${plan.later_runs.length === 1 ? "runs" : "run"} again too.`,
+      plan.later_runs.length && `${count(plan.later_runs.length, "later run")} that waited for it will be rerun too.`,
       plan.dependents.length &&
-        `${listed(plan.dependents)} ${plan.dependents.length === 1 ? "waits" : "wait"} for this run.`,
+        `${listed(plan.dependents)} ${plan.dependents.length === 1 ? "is" : "are"} waiting for this run.`,
     ]
       .filter(Boolean)
-      .join(" ") || "Changes nothing."
+      .join(" ") || "Nothing will change."
   );
 }
 
@@ -130,21 +128,21 @@ const choice = (name, legend, chosen, all) =>
 /** @param {string} legend @param {Run[]} runs those whose job has changed */
 const specChoice = (legend, runs) =>
   choice("spec", legend, runs.some(hasWritten) ? "own" : "applied", [
-    ["applied", "Use the applied spec", "A new run replaces the old one, and repeats what has succeeded"],
-    ["own", "Use the spec that the run had", "Without the changes. What has succeeded stays"],
+    ["applied", "Use the current job definition", "A new run replaces this one and repeats the successful steps"],
+    ["own", "Use the run's original definition", "Ignores the changes and keeps successful results"],
   ]);
 /** @param {Spec} spec @param {boolean} applied whether the applied spec is used */
 function toldSpec(spec, applied) {
-  const uses = applied ? "Uses the applied spec." : "Uses the spec that the run had.";
-  if (spec instanceof Problem) return el("p", {}, `${uses} The two cannot be compared: ${spec.message}.`);
-  if (!spec.applied_at) return el("p", {}, `${uses} No job of this name is applied.`);
-  if (!differs(spec)) return el("p", {}, "Uses the applied spec: the job has not changed since this run.");
+  const uses = applied ? "Uses the current job definition." : "Uses the run's original definition.";
+  if (spec instanceof Problem) return el("p", {}, `${uses} Could not compare the two definitions: ${spec.message}.`);
+  if (!spec.applied_at) return el("p", {}, `${uses} This job is not currently applied.`);
+  if (!differs(spec)) return el("p", {}, "The job has not changed since this run.");
   return [
     el("p", {}, el("b", {}, uses), " The job was last applied ", time(spec.applied_at), "."),
     el(
       "details",
       {},
-      el("summary", {}, `What has changed: ${listed(Object.keys(spec.texts), 3)}`),
+      el("summary", {}, `What changed: ${listed(Object.keys(spec.texts), 3)}`),
       Object.entries(spec.texts).map(([name, text]) => diffOf(name, text)),
     ),
   ];
@@ -181,11 +179,11 @@ function open(action, run, result) {
     if (action === "clear")
       return [
         instanceChoice(run),
-        check({ name: "downstream" }, "Also the instances after them"),
+        check({ name: "downstream" }, "Include downstream instances"),
         Boolean(run.finished_at && !run.pipeline && differs(spec)) &&
           choice("spec", "The job has changed since this run", "own", [
-            ["applied", "Use the applied spec", "A new run replaces the old one, and keeps the other results"],
-            ["own", "Use the spec that the run had", "Without the changes"],
+            ["applied", "Use the current job definition", "A new run replaces this one and keeps the other results"],
+            ["own", "Use the run's original definition", "Ignores the changes"],
           ]),
       ];
     return differs(spec) && specChoice("The job has changed since this run", [run]);
@@ -193,7 +191,7 @@ function open(action, run, result) {
   const marks = action === "mark" && result && `Mark as ${word(result).toLowerCase()}`;
   ask({
     title: `${WORDS[action]} ${titleOf(run)}`,
-    word: marks || (action === "cancel" ? "Cancel the run" : WORDS[action]),
+    word: marks || (action === "cancel" ? "Cancel run" : WORDS[action]),
     wide: action === "retry",
     body: body(),
     effect: async (form) => {
@@ -206,12 +204,17 @@ function open(action, run, result) {
       const anew =
         action === "clear"
           ? `Starts a new run of ${listed(plan.runs.map(labels(run.instances)), NAMED)}, ` +
-            "and of the instances that are new or have not succeeded."
+            "plus any instances that are new or did not succeed."
           : `Starts a new run of all instances: ${listed(all, NAMED)}.`;
       return [
         el("p", {}, wantsApplied(form) ? anew : effectOf(plan, run)),
-        bad && el("p", {}, "The runs that have read its data become stale."),
-        unapproved && el("p", {}, el("b", {}, "A mark is no approval: the step does not run. A retry asks again.")),
+        bad && el("p", {}, "Downstream runs that read its data will become stale."),
+        unapproved &&
+          el(
+            "p",
+            {},
+            el("b", {}, "Marking the run does not approve or run the step. Retry it to request approval again."),
+          ),
         spec && toldSpec(spec, wantsApplied(form)),
       ];
     },
@@ -314,7 +317,7 @@ export function openMany(action, selected, done) {
   };
   ask({
     title: `${WORDS[action]} ${count(runs.length, "run")}`,
-    word: action === "cancel" ? "Cancel the runs" : WORDS[action],
+    word: action === "cancel" ? "Cancel runs" : WORDS[action],
     body: body(),
     effect: async (form) => {
       const planned = await plansFor(form);
@@ -323,17 +326,17 @@ export function openMany(action, selected, done) {
       const jobs = (/** @type {Run[]} */ some) => listed([...new Set(some.map(fullName))], NAMED);
       const verb = { retry: "Retries", cancel: "Cancels", mark: "Marks" }[action];
       const spec = changed.length
-        ? `Uses ${wantsApplied(form) ? "the applied spec" : "the older spec"} of ${jobs(changed)}.`
-        : "Uses the applied specs: no job has changed since. What has succeeded stays.";
+        ? `Uses ${wantsApplied(form) ? "the current definition" : "the original definition"} of ${jobs(changed)}.`
+        : "None of the jobs has changed. Successful results are kept.";
       const told = [
         el(
           "p",
           {},
-          possible.length ? `${verb} ${count(possible.length, "run")} of ${jobs(possible)}.` : "Changes nothing.",
+          possible.length ? `${verb} ${count(possible.length, "run")} of ${jobs(possible)}.` : "Nothing will change.",
         ),
         action === "retry" && possible.length > 0 && el("p", {}, spec),
         left.length > 0 && [
-          el("p", {}, `Leaves out ${count(left.length, "run")}:`),
+          el("p", {}, `Skips ${count(left.length, "run")}:`),
           reasons(left.map((run) => [run, planned.get(run)?.refused ?? ""])),
         ],
       ];
@@ -362,7 +365,7 @@ export function openMany(action, selected, done) {
       session.refresh();
       return [
         `${DONE[action]} ${count(possible.length - failed.length, "run")}.`,
-        failed.length > 0 && [` Not done for ${count(failed.length, "run")}:`, reasons(failed)],
+        failed.length > 0 && [` Failed for ${count(failed.length, "run")}:`, reasons(failed)],
       ];
     },
   });

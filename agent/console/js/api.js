@@ -16,7 +16,7 @@ const HOME = location.origin + PREFIX;
 export class Problem extends Error {
   /** @param {number} status @param {Partial<Schemas["ProblemDetails"]>} details */
   constructor(status, details) {
-    super(details.detail ?? `A proxy refused the request: HTTP ${status}`);
+    super(details.detail ?? `A proxy rejected the request: HTTP ${status}`);
     this.status = status;
     this.code = details.code ?? "";
   }
@@ -24,13 +24,13 @@ export class Problem extends Error {
 /** No agent answers. */
 export class Unreachable extends Error {
   constructor() {
-    super("no agent of the cluster can be reached");
+    super("cannot reach any agent in the cluster");
   }
 }
 /** A proxy asks for a login. */
 export class LoggedOut extends Error {
   constructor() {
-    super("Your login at the proxy has expired. Reload the page to log in again.");
+    super("Your proxy session has expired. Reload the page to sign in again.");
   }
 }
 
@@ -149,7 +149,7 @@ async function call(method, path, body, more = {}) {
       const found = await reconnect();
       if (found && repeatable && tries < 3) continue;
       if (found && !repeatable)
-        throw new Error("The connection was lost before the answer came. Check whether it was done.");
+        throw new Error("The connection was lost. Check whether the request took effect before you retry.");
       throw new Unreachable();
     }
     connected();

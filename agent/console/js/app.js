@@ -68,10 +68,10 @@ const KEYS = {
 };
 /** @type {Record<string, string>} */
 const ROLES = {
-  viewer: "Read jobs, runs and logs",
-  operator: "Read, run, retry and repair, without overrides",
-  user: "Read, run, override, change jobs and secrets",
-  admin: "Everything, also agents and access",
+  viewer: "View jobs, runs and logs",
+  operator: "View, run, retry and repair, without overrides",
+  user: "View, run, override, and change jobs and secrets",
+  admin: "Everything, including agents and access control",
 };
 const PAUSE = 2 * SECOND; // between two reads because of changes
 const STALE = MINUTE; // a screen is read again after this time, whatever happens
@@ -148,7 +148,7 @@ function drawScreen() {
 const missing = () => ({
   title: () => "Not found",
   read: async () => {
-    throw new Problem(404, { detail: "There is no such page." });
+    throw new Problem(404, { detail: "This page does not exist." });
   },
   view: () => [],
 });
@@ -179,7 +179,7 @@ async function readAgain() {
   if (one && one === screen) {
     // The reader keeps what is shown, unless it no longer exists.
     if (!error || failure || (error instanceof Problem && error.status === 404)) failure = error;
-    notice("stale", !failure && error instanceof Problem && `What you see may be out of date: ${error.message}`);
+    notice("stale", !failure && error instanceof Problem && `This page may be out of date: ${error.message}`);
     drawScreen();
   }
   if (again) refresh();
@@ -252,11 +252,11 @@ setInterval(() => {
 
 // ---- connection and token ----
 connection.lost = () =>
-  notice("connection", `Connection lost at ${seconds(Date.now())}. What you see may be out of date. Connecting …`);
+  notice("connection", `Connection lost at ${seconds(Date.now())}. This page may be out of date. Reconnecting…`);
 connection.loggedOut = () =>
   notice("connection", [
-    "Your login at the proxy has expired. What you see may be out of date. ",
-    el("button", { type: "button", class: "link", on: { click: () => location.reload() } }, "Log in again"),
+    "Your proxy session has expired. This page may be out of date. ",
+    el("button", { type: "button", class: "link", on: { click: () => location.reload() } }, "Sign in again"),
   ]);
 connection.restored = () => {
   notice("connection", null);
@@ -313,7 +313,7 @@ function drawCaller() {
       {},
       el("b", {}, name),
       " ",
-      el("span", { class: "quiet" }, grants[0] ?? "no grant", grants.length > 1 && ` +${grants.length - 1}`),
+      el("span", { class: "quiet" }, grants[0] ?? "no permissions", grants.length > 1 && ` +${grants.length - 1}`),
     ),
     el(
       "div",
@@ -400,6 +400,6 @@ async function readCluster() {
   if (!found) return;
   setAgents(found.agents.map((/** @type {any} */ agent) => agent.http));
   const command = el("code", {}, "prime cluster resume");
-  notice("paused", found.paused_since && ["The cluster is paused after a restore, until ", command, "."]);
+  notice("paused", found.paused_since && ["The cluster is paused after a restore. To resume it, run ", command, "."]);
 }
 arrive().then(start);

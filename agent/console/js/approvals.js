@@ -17,7 +17,7 @@ const MOST = 5000; // in a response
 /** @param {Question} one */
 function line(one) {
   const href = `${runPath(one.run)}?question=${encodeURIComponent(one.instance)}`;
-  const action = one.may_decide ? "Decide" : "Open run";
+  const action = one.may_decide ? "Review" : "Open run";
   const label = `${action}: ${fullName(one)}, ${tickText(one)}`;
   return el(
     "li",
@@ -65,14 +65,14 @@ export function approvalList() {
       const { approvals, total } = answer;
       const found = approvals.filter(matches).sort((one, other) => +other.may_decide - +one.may_decide);
       const shown = found.slice(0, most);
-      const search = { type: "search", "aria-label": "Find a question", placeholder: "Job, text or approver" };
+      const search = { type: "search", "aria-label": "Search approval requests", placeholder: "Job, text or approver" };
       return el(
         "section",
         { "aria-labelledby": "approvals-title" },
         el(
           "div",
           { class: "head" },
-          el("h2", { id: "approvals-title" }, count(total, "open question")),
+          el("h2", { id: "approvals-title" }, count(total, "pending approval")),
           (total > FIRST || wanted) && el("input", { ...search, class: "end", value: wanted, on: { input } }),
         ),
         el("ul", { class: "attention" }, shown.map(line)),
@@ -80,7 +80,7 @@ export function approvalList() {
           el(
             "p",
             { class: "more quiet" },
-            `${shown.length} of ${count(total, "question")}. `,
+            `${shown.length} of ${count(total, "request")}. `,
             (limit < MOST || shown.length < found.length) && showMore(more),
           ),
       );
@@ -92,7 +92,7 @@ export function approvalList() {
 export function decisions({ audit }) {
   const lines = audit.flatMap(({ at, who, what }) => {
     const [, instance, answer] = what.match(/^decide (\S+) (.*)/s) ?? [];
-    return instance ? el("li", {}, el("b", {}, who), ` decided ${instance}, `, time(at), `. ${answer}`) : [];
+    return instance ? el("li", {}, el("b", {}, who), ` responded to ${instance}, `, time(at), `. ${answer}`) : [];
   });
   return lines.length > 0 && el("ul", { class: "soft reason", "aria-label": "Decisions" }, lines.slice(-FIRST));
 }
@@ -104,7 +104,7 @@ export function runQuestions() {
   /** @type {Map<string, ReturnType<typeof questionForm>>} */
   const forms = new Map();
   let most = FIRST;
-  const linked = parameters().get("question");
+  const linked = parameters().get("request");
   /** Give a question its form, also in place of an earlier one of its instance. @param {Question} one */
   function show(one) {
     const form = questionForm(one, (newer) => {
@@ -130,7 +130,7 @@ export function runQuestions() {
       const more = showMore(() => (most += PAGE));
       return [
         [...forms.values()].map((form) => form.node),
-        hidden.length > 0 && el("p", { class: "quiet" }, `${count(hidden.length, "more question")}. `, more),
+        hidden.length > 0 && el("p", { class: "quiet" }, `${count(hidden.length, "more request")}. `, more),
       ];
     },
   };

@@ -17,7 +17,7 @@ export const callbackLines = (answer) => (answer.failed_callbacks ?? []).map(lin
 function line(one) {
   const button = guarded(lacks("operator", one), {
     type: "button",
-    "aria-label": `Dismiss the failed callbacks of ${fullName(one)}`,
+    "aria-label": `Dismiss failed callbacks for ${fullName(one)}`,
     on: { click: () => dismiss(one) },
   });
   return el(
@@ -38,10 +38,10 @@ function line(one) {
 /** @param {Callback} one */
 function dismiss(one) {
   ask({
-    title: `Dismiss the failed callbacks of ${fullName(one)}`,
+    title: `Dismiss failed callbacks for ${fullName(one)}`,
     word: "Dismiss",
     body: reasonField(true),
-    effect: async () => "They are not called again. The next callback that fails appears here.",
+    effect: async () => "These callbacks will not be retried. New failures will still appear here.",
     act: async (form) => {
       const reason = form.reason.value;
       await post("/problems/dismiss", { project: one.project, jobs: [one.job], callbacks: true, reason });

@@ -14,7 +14,7 @@ import { badge, runPath } from "./states.js";
 const STATES = {
   alive: ["success", "Alive"],
   draining: ["disabled", "Draining"],
-  silent: ["late", "Silent"],
+  silent: ["late", "Not responding"],
   lost: ["failed", "Lost"],
   unknown: ["late", "Unknown"],
 };
@@ -59,9 +59,9 @@ export default function cluster() {
               {},
               data.leader
                 ? away
-                  ? `${away} of ${count(data.agents.length, "agent")} ${away === 1 ? "is" : "are"} away`
+                  ? `${away} of ${count(data.agents.length, "agent")} ${away === 1 ? "is" : "are"} unavailable`
                   : `The cluster is ${data.paused_since ? "paused" : "healthy"}`
-                : "There is no leader",
+                : "The cluster has no leader",
             ),
             el(
               "span",
@@ -76,8 +76,8 @@ export default function cluster() {
               el(
                 "p",
                 {},
-                "Too few agents can reach each other. Runs that were assigned go on; " +
-                  "nothing new starts, and no request is accepted until a majority is back.",
+                "The cluster has lost quorum. Work that is already assigned continues, but " +
+                  "no new runs or requests are accepted until a majority of agents is back.",
               ),
             ),
           el(
@@ -109,7 +109,7 @@ export default function cluster() {
           el(
             "p",
             { class: "soft" },
-            "Database: ",
+            "SQL mirror: ",
             data.mirror.error
               ? data.mirror.error
               : data.mirror.behind
@@ -127,7 +127,7 @@ export default function cluster() {
               el(
                 "span",
                 { class: "quiet" },
-                `${events.waiting} waiting, ${events.given_up} given up since the cluster was founded`,
+                `${events.waiting} waiting, ${events.given_up} abandoned since the cluster was created`,
               ),
           ),
           el(
@@ -206,7 +206,7 @@ function row(agent, hasMemory) {
         guarded(lacks("admin", {}), {
           type: "button",
           disabled: agent.state === "lost",
-          "aria-label": `${agent.state === "draining" ? "Give work again to" : "Drain"} ${agent.id}`,
+          "aria-label": `${agent.state === "draining" ? "Undrain" : "Drain"} ${agent.id}`,
           on: { click: () => drain(agent) },
         }),
         agent.state === "draining" ? "Undrain" : "Drain",
@@ -218,19 +218,19 @@ function row(agent, hasMemory) {
 function drain(agent) {
   const on = agent.state !== "draining";
   ask({
-    title: on ? `Drain ${agent.id}` : `Give work to ${agent.id} again`,
+    title: on ? `Drain ${agent.id}` : `Undrain ${agent.id}`,
     word: on ? "Drain" : "Undrain",
     effect: () =>
       on
-        ? "It gets no new work. " +
+        ? "The agent stops accepting new work. " +
           (agent.running
-            ? `${count(agent.running, "attempt")} on it ${agent.running === 1 ? "continues" : "continue"} to the end.`
-            : "Nothing runs on it.")
-        : "It gets new work from now on.",
+            ? `${count(agent.running, "attempt")} in progress will run to completion.`
+            : "It is currently idle.")
+        : "The agent starts accepting work again.",
     act: async () => {
       await post(`/cluster/agents/${part(agent.id)}/drain`, { on });
       session.refresh();
-      return on ? `Draining ${agent.id}.` : `${agent.id} gets work again.`;
+      return on ? `Draining ${agent.id}.` : `${agent.id} is accepting work again.`;
     },
   });
 }
@@ -239,7 +239,7 @@ function notification(event) {
   const retry = async () => {
     try {
       await post(`/events/${part(event.id)}/retry`);
-      say(`Sending the notification to ${event.endpoint} again.`);
+      say(`Resending the notification to ${event.endpoint}.`);
       session.refresh();
     } catch (error) {
       say(/** @type {Error} */ (error).message);
@@ -254,10 +254,10 @@ function notification(event) {
       el("b", {}, event.event.replaceAll("_", " ")),
       event.run
         ? [
-            " of ",
+            " for ",
             el("a", { href: event.run.startsWith("r-") ? `/ui/replays/${event.run}` : runPath(event.run) }, event.job),
           ]
-        : ` of ${event.job}`,
+        : ` for ${event.job}`,
       ` to ${event.endpoint}`,
       event.error && el("span", { class: "soft" }, `: ${event.error}`),
     ),
@@ -268,12 +268,12 @@ function notification(event) {
         "span",
         { class: "quiet" },
         event.state === "given_up"
-          ? "given up"
+          ? "abandoned"
           : event.next
-            ? `next try in ${rough(Date.parse(event.next) - now())}`
+            ? `retrying in ${rough(Date.parse(event.next) - now())}`
             : "",
       ),
-      el("button", guarded(lacks("operator", event), { type: "button", on: { click: retry } }), "Try again"),
+      el("button", guarded(lacks("operator", event), { type: "button", on: { click: retry } }), "Retry"),
     ),
   );
 }

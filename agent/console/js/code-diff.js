@@ -14,7 +14,7 @@ const RANGES_NAMED = 4;
 
 /** @param {Schemas["CodeDiffAnswer"]} diff */
 function differences({ parts, texts, left_out }) {
-  if (!parts.length) return el("p", {}, "This code is the same as the applied one.");
+  if (!parts.length) return el("p", {}, "This version is identical to the current one.");
   return [
     el("p", {}, `Changed: ${parts.join(", ")}.`),
     Object.entries(texts).map(([title, text]) => diffOf(title, text)),
@@ -24,13 +24,13 @@ function differences({ parts, texts, left_out }) {
 
 /** @param {Schemas["JobCodesAnswer"]} record */
 function oldDays({ old }) {
-  if (!old.ticks) return el("p", {}, "The applied code has written all days.");
+  if (!old.ticks) return el("p", {}, "All days were written by the current code.");
   const ranges = old.data.map((days) => during([days.from, days.to]));
-  const keep = old.ticks === 1 ? "keeps" : "keep";
+  const verb = old.ticks === 1 ? "was" : "were";
   return el(
     "p",
     {},
-    el("b", {}, `${count(old.ticks, old.unit)} ${keep} old code`),
+    el("b", {}, `${count(old.ticks, old.unit)} ${verb} written by old code`),
     ranges.length > 0 && `: ${listed(ranges, RANGES_NAMED)}`,
   );
 }
@@ -46,11 +46,11 @@ export async function showCodeChange(job, change) {
   const code = change.before === record.present ? change.after : change.before; // after a revert, the later one is old
   /** @type {Schemas["CodeDiffAnswer"] | Error} */
   const diff = await get(`${path}/code-diff`, { code: String(code) }).catch((error) => error);
-  const title = `${fullName(job)}: from ${code ? `code ${code}` : "earlier code"} to code ${record.present}`;
+  const title = `${fullName(job)}: from ${code ? `version ${code}` : "older code"} to version ${record.present}`;
   const restate = () => {
     box.close();
     const selection = { jobs: [`${job.project}/${job.job}`], old_code: true, stale: true };
-    repair(`Repair the old code of ${fullName(job)}`, selection);
+    repair(`Rerun ${fullName(job)} with the current code`, selection);
   };
   const action = { type: "button", class: "first", disabled: !record.old.ticks, on: { click: restate } };
   /** @type {HTMLDialogElement} */

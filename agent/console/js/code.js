@@ -65,7 +65,7 @@ export function codeView(base) {
   /** @type {Place | null} */
   let failure = null;
   let [chosen, asked, shown] = ["", 0, ""]; // `step NAME`, `file PATH`, or "" = the failure or the first step
-  const text = own(el("div", { class: "code", tabindex: 0, role: "group", "aria-label": "Source text" }));
+  const text = own(el("div", { class: "code", tabindex: 0, role: "group", "aria-label": "Source code" }));
 
   /** @param {Code} found */
   function wanted({ entries, paths }) {
@@ -114,9 +114,8 @@ export function codeView(base) {
   function notes(found, file) {
     const told = [
       found.entries.length > 1 && wanted(found).entry && file.path,
-      file.template && file.text?.includes("{{") && "a template",
-      found.path_count > found.paths.length &&
-        `the list has ${found.paths.length} of ${count(found.path_count, "file")}`,
+      file.template && file.text?.includes("{{") && "unrendered template",
+      found.path_count > found.paths.length && `listing ${found.paths.length} of ${count(found.path_count, "file")}`,
     ];
     const failed = failure?.path === file.path && (failure.line ? `Failed at line ${failure.line}` : "Failed");
     return [
@@ -137,10 +136,15 @@ export function codeView(base) {
       return read();
     },
     view() {
-      if (!code) return el("p", { class: "quiet" }, "Reading …");
+      if (!code) return el("p", { class: "quiet" }, "Loading…");
       if (code instanceof Error) return el("p", { class: "quiet" }, withCommands(sentence(code.message)));
       const { file } = code;
-      if (!file) return el("p", { class: "quiet" }, "prime has no code of this job, such as if it is in an image.");
+      if (!file)
+        return el(
+          "p",
+          { class: "quiet" },
+          "No source code is stored for this job. It may be part of a container image.",
+        );
       return el("div", { class: "log" }, el("div", { class: "bar" }, chooser(code), notes(code, file)), text);
     },
     drawn() {
@@ -151,7 +155,10 @@ export function codeView(base) {
       if (signature === shown) return;
       shown = signature;
       if (file.text === null)
-        return draw(text, el("p", { class: "quiet" }, `This file of ${bytes(file.size)} is too large, or is no text.`));
+        return draw(
+          text,
+          el("p", { class: "quiet" }, `This file (${bytes(file.size)}) is binary or too large to display.`),
+        );
       const source = file.text.replaceAll("\r\n", "\n");
       const [first, last] = (entry?.name && entry.path === file.path && linesOf(source.split("\n"), entry.name)) || [];
       const failed = failure?.path === file.path && !movesLines(file) ? failure.line : 0;

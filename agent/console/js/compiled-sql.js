@@ -10,7 +10,7 @@ import { runPath } from "./states.js";
 export async function showCompiled(name, request) {
   /** @type {Schemas["TableSqlView"] | Error} */
   const found = await request.catch((error) => error);
-  const title = `Compiled SQL of ${name}`;
+  const title = `Compiled SQL for ${name}`;
   /** @param {import("./highlight.js").Piece[]} pieces @param {number} place */
   const line = (pieces, place) => {
     const parts = pieces.map(({ kind, text }) => (kind ? el("span", { class: kind }, text) : text));
@@ -21,9 +21,9 @@ export async function showCompiled(name, request) {
     el(
       "p",
       { class: "quiet" },
-      "From the run ",
+      "From run ",
       el("a", { href: runPath(run), on: { click: () => box.close() } }, run.slice(0, 8)),
-      cut && ", cut after 64 KiB",
+      cut && ", truncated to 64 KiB",
     ),
     el(
       "div",

@@ -22,13 +22,13 @@ export const CELLS = {
   missing: ["✕", "missing"],
   blocked: ["↑", "blocked by upstream"],
   stale: ["≠", "stale"],
-  doubtful: ["?", "doubtful, few rows"],
+  doubtful: ["?", "low row count"],
   running: ["▸", "running or waiting"],
   approval: ["!", "waiting for approval"],
   uncovered: ["◌", "in a gap"],
   unloaded: ["○", "never loaded"],
-  gap: ["–", "no data, no repair needed"],
-  none: ["·", "no tick is due"],
+  gap: ["–", "dismissed or skipped"],
+  none: ["·", "not scheduled"],
 };
 /** @type {Record<string, Place>} */
 const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowDown: [1, 0] };
@@ -50,11 +50,11 @@ function rangeOf({ project, job }, cells) {
 }
 /** @param {Row} row @param {NonNullable<Cell["code_change"]>} change */
 const openChange = (row, change) =>
-  showCodeChange(row, change).catch((error) => say(`The codes cannot be read: ${error.message}`));
+  showCodeChange(row, change).catch((error) => say(`Could not load the code versions: ${error.message}`));
 /** The mark after the last day of a code. @param {Row} row @param {Cell} cell */
 function changeMark(row, { code_change: change }) {
   if (!change) return null;
-  const told = `Code ${change.before} changes to code ${change.after}: show the diff`;
+  const told = `Show the diff from version ${change.before} to ${change.after}`;
   const on = { click: () => openChange(row, change) };
   return el("button", { type: "button", class: "code-mark", tabindex: -1, "aria-label": told, "data-hint": told, on });
 }
@@ -204,7 +204,11 @@ export default function days() {
   function selection({ jobs, days, next_cursor }) {
     const [rows, chosen] = [jobs.filter(hasRow), days.filter((one) => selected?.days.includes(one.day))];
     if (!selected || !rows.length || !chosen.length)
-      return el("span", { class: "quiet" }, "Select cells or days: drag, or use Shift with a click or the arrow keys.");
+      return el(
+        "span",
+        { class: "quiet" },
+        "Drag to select cells or days, or hold Shift and use the mouse or arrow keys.",
+      );
     const within = (/** @type {Row} */ row) => row.cells.filter((_, place) => chosen.includes(days[place]));
     const cells = rows.flatMap(within);
     const [open, stale, unloaded] = /** @type {const} */ (["open", "stale", "unloaded"]).map(
@@ -226,7 +230,7 @@ export default function days() {
       if (sources.size && !all)
         ranges.push(...(await troubledRanges(dates, {})).filter((one) => sources.has(keyOf(one))));
       if (ranges.length || builds.length) repair(`Repair ${name}`, { ranges, jobs: builds.map(keyOf) });
-      else say("No data of your jobs is missing or stale on these days.");
+      else say("Your jobs have no missing or stale data on these days.");
     };
     // The jobs above a gap can lack that time too, and a job with `after` gets its ticks from them.
     const loaded = all ? place : { jobs: own.map(keyOf), upstream: uncovered > 0 };
@@ -239,14 +243,14 @@ export default function days() {
       action("Repair", {
         class: open || stale ? "first" : null,
         disabled: !all && !open && !stale,
-        on: { click: () => mend().catch((error) => say(`The days cannot be read: ${error.message}`)) },
+        on: { click: () => mend().catch((error) => say(`Could not load the days: ${error.message}`)) },
       }),
       action("Backfill", { class: open || stale ? null : "first", on: { click: load } }),
       change &&
         el(
           "button",
           { type: "button", class: "spare", on: { click: () => openChange(rows[0], change) } },
-          "Changed code",
+          "View code change",
         ),
       el(
         "span",
@@ -268,10 +272,10 @@ export default function days() {
     const cell = (row, one, place) => {
       const [state, { ticks, open, stale, unloaded }] = [stateOf(one), one];
       const counts = [
-        ticks > 1 && count(ticks, "tick"),
+        ticks > 1 && count(ticks, "scheduled run"),
         open && `${open} missing`,
         stale && `${stale} stale`,
-        one.doubtful && `${one.doubtful} doubtful`,
+        one.doubtful && `${one.doubtful} with a low row count`,
         one.asking && `${one.asking} waiting for approval`,
         unloaded && `${unloaded} never loaded`,
       ];
@@ -319,7 +323,11 @@ export default function days() {
               named({ ...row, name: row.job }),
               !session.chosen && session.projects.length > 1 && ` ${row.project}`,
               row.note &&
-                el("span", { class: "is-late", "data-hint": `Its window is unknown: ${row.note}` }, " by ticks"),
+                el(
+                  "span",
+                  { class: "is-late", "data-hint": `The job's window is unknown: ${row.note}` },
+                  " by scheduled time",
+                ),
             ),
             row.cells.map((one, place) => cell(row, one, place)),
           ),
@@ -338,11 +346,7 @@ export default function days() {
           "div",
           { class: "sheet" },
           title,
-          el(
-            "p",
-            { class: "soft" },
-            "This view needs the records of ticks, which begin when the last agent is upgraded.",
-          ),
+          el("p", { class: "soft" }, "This view will be available once all agents are upgraded."),
         );
       const { days, jobs, next_cursor } = answer;
       const [given, last] = [parameters(), days[days.length - 1]];
@@ -360,7 +364,7 @@ export default function days() {
           "div",
           { class: "head" },
           title,
-          el("span", { class: "quiet" }, "Data of ", during(days.map((one) => one.day))),
+          el("span", { class: "quiet" }, "Data for ", during(days.map((one) => one.day))),
           el("span", { class: "legend" }, legend(jobs.flatMap((row) => row.cells))),
         ),
         list.filters(
@@ -374,7 +378,7 @@ export default function days() {
           : el(
               "div",
               { class: "empty" },
-              only ? "No data of these jobs is missing or stale on these days." : "No jobs with a schedule match.",
+              only ? "These jobs have no missing or stale data on these days." : "No scheduled jobs match.",
             ),
         list.pages(next_cursor),
       );

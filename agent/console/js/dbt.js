@@ -82,7 +82,7 @@ export function dbtNodes() {
     return [
       told.join(", "),
       outputs.nodes > own && `${count(outputs.nodes - own, "node")} ran in earlier attempts or runs`,
-      own > nodes.length && `the log has the ${count(own - nodes.length, "node")} that did not fit here`,
+      own > nodes.length && `see the log for ${count(own - nodes.length, "more node")}`,
     ]
       .filter(Boolean)
       .join("; ");
@@ -110,7 +110,9 @@ export function dbtNodes() {
     /** Return a link to the SQL of the first failed node, if the page shows this instance. @param {string} instance */
     failedSql(instance) {
       const node = asked.startsWith(`${runWithSql}/${instance}/`) && nodesIn(outputs)?.find(hasFaultySql);
-      return node && el("span", { class: "place" }, sqlButton(runWithSql, node[0], `SQL of ${nodeName(node[0]).name}`));
+      return (
+        node && el("span", { class: "place" }, sqlButton(runWithSql, node[0], `SQL for ${nodeName(node[0]).name}`))
+      );
     },
     view() {
       const nodes = nodesIn(outputs);

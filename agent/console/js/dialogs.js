@@ -107,7 +107,7 @@ export const check = (props, text, help) =>
     help && el("small", {}, help),
   );
 /** @param {boolean} required @param {string} [help] */
-export const reasonField = (required, help = "Kept in the audit log") =>
+export const reasonField = (required, help = "Recorded in the audit log") =>
   el(
     "label",
     { class: "field" },

@@ -68,7 +68,7 @@ export const tickText = ({ scheduled_at, data }) => (data ? dataText(data) : whe
  */
 export function tickTime(at, data, zone) {
   if (!data) return time(at, undefined, zone);
-  const hint = `Data of ${data.label.replace("..", " to ")}, from the tick at\n${exact(Date.parse(at), zone ?? ZONE)}`;
+  const hint = `Data for ${data.label.replace("..", " to ")}, scheduled at\n${exact(Date.parse(at), zone ?? ZONE)}`;
   return el("time", { datetime: data.label.slice(0, 10), "data-hint": hint }, dataText(data));
 }
 

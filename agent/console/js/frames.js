@@ -52,7 +52,7 @@ export function foldButton(frame) {
   return el(
     "button",
     { type: "button", key: frame.job, class: "chip", on: { click: () => toggle(frame) } },
-    `${shown ? "Fold" : "Unfold"} ${jobOf(frame.job).job}: `,
+    `${shown ? "Collapse" : "Expand"} ${jobOf(frame.job).job}: `,
     isCut && `the ${shown} most urgent of `,
     count(frame.model_count, "model"),
     frame.outdated_count > 0 && `, ${frame.outdated_count} out of date`,
@@ -70,7 +70,7 @@ function stateOf(model) {
 function boxesOf(job, frame) {
   if (!frame) return [job];
   if (!frame.models.length)
-    return [{ ...job, members: [], told: `${job.told}, ${count(frame.model_count, "model")}. Select to unfold` }];
+    return [{ ...job, members: [], told: `${job.told}, ${count(frame.model_count, "model")}. Select to expand` }];
   const models = frame.models.map((model) => {
     const [state, word] = stateOf(model);
     return {

@@ -37,10 +37,10 @@ function load({ project, job, data, command }, name) {
 /** @param {Entry} entry @param {string} name */
 function dismiss({ project, job, data }, name) {
   ask({
-    title: `Dismiss the gaps of ${name}`,
+    title: `Dismiss gaps in ${name}`,
     word: "Dismiss",
     body: reasonField(true),
-    effect: async () => "Accepts all present gaps of the job in these days. Their data stays missing.",
+    effect: async () => "Dismisses the job's current gaps on these days. The data will remain missing.",
     act: async (form) => {
       const days = { from: data.from, to: data.to };
       await post("/problems/dismiss", { project, jobs: [job], uncovered: true, ...days, reason: form.reason.value });
@@ -69,7 +69,7 @@ function line(entry) {
       { class: "what" },
       el("p", {}, fullyNamed({ ...entry, name: entry.job })),
       el("p", { class: "soft reason" }, withCode(sentence(entry.why))),
-      el("p", { class: "soft small" }, entry.gap_count > 1 ? "Newest gap: " : "Gap: ", newestGap(entry)),
+      el("p", { class: "soft small" }, entry.gap_count > 1 ? "Latest gap: " : "Gap: ", newestGap(entry)),
       readers.length > 0 &&
         el("p", { class: "soft small" }, "Read by ", firstOf(readers.slice(0, NAMED).map(jobLink), readers.length)),
       entry.advice.map((text) => el("p", { class: "soft small" }, withCode(sentence(text)))),

@@ -213,7 +213,7 @@ export default function graph() {
             "span",
             { class: "quiet", role: "status" },
             `${only ? `${job?.job} and ${count(wanted.length - 1, "related job")}` : count(wanted.length, "job")}` +
-              `${lane && !job ? ` of ${lane}` : ""} in project ${project}${truncated ? ", the first 20,000" : ""}`,
+              `${lane && !job ? ` from ${lane}` : ""} in project ${project}${truncated ? " (first 20,000 only)" : ""}`,
           ),
         ),
         !overview &&
@@ -222,8 +222,8 @@ export default function graph() {
             "p",
             { class: "soft", key: "part" },
             job
-              ? `The graph shows the ${DRAWN_MAX} nearest. Select another job to go on from there.`
-              : `The graph shows ${DRAWN_MAX}: those that need attention, then those with the most dependents. ` +
+              ? `Showing the ${DRAWN_MAX} nearest jobs. Select another job to explore from there.`
+              : `Showing ${DRAWN_MAX} jobs: those that need attention, then those with the most downstream jobs. ` +
                   "Find a job to see its dependencies.",
           ),
         el(
@@ -239,7 +239,7 @@ export default function graph() {
             spellcheck: "false",
             on: { change: (event) => find(event.target.value.trim()) },
           }),
-          unknown && el("span", { class: "quiet", role: "status" }, `No job of this graph matches “${unknown}”.`),
+          unknown && el("span", { class: "quiet", role: "status" }, `No job in this graph matches “${unknown}”.`),
           el(
             "datalist",
             { id: "names" },
@@ -249,8 +249,8 @@ export default function graph() {
             type: "search",
             list: "patterns",
             value: patterns().join(" "),
-            "aria-label": "Fold",
-            placeholder: `Fold, such as ${suggested(names)[0] ?? "ingest.*"}`,
+            "aria-label": "Group jobs",
+            placeholder: `Group jobs, e.g. ${suggested(names)[0] ?? "ingest.*"}`,
             autocomplete: "off",
             spellcheck: "false",
             on: { change: (event) => change({ fold: event.target.value.trim() || null }) },
@@ -271,7 +271,7 @@ export default function graph() {
           el(
             "select",
             {
-              "aria-label": "Time of the states",
+              "aria-label": "Point in time",
               on: {
                 change: (event) => {
                   remember({ at: event.target.value });
@@ -325,7 +325,7 @@ function described(item) {
   if (!item.applied) return "Not applied";
   if (!item.members) return word(item.state) + (isForeign(item) ? `, ${otherTeam(item)}` : "");
   const same = item.members.filter((one) => one.state === item.state).length;
-  return `${word(item.state)}: ${same} of ${item.members.length}. Select to unfold`;
+  return `${word(item.state)}: ${same} of ${item.members.length}. Select to expand`;
 }
 /** @param {Schemas["NodeView"]} node @param {string} project @returns {Item} */
 function itemOf(node, project) {
@@ -358,7 +358,7 @@ function moments(given) {
     .filter((morning) => morning.getTime() < now());
   /** @type {[string, string][]} */
   const found = [
-    ["", "State now"],
+    ["", "Current state"],
     ...mornings.map(
       (morning) => /** @type {[string, string]} */ ([morning.toISOString(), `State at ${when(morning.getTime())}`]),
     ),
@@ -492,7 +492,7 @@ function side(job, items, edges, reached, pick, toggle, only, always) {
       ),
       badge(job.state),
       isForeign(job) && el("p", { class: "soft small capital" }, otherTeam(job)),
-      el("p", { class: "quiet small" }, `${count(reached.up, "job")} upstream, ${reached.down} downstream in all`),
+      el("p", { class: "quiet small" }, `${count(reached.up, "job")} upstream, ${reached.down} downstream in total`),
     ),
     el(
       "div",

@@ -27,7 +27,7 @@ export const jobState = ({ value, run, updated_at }) =>
         { class: "quiet" },
         updated_at
           ? ["Set by ", run ? el("a", { href: runPath(run) }, "a run") : "a user", " ", time(updated_at)]
-          : "The first values",
+          : "Initial value",
       ),
     ),
     json(value),

@@ -107,7 +107,7 @@ export default function job(project, name) {
       [detail, grid, ticks, graph] = rest;
       row = found.jobs[0];
       session.agent = found.meta.agent;
-      if (!row) throw new Problem(404, { detail: `There is no job ${name} in the project ${project}.` });
+      if (!row) throw new Problem(404, { detail: `Job ${name} does not exist in project ${project}.` });
       [record, problems, state] = await Promise.all([
         row.schedule && getNewer(`${path}/record`, { limit: ranges, until: parameters().get("until") }),
         readProblems({ project, job: name }),
@@ -184,13 +184,9 @@ export default function job(project, name) {
                 "div",
                 { class: "head" },
                 el("h2", { id: "runs-title" }, "Runs"),
-                el(
-                  "span",
-                  { class: "quiet" },
-                  grid.runs.length ? "Duration of each run and state of its instances" : "",
-                ),
-                el("a", { class: "small quiet", href: `/ui/runs${query({ project, job: name })}` }, "As a list"),
-                parameters().has("around") && el("a", { class: "small", href: jobPath(row) }, "Show the newest"),
+                el("span", { class: "quiet" }, grid.runs.length ? "Run durations and instance states" : ""),
+                el("a", { class: "small quiet", href: `/ui/runs${query({ project, job: name })}` }, "View as list"),
+                parameters().has("around") && el("a", { class: "small", href: jobPath(row) }, "Show latest"),
               ),
               grid.runs.length ? place : el("p", { class: "quiet" }, "No runs yet"),
               hidden > 0 &&
@@ -214,7 +210,7 @@ export default function job(project, name) {
             el(
               "details",
               { key: "spec" },
-              el("summary", {}, "Spec ", el("span", { class: "quiet" }, "applied ", time(detail.job.updated_at))),
+              el("summary", {}, "Definition ", el("span", { class: "quiet" }, "applied ", time(detail.job.updated_at))),
               el("pre", { tabindex: 0 }, detail.yaml),
             ),
           ),
@@ -266,7 +262,7 @@ function facts(row) {
         el("b", {}, time(schedule.next_tick, undefined, schedule.location)),
         `, in ${rough(Date.parse(schedule.next_tick) - now())}`,
       ),
-    row.median_seconds !== null && el("span", {}, "Usual duration ", el("b", {}, span(row.median_seconds))),
+    row.median_seconds !== null && el("span", {}, "Typical duration ", el("b", {}, span(row.median_seconds))),
     row.owner && el("span", {}, row.owner),
     Object.entries(row.labels).map(([name, value]) =>
       el("a", { class: "label", href: `/ui/jobs?label=${part(`${name}=${value}`)}` }, `${name}=${value}`),
@@ -329,16 +325,16 @@ function trouble(row, grid, told) {
     return el(
       "div",
       { class: "why" },
-      el("p", {}, el("b", {}, `The run of ${tickText(asking)} is waiting for approval`)),
+      el("p", {}, el("b", {}, `The run for ${tickText(asking)} is waiting for approval`)),
       off,
-      el("div", { class: "row" }, el("a", { class: "button", href: runPath(asking.id) }, "Show the question")),
+      el("div", { class: "row" }, el("a", { class: "button", href: runPath(asking.id) }, "Review request")),
     );
   const open = row.runs.findLast((run) => run.state === "late" || run.state === "waiting");
   if (open && !told)
     return el(
       "div",
       { class: "why" },
-      el("p", {}, el("b", {}, `The run of ${tickText(open)} has not started`)),
+      el("p", {}, el("b", {}, `The run for ${tickText(open)} has not started`)),
       off,
       el("div", { class: "row" }, el("a", { class: "button", href: runPath(open.id) }, "Show why")),
     );
@@ -367,7 +363,7 @@ function pastTicks(row, record, more) {
     const state = stale ? "stale" : (TICK_STATES.find(([pattern]) => pattern.test(ticks.state))?.[1] ?? "none");
     const notes = [
       ticks.count > 1 && count(ticks.count, "tick"),
-      stale ? "the upstream data or the revision has changed since" : ticks.state !== state && ticks.why,
+      stale ? "the upstream data or the job's revision has changed" : ticks.state !== state && ticks.why,
       ticks.dismissed && ticks.state !== "success" && "dismissed",
     ];
     return el(
@@ -384,13 +380,13 @@ function pastTicks(row, record, more) {
     el(
       "div",
       { class: "head" },
-      el("h2", { id: "ticks-title" }, "Ticks"),
-      !record.complete && el("span", { class: "quiet" }, "Earlier results are still being entered"),
-      parameters().has("until") && el("a", { class: "small", href: jobPath(row) }, "Show the newest"),
+      el("h2", { id: "ticks-title" }, "Schedule history"),
+      !record.complete && el("span", { class: "quiet" }, "Earlier results are still being indexed"),
+      parameters().has("until") && el("a", { class: "small", href: jobPath(row) }, "Show latest"),
       el(
         "a",
         { class: "small quiet", href: `/ui/days${query({ project: row.project, search: row.name })}` },
-        "By days",
+        "View by day",
       ),
     ),
     record.ranges.length
@@ -401,7 +397,7 @@ function pastTicks(row, record, more) {
       el(
         "p",
         { class: "more" },
-        el("button", { type: "button", class: "link", on: { click: more } }, "Show earlier ticks"),
+        el("button", { type: "button", class: "link", on: { click: more } }, "Show earlier runs"),
       ),
   );
 }
@@ -459,7 +455,7 @@ function drawGrid(place, { runs, instances }, lines, hasSteps) {
             href: runPath(run.id),
             "data-cell": true,
             "data-hint": hintOf(run),
-            "aria-label": `Run of ${tickText(run)}: ${word(run.state)}`,
+            "aria-label": `Run for ${tickText(run)}: ${word(run.state)}`,
           },
           svg(
             "svg",
@@ -614,7 +610,7 @@ function upcoming(row, ticks, withMissed) {
     el(
       "section",
       {},
-      el("div", { class: "head" }, el("h2", {}, "Upcoming ticks")),
+      el("div", { class: "head" }, el("h2", {}, "Upcoming runs")),
       el(
         "ol",
         { class: "list" },
@@ -648,9 +644,9 @@ function upcoming(row, ticks, withMissed) {
               { class: "quiet" },
               row.schedule
                 ? row.schedule.state === "disabled"
-                  ? "None, the schedule is disabled"
+                  ? "None: the schedule is disabled"
                   : "None"
-                : "None, the job has no schedule",
+                : "None: the job has no schedule",
             ),
       ),
     ),
@@ -658,7 +654,7 @@ function upcoming(row, ticks, withMissed) {
       el(
         "section",
         {},
-        el("div", { class: "head" }, el("h2", {}, "Missed ticks")),
+        el("div", { class: "head" }, el("h2", {}, "Missed runs")),
         el(
           "ul",
           { class: "list" },
@@ -731,11 +727,7 @@ function around(graph, edges, project, name) {
       "div",
       { class: "head" },
       el("h2", {}, "Dependencies"),
-      el(
-        "a",
-        { class: "small quiet", href: `/ui/graph?project=${part(project)}&job=${part(name)}` },
-        "Show in the graph",
-      ),
+      el("a", { class: "small quiet", href: `/ui/graph?project=${part(project)}&job=${part(name)}` }, "View in graph"),
     ),
     el(
       "div",
@@ -759,7 +751,7 @@ const action = (row, click, look) => guarded(lacks("operator", row), { class: lo
 const retry = (failed) =>
   Promise.all(failed.map(async (one) => (await get(`/runs/${one.id}`)).run)).then(
     (runs) => openMany("retry", runs),
-    (error) => say(`The runs cannot be read: ${error.message}`),
+    (error) => say(`Could not load the runs: ${error.message}`),
   );
 
 /** The days that a backfill offers: the week up to the latest data. @param {Schemas["RecordAnswer"] | null} record */
@@ -773,7 +765,7 @@ function windows(ticks) {
   if (ticks.every(({ window }) => window.start === window.end)) return null;
   const [start, end] = [ticks[0].window.start, ticks[ticks.length - 1].window.end];
   return [
-    el("p", {}, el("b", {}, "The data is from ", text(start), " until ", text(end), ".")),
+    el("p", {}, el("b", {}, "Covers data from ", text(start), " to ", text(end), ".")),
     el(
       "ul",
       { class: "list pairs choices", tabindex: 0, "aria-label": "Windows" },
@@ -784,11 +776,11 @@ function windows(ticks) {
             "li",
             {},
             el("span", {}, text(window.start), " to ", text(window.end)),
-            el("span", { class: "soft" }, "Tick ", text(scheduled_at)),
+            el("span", { class: "soft" }, "Scheduled for ", text(scheduled_at)),
           ),
         ),
     ),
-    ticks.length > WINDOWS && el("p", {}, `And ${count(ticks.length - WINDOWS, "more tick")}.`),
+    ticks.length > WINDOWS && el("p", {}, `And ${count(ticks.length - WINDOWS, "more run")}.`),
   ];
 }
 /** @param {Job} row */
@@ -816,13 +808,13 @@ function replay(row) {
         el(
           "label",
           { class: "field" },
-          el("span", {}, "First tick on"),
+          el("span", {}, "First scheduled date"),
           el("input", { type: "date", name: "from", value: days(3), required: true }),
         ),
         el(
           "label",
           { class: "field" },
-          el("span", {}, "Last tick on"),
+          el("span", {}, "Last scheduled date"),
           el("input", { type: "date", name: "to", value: days(1), required: true }),
         ),
         el(
@@ -835,16 +827,16 @@ function replay(row) {
       el(
         "label",
         { class: "field" },
-        el("span", {}, "Ticks that had a run"),
+        el("span", {}, "Existing runs"),
         el(
           "select",
           { name: "which" },
-          el("option", { value: "completed" }, "Run all of them again"),
-          el("option", { value: "failed" }, "Run those again that did not succeed"),
+          el("option", { value: "completed" }, "Rerun all"),
+          el("option", { value: "failed" }, "Rerun those that did not succeed"),
           el("option", { value: "none" }, "Skip them"),
         ),
       ),
-      check({ name: "down" }, "Also all jobs that depend on it"),
+      check({ name: "down" }, "Include downstream jobs"),
     ],
     effect: async (form) => {
       const plan = await postOnce("/replay-plans", sent(form));
@@ -857,7 +849,7 @@ function replay(row) {
           ? ` Takes about ${span((runs.length * row.median_seconds) / Math.max(1, Number(form.parallel.value)))}.`
           : "";
       return [
-        `Runs ${count(runs.length, "tick")}${jobs.size > 1 ? ` of ${jobs.size} jobs` : ""}, scheduled from ` +
+        `Starts ${count(runs.length, "run")}${jobs.size > 1 ? ` of ${jobs.size} jobs` : ""}, scheduled from ` +
           `${dateAndClock(Date.parse(runs[0].scheduled_at))} to ` +
           dateAndClock(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at)))) +
           `${plan.total > runs.length ? `, and skips ${plan.total - runs.length}` : ""}.${length}`,
@@ -872,21 +864,21 @@ function replay(row) {
     },
   });
 }
-const PAUSED = "It ignores assets, and the runs that tasks or Airflow's API request wait";
+const PAUSED = "It ignores asset updates, and runs triggered by tasks or the Airflow API will wait";
 /** @param {Job} row @param {number} waiting */
 function toggle(row, waiting) {
   const off = switchedOff(row);
   ask({
-    title: `${off ? "Enable" : "Disable"} ${row.dag ? "the DAG" : "the schedule of"} ${row.name}`,
+    title: `${off ? "Enable" : "Disable"} ${row.dag ? "the DAG" : "the schedule for"} ${row.name}`,
     word: off ? "Enable" : "Disable",
-    body: !off && reasonField(true, "Visible to everyone who sees the job"),
+    body: !off && reasonField(true, "Visible to everyone who can view the job"),
     effect: () =>
       off
-        ? (row.dag ? "The runs that wait for it start, and assets start it again. " : "") +
+        ? (row.dag ? "Waiting runs will start, and asset updates will trigger the DAG again. " : "") +
           (row.schedule
-            ? "The schedule continues. Without catch_up, a backfill runs the ticks of the time between."
+            ? "The schedule resumes. Unless the job sets catch_up, use a backfill for the runs it missed."
             : "")
-        : `${row.dag ? `The DAG is paused. ${PAUSED}` : "No new runs by the schedule"}. ` +
+        : `${row.dag ? `Pauses the DAG. ${PAUSED}` : "No new runs will be scheduled"}. ` +
           `Active runs continue, and manual runs still work.` +
           `${waiting ? ` ${count(waiting, "job")} ${waiting === 1 ? "depends" : "depend"} on it.` : ""}`,
     act: async (form) => {

@@ -225,7 +225,15 @@ export default function jobs() {
                       "Clear filters",
                     ),
                   ]
-                : [el("p", {}, "No jobs yet. ", el("code", {}, "prime job apply"), " applies those of a folder.")],
+                : [
+                    el(
+                      "p",
+                      {},
+                      "No jobs yet. ",
+                      el("code", {}, "prime job apply"),
+                      " deploys the jobs in a project folder.",
+                    ),
+                  ],
             ),
         end,
       );
@@ -243,12 +251,12 @@ function selection(selected) {
     ask({
       title: `${on ? "Enable" : "Disable"} ${count(jobs.length, "schedule")}`,
       word: on ? "Enable" : "Disable",
-      body: !on && reasonField(true, "Visible to everyone who sees the jobs"),
+      body: !on && reasonField(true, "Visible to everyone who can view the jobs"),
       effect: () => {
         if (!jobs.length)
           throw new Error(`None of the selected jobs has ${on ? "a disabled" : "an enabled"} schedule.`);
         return (
-          `${on ? "Runs go on with the next ticks" : "No new runs by their schedules. Active runs continue"}: ` +
+          `${on ? "Resumes scheduling" : "Active runs continue, but no new runs will be scheduled"}: ` +
           `${listed(jobs.slice(0, 10).map((job) => job.name))}` +
           `${jobs.length > 10 ? ` and ${jobs.length - 10} more` : ""}.`
         );

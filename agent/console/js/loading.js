@@ -6,7 +6,7 @@ addEventListener(
     if (!(target instanceof HTMLScriptElement || (target instanceof HTMLLinkElement && target.rel === "stylesheet")))
       return;
     const notices = document.getElementById("notices");
-    if (notices) notices.textContent = "A part of the console could not be loaded. Trying again …";
+    if (notices) notices.textContent = "Part of the web UI failed to load. Retrying…";
     setTimeout(() => location.reload(), 2000);
   },
   true,

@@ -86,8 +86,8 @@ export function logView(choose) {
   });
   const search = el("input", {
     type: "search",
-    "aria-label": "Search in the log",
-    placeholder: "Search in the log",
+    "aria-label": "Search the log",
+    placeholder: "Search the log",
     maxlength: 500,
     autocomplete: "off",
     spellcheck: "false",
@@ -109,7 +109,7 @@ export function logView(choose) {
     "select",
     { "aria-label": "Level", on: { change: look } },
     el("option", { value: "" }, "All levels"),
-    el("option", { value: INFO }, "Without debug"),
+    el("option", { value: INFO }, "Info and above"),
     el("option", { value: WARNING }, "Warnings and errors"),
     el("option", { value: ERROR }, "Errors"),
   );
@@ -213,8 +213,8 @@ export function logView(choose) {
   function tellEmpty() {
     text.querySelector(".none")?.remove();
     if (earlier.nextElementSibling) return;
-    const none = `No output${level.value && " of this level"}${stream.value && ` on ${stream.value}`}`;
-    const told = hasEarlier ? `${none} in the last lines` : complete ? none : live ? `${none} yet` : "Reading …";
+    const none = `No output${level.value && " at this level"}${stream.value && ` on ${stream.value}`}`;
+    const told = hasEarlier ? `${none} in the last lines` : complete ? none : live ? `${none} yet` : "Loading…";
     text.append(el("div", { class: "quiet none" }, delay || told));
   }
   function flush() {
@@ -230,7 +230,7 @@ export function logView(choose) {
       const [top, height] = [text.scrollTop, text.scrollHeight];
       for (let index = 0; index < gone.length; index += 1) earlier.nextElementSibling?.remove();
       if (!merged && !level.value) older += gone.filter(matches).length;
-      if (merged) tellLeftOut("The oldest lines are left out. Choose a step for its whole log.");
+      if (merged) tellLeftOut("The oldest lines are hidden. Select a step to see its full log.");
       else [hasEarlier, earlier.hidden] = [true, false];
       text.scrollTop = top + text.scrollHeight - height;
     }
@@ -342,7 +342,7 @@ export function logView(choose) {
     const found = await collect(`${path}&${query({ tail: PAGE, ...beginning(lines) }).slice(1)}`);
     loading = false;
     if (of !== shown || first !== lines[0]) return;
-    if (found instanceof Error) return say(`The earlier lines are not available: ${found.message}`);
+    if (found instanceof Error) return say(`Could not load earlier lines: ${found.message}`);
     const [top, height] = [text.scrollTop, text.scrollHeight];
     hasEarlier = found.length >= PAGE;
     lines = [...found, ...lines];
@@ -405,7 +405,7 @@ export function logView(choose) {
       ? [Math.max(0, hit) + 1, found].map((one) => one.toLocaleString("en-GB")).join(" of ")
       : "No matches";
     if (failure) told = `The search failed: ${failure}`;
-    else if (waiting || !(live || complete)) told = "Searching …";
+    else if (waiting || !(live || complete)) told = "Searching…";
     else if (!found && unavailable) told = "The output is not available";
     else if (!found && live) told = "No matches yet";
     else if (leftOut || (hasEarlier && level.value)) told += " in the loaded lines";
@@ -438,7 +438,7 @@ export function logView(choose) {
 
   /** An expired login has its own notice. @param {Error} error */
   function notSaved(error) {
-    if (!(error instanceof LoggedOut)) say(`The log was not downloaded: ${error.message}`);
+    if (!(error instanceof LoggedOut)) say(`Could not download the log: ${error.message}`);
   }
   async function saveAll() {
     const [run, instance, attempt] = shown.split("/");
@@ -507,7 +507,7 @@ export function logView(choose) {
      */
     show(run, instance, attempt) {
       const open = attempt.state === "running" || attempt.state === "assigned";
-      draw(where, attempt.lends_slot && "waits without a slot ", `on ${attempt.agent}`);
+      draw(where, attempt.lends_slot && "waiting (slot released) ", `on ${attempt.agent}`);
       const next = `${run}/${instance}/${attempt.number}`;
       if (next === shown) {
         if (live && !open) {

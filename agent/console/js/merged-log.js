@@ -53,10 +53,10 @@ export function mergedLog(run, take) {
         cut ||= isFirst && lines.length >= tail;
         state.done = !isOpen(attempt);
         if (problem && state.done) remark(problem.message);
-        if (attempt.reason === "approval") remark("Asked for approval", undefined, attempt.finished_at);
+        if (attempt.reason === "approval") remark("Requested approval", undefined, attempt.finished_at);
         else if (attempt.state === "failed") {
           const why = attempt.exit_code ? `exit code ${attempt.exit_code}` : attempt.reason?.replaceAll("_", " ");
-          remark(`The attempt has failed${why ? `: ${why}` : ""}`, ERROR, attempt.finished_at);
+          remark(`Attempt failed${why ? `: ${why}` : ""}`, ERROR, attempt.finished_at);
         }
         resolve(lines);
       };
@@ -90,11 +90,11 @@ export function mergedLog(run, take) {
     };
     await Promise.all(Array.from({ length: AT_ONCE }, work));
     const notes = [
-      all.length > chosen.length && `${chosen.length} of ${all.length} attempts, failed and running ones first.`,
-      cut && "Long logs begin with their last lines.",
+      all.length > chosen.length && `${chosen.length} of ${all.length} attempts, failed and running first.`,
+      cut && "Only the end of long logs is shown.",
     ].filter(Boolean);
     if (!closed)
-      take(found.flat().sort(byTime), notes.length ? `${notes.join(" ")} Choose a step for its whole log.` : "");
+      take(found.flat().sort(byTime), notes.length ? `${notes.join(" ")} Select a step to see its full log.` : "");
   }
   async function read() {
     const began = run;

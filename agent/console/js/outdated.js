@@ -39,12 +39,12 @@ function dismiss(models, seen) {
   /** @param {Model} model @param {number} place */
   const choice = ({ id }, place) => check({ name: "model", value: String(place), checked: true }, nodeName(id).name);
   ask({
-    title: `Dismiss models of ${namesOf(jobsOf(models))}`,
+    title: `Dismiss models in ${namesOf(jobsOf(models))}`,
     word: "Dismiss",
     body: [el("div", { class: "choices" }, models.map(choice)), reasonField(true)],
     effect: (form) => {
-      if (!chosen(form).length) throw new Error("Choose a model.");
-      return `Counts ${count(chosen(form).length, "model")} as right. No row changes, and no reader runs again.`;
+      if (!chosen(form).length) throw new Error("Select at least one model.");
+      return `Marks ${count(chosen(form).length, "model")} as up to date. No rows change and no jobs are rerun.`;
     },
     act: async (form) => {
       let dismissed = 0;
@@ -68,9 +68,9 @@ function modelLine({ id, table, cause, first, last, refreshable }) {
     tableLink(table),
     `, ${days}: ${CAUSES[cause]}.`,
     !refreshable && [
-      " It stays so, because of ",
+      " prime cannot refresh it because it sets ",
       el("code", {}, "full_refresh: false"),
-      ". Correct it, and dismiss it.",
+      ". Fix the rows manually, then dismiss it.",
     ],
   );
 }
@@ -84,7 +84,7 @@ function jobLine(models, seen) {
   const dismissal = {
     key: "dismiss",
     type: "button",
-    "aria-label": `Dismiss models of ${namesOf(jobs)}`,
+    "aria-label": `Dismiss models in ${namesOf(jobs)}`,
     on: { click: () => dismiss(models, seen) },
   };
   return el(
@@ -146,7 +146,7 @@ export function outdatedModels(answer) {
       "div",
       { class: "head" },
       el("h2", { id: "outdated-title" }, count(total, "out-of-date model")),
-      el("span", { class: "quiet" }, "They may have missing or wrong rows, although dbt has succeeded"),
+      el("span", { class: "quiet" }, "Rows may be missing or wrong even though dbt succeeded"),
     ),
     el("ul", { class: "attention" }, lines),
     total > models.length &&
@@ -154,7 +154,7 @@ export function outdatedModels(answer) {
         "p",
         { class: "more quiet" },
         `${models.length} of ${total}. `,
-        el("a", { href: "/ui/tables?only_problems=true&by=job" }, "Show all tables that lack data"),
+        el("a", { href: "/ui/tables?only_problems=true&by=job" }, "Show all tables with missing or stale data"),
       ),
   );
 }

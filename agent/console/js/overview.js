@@ -134,11 +134,11 @@ function welcome(cluster) {
         { class: "soft" },
         session.me?.grants.some((grant) => grant.endsWith("@*"))
           ? "This cluster is ready for its first job."
-          : "There is none within your grants.",
-        " In the folder of a project, type:",
+          : "You do not have access to any jobs.",
+        " In a project folder, run:",
       ),
       el("pre", {}, "prime job apply"),
-      el("p", { class: "soft" }, "The job appears here as soon as it is applied."),
+      el("p", { class: "soft" }, "Jobs appear here as soon as they are applied."),
     ),
     agents(cluster, null),
   );
@@ -196,7 +196,7 @@ function verdict(data, problems, all, more, paused) {
         troubled
           ? `${troubled.toLocaleString("en-GB")} of ${count(all, "job")} ${troubled === 1 ? "needs" : "need"} attention`
           : paused
-            ? "No job runs while the cluster is paused"
+            ? "No jobs run while the cluster is paused"
             : verdictOf(problems),
       ),
       el("span", { class: "quiet" }, open || rest.join(", ")),
@@ -218,7 +218,7 @@ function verdict(data, problems, all, more, paused) {
       el(
         "p",
         { class: "more", key: "jobs" },
-        el("a", { href: "/ui/jobs" }, `Show all jobs, the other ${hidden.toLocaleString("en-GB")} too`),
+        el("a", { href: "/ui/jobs" }, `Show all jobs (${hidden.toLocaleString("en-GB")} more)`),
       ),
   );
 }
@@ -256,7 +256,7 @@ const stale = (problems, more) =>
       "div",
       { class: "head" },
       el("h2", { id: "stale-title" }, staleTitle(problems)),
-      el("span", { class: "quiet" }, "They have succeeded, and block nothing"),
+      el("span", { class: "quiet" }, "These runs succeeded, but their data is out of date"),
     ),
     el("ul", { class: "attention" }, staleLines(problems)),
     others(problems.stale.length, problems.stale_count, more),
@@ -271,7 +271,7 @@ const uncovered = (problems, more) =>
       "div",
       { class: "head" },
       el("h2", { id: "gaps-title" }, "Gaps"),
-      el("span", { class: "quiet" }, "No run has covered this time. It blocks nothing"),
+      el("span", { class: "quiet" }, "No run covered these periods. Nothing is blocked"),
     ),
     el("ul", { class: "attention" }, gapLines(problems)),
     others(problems.uncovered.length, problems.uncovered_count, more),
@@ -285,11 +285,11 @@ const doubtful = (problems, more) =>
     el(
       "div",
       { class: "head" },
-      el("h2", { id: "doubtful-title" }, "Doubtful days"),
+      el("h2", { id: "doubtful-title" }, "Low row counts"),
       el(
         "span",
         { class: "quiet" },
-        `${problems.doubtful_tick_count} with far fewer rows than usual. They block nothing`,
+        `${problems.doubtful_tick_count} with far fewer rows than usual. Nothing is blocked`,
       ),
     ),
     el("ul", { class: "attention" }, doubtLines(problems)),
@@ -315,7 +315,7 @@ function trouble(one) {
       el("p", {}, fullyNamed(job)),
       el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
       one.blocks.length > 0 && el("p", { class: "quiet small" }, `Blocks ${one.blocks.join(", ")}`),
-      until && el("p", { class: "quiet small" }, "Gives up ", time(until)),
+      until && el("p", { class: "quiet small" }, "Times out ", time(until)),
     ),
     el(
       "div",
@@ -535,7 +535,7 @@ function active(data, replays) {
             { class: "quiet small" },
             run.instance
               ? `${run.instance}${(run.attempt ?? 1) > 1 ? `, attempt ${run.attempt}` : ""}, on ${run.agent}`
-              : "between two attempts",
+              : "between attempts",
           ),
         ),
       );
@@ -569,7 +569,7 @@ function active(data, replays) {
       ),
     );
   });
-  return section("Active", [runs, repeated], "list", "Nothing runs");
+  return section("Active", [runs, repeated], "list", "Nothing is running");
 }
 /** The data of a tick, after the name of its job. @param {string} at @param {import("./format.js").Data | null} data */
 const ofData = (at, data) => data && [" ", el("span", { class: "soft" }, tickTime(at, data))];
@@ -578,7 +578,7 @@ const brief = (moment) => (Math.abs(moment - now()) < DAY ? clock(moment) : date
 /** @param {Schemas["OverviewAnswer"]} data */
 const next = (data) =>
   section(
-    "Next",
+    "Upcoming",
     data.next.map((one) =>
       el(
         "li",
@@ -593,7 +593,7 @@ const next = (data) =>
       ),
     ),
     "list times",
-    "No run is scheduled",
+    "No runs are scheduled",
   );
 /** @param {Schemas["OverviewAnswer"]} data */
 const failures = (data) =>

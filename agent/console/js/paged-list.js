@@ -66,7 +66,7 @@ export function pagedList(Thing, ask, take, changed = () => {}) {
         type: "search",
         value: given.get("search"),
         "aria-label": Thing,
-        placeholder: `Part of a ${thing}'s name`,
+        placeholder: `Filter by ${thing} name`,
         autocomplete: "off",
         spellcheck: "false",
         on: { input: (event) => filter({ search: event.target.value.trim() }, TYPING) },

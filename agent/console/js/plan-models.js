@@ -11,17 +11,17 @@ const NAMED = 4; // ranges of days of one model
 
 /** Return what the batches of some days do. @param {string} days @param {Model["removed_rows"]} removedRows */
 function batchesOf(days, removedRows) {
-  if (removedRows === "deleted") return `replaces the rows of ${days}`;
-  if (removedRows === "kept") return `merges the rows of ${days}; removed rows stay without REPLACE_BATCHES`;
-  return `builds ${days} again; removed rows may stay`;
+  if (removedRows === "deleted") return `replaces the rows for ${days}`;
+  if (removedRows === "kept") return `merges the rows for ${days}; deleted rows remain unless REPLACE_BATCHES is set`;
+  return `rebuilds ${days}; deleted rows may remain`;
 }
 
 /** Return what a plan does with a model. @param {Model} model */
 function actionOf({ action, days, refreshable, removed_rows }) {
-  if (action === "refresh") return "all rows are built again";
+  if (action === "refresh") return "rebuilds all rows";
   const dates = days.map(({ from, to }) => during([...new Set([from, to])]));
   if (action === "batches") return batchesOf(listed(dates, NAMED), removed_rows);
-  return refreshable ? "stays out of date" : "stays out of date, because of full_refresh: false";
+  return refreshable ? "stays out of date" : "stays out of date because it sets full_refresh: false";
 }
 
 /** @param {Model} model */
@@ -51,7 +51,7 @@ export function planModels(models, isChosen, choose) {
       check(
         { checked: isChosen, disabled: Boolean(missing), on: { input } },
         el("b", {}, "Full refresh"),
-        missing || "Builds the out-of-date models from their sources. Rows that the sources no longer have are lost.",
+        missing || "Rebuilds the out-of-date models. This drops any rows that are no longer in the sources.",
       ),
   );
 }

@@ -106,8 +106,8 @@ function share(one, total, unit, ticks) {
   const jobs = new Set(ticks.map((each) => `${each.project}/${each.job}`));
   const isSumOfDays = unit === "day" && counted > 1 && jobs.size > 1;
   return [
-    counted > 0 && el("p", { class: "quiet small" }, count(counted, unit), isSumOfDays && ", over all its jobs"),
-    total > counted && el("p", { class: "quiet small" }, `${total - counted} counted in another entry or project`),
+    counted > 0 && el("p", { class: "quiet small" }, count(counted, unit), isSumOfDays && " across all affected jobs"),
+    total > counted && el("p", { class: "quiet small" }, `${total - counted} counted under another problem or project`),
   ];
 }
 
@@ -124,7 +124,7 @@ const link = (ticks) => fullyNamed({ ...ticks, name: ticks.job }, ticks.run ? ru
 /** When something is expected to end. @param {{expected_end: string | null, if_repaired: boolean}} one */
 export const expected = (one) =>
   one.expected_end && [
-    one.if_repaired ? "if repaired now, ends about " : "ends about ",
+    one.if_repaired ? "if repaired now, finishes around " : "finishes around ",
     time(nextMinute(one.expected_end)),
   ];
 /** Round up, so that a late end shows. @param {string} at */
@@ -165,7 +165,7 @@ function details(id, all, total) {
             { class: "row" },
             badge(one.kind),
             el("span", {}, link(one)),
-            one.closed && el("span", { class: "quiet" }, "closed, but blocks"),
+            one.closed && el("span", { class: "quiet" }, "closed, but still blocking"),
           ),
           el(
             "span",
@@ -249,19 +249,21 @@ export const problemLines = (answer) =>
               "p",
               { class: "is-late small", key: `${due.project}/${due.job}/${due.tick}` },
               fullyNamed({ ...due, namespace: "", name: due.job }),
-              due.data && [" of ", tickTime(due.tick, due.data)],
+              due.data && [" for ", tickTime(due.tick, due.data)],
               due.passed ? " was due " : " is due ",
               time(due.due),
               due.expected_end && ["; ", expected(due)],
             ),
           ),
         one.deadline_count > NAMED &&
-          el("p", { class: "is-late small" }, `${count(one.deadline_count - NAMED, "more deadline")} in danger`),
+          el("p", { class: "is-late small" }, `${count(one.deadline_count - NAMED, "more deadline")} at risk`),
         one.changed_jobs > 0 &&
           el(
             "p",
             { class: "soft small" },
-            one.root_jobs > 1 ? `${one.changed_jobs} of these jobs changed since` : "The job has changed since",
+            one.root_jobs > 1
+              ? `${one.changed_jobs} of these jobs changed after the failure`
+              : "The job changed after the failure",
           ),
         one.advice
           .filter((text) => !one.command_advice?.includes(text))
@@ -275,7 +277,7 @@ export const problemLines = (answer) =>
             el(
               "a",
               { href: `/ui/replays/${under.id}` },
-              `${under.backfill ? "Backfill" : "Repair"} under way: ${ran(under)}`,
+              `${under.backfill ? "Backfill" : "Repair"} in progress: ${ran(under)}`,
             ),
           ),
         ],
@@ -331,20 +333,20 @@ export const staleLines = (answer) =>
           "p",
           { class: "soft" },
           one.revision
-            ? `From before revision ${one.revision} of `
+            ? `Written before revision ${one.revision} of `
             : one.lookback
-              ? "Loaded again by the lookback of "
-              : "Read data of ",
+              ? "Reloaded by the lookback of "
+              : "Used data from ",
           projectMark(one),
           may("viewer", one) ? el("a", { href: jobPath({ ...one, name: one.job }) }, one.job) : one.job,
-          !one.revision && !one.lookback && " that has changed since",
+          !one.revision && !one.lookback && " that has since changed",
         ),
         tables(one),
         followsRefresh(one, answer) &&
           el(
             "p",
             { class: "soft small", key: "refresh" },
-            "They read out-of-date models, whose full refresh runs them again. ",
+            "These jobs read out-of-date models. A full refresh of the models also reruns them. ",
             el("button", dismissal, "Dismiss"),
           ),
         details(one.id, one.ticks, one.stale_ticks),
@@ -381,7 +383,7 @@ export const doubtLines = (answer) =>
           "p",
           { class: "soft reason" },
           tableLink(one.table),
-          ` got ${count(one.rows, "row")}, usually at least ${one.usual.toLocaleString("en-GB")}`,
+          ` received ${count(one.rows, "row")}, but usually gets at least ${one.usual.toLocaleString("en-GB")}`,
         ),
       ),
       el("div", { class: "since" }, el("p", {}, tickTime(one.scheduled_at, one.data))),
@@ -402,14 +404,15 @@ function reload({ project, job, day }, name) {
 function dismissDoubt({ project, job, scheduled_at, rows }, name, seen) {
   const tick = { project, jobs: [job], since: scheduled_at, until: scheduled_at };
   ask({
-    title: `Dismiss the doubt about ${name}`,
+    title: `Dismiss the low row count for ${name}`,
     word: "Dismiss",
     body: reasonField(true),
-    effect: async () => `Accepts ${count(rows, "row")} as right. Later days are compared with this count too.`,
+    effect: async () =>
+      `Accepts ${count(rows, "row")} as correct. This count becomes part of the baseline for later days.`,
     act: async (form) => {
       await post("/problems/dismiss", { ...tick, doubtful: true, reason: form.reason.value, seen });
       session.refresh();
-      return "Dismissed the doubt.";
+      return "Dismissed the warning.";
     },
   });
 }
@@ -444,7 +447,7 @@ const eventButton = (one, text, open) =>
     guarded(lacks("operator", one), {
       key: text,
       type: "button",
-      "aria-label": `${text} ${one.event} of ${fullName(one)}`,
+      "aria-label": `${text} ${one.event} for ${fullName(one)}`,
       on: { click: () => open(one) },
     }),
     text,
@@ -452,24 +455,24 @@ const eventButton = (one, text, open) =>
 /** @param {FailedEvent} one */
 function retryEvent(one) {
   ask({
-    title: `Retry this event of ${fullName(one)}`,
+    title: `Retry this event for ${fullName(one)}`,
     word: "Retry",
-    body: check({ name: "latest" }, "Use the job as it is applied now", "A new run gets the same event"),
-    effect: async () => `Runs the job again for ${one.event}.`,
+    body: check({ name: "latest" }, "Use the current job definition", "A new run receives the same event"),
+    effect: async () => `Reruns the job for ${one.event}.`,
     act: async (form) => {
       await postOnce(`/runs/${one.run}/retry`, { latest: form.latest.checked });
       session.refresh();
-      return "The event runs again.";
+      return "Retrying the event.";
     },
   });
 }
 /** @param {FailedEvent} one */
 function dismissEvent(one) {
   ask({
-    title: `Dismiss this event of ${fullName(one)}`,
+    title: `Dismiss this event for ${fullName(one)}`,
     word: "Dismiss",
     body: reasonField(true),
-    effect: async () => `Closes ${one.event} without a retry. Its run stays failed.`,
+    effect: async () => `Dismisses ${one.event} without retrying it. The run remains failed.`,
     act: async (form) => {
       await post("/problems/dismiss", { runs: [one.run], reason: form.reason.value });
       session.refresh();
@@ -506,10 +509,10 @@ function dismiss(id, name, { project, index: seen }) {
       const { dismissed, ticks, jobs, unfinished, still_blocked } = await plan;
       if (!ticks) throw new Error("None of these days can be dismissed.");
       return [
-        el("b", {}, `Closes ${count(ticks, unitOf(dismissed, ticks))} of ${count(jobs, "job")} without a repair.`),
-        " Their data stays missing or stale. Runs that wait for it go on waiting.",
-        unfinished > 0 && el("p", {}, `Unfinished runs (${unfinished}) go on. A failure lists them again.`),
-        still_blocked > 0 && el("p", {}, `Downstream runs that stay blocked: ${still_blocked}.`),
+        el("b", {}, `Dismisses ${count(ticks, unitOf(dismissed, ticks))} in ${count(jobs, "job")} without a repair.`),
+        " The data remains missing or stale, and runs that need it keep waiting.",
+        unfinished > 0 && el("p", {}, `Unfinished runs (${unfinished}) continue, and reappear here if they fail.`),
+        still_blocked > 0 && el("p", {}, `Downstream runs that remain blocked: ${still_blocked}.`),
       ];
     },
     act: async (form) => {

@@ -15,7 +15,7 @@ const NAMED = 5;
 
 /** Who may decide, and until when. @param {Question} question */
 export const deciders = ({ by, until }, most = NAMED) => [
-  `${by.length ? listed(by, most) : "Any operator"} may decide until `,
+  `${by.length ? listed(by, most) : "Any operator"} can respond until `,
   time(until),
 ];
 
@@ -60,7 +60,7 @@ function fieldOf(name, param) {
       el("span", {}, asText(schema.title ?? name), input.required && el("span", { class: "quiet" }, " (required)")),
       input,
       param.description && el("small", {}, param.description),
-      type === "json" && !choices && el("small", {}, "As JSON"),
+      type === "json" && !choices && el("small", {}, "Enter JSON"),
     ),
   };
 }
@@ -102,12 +102,12 @@ export function questionForm(question, replace) {
     {},
     fields.map((field) => field.node),
     list,
-    reasonField(false, "Optional. Kept in the audit log"),
+    reasonField(false, "Optional. Recorded in the audit log"),
     el("div", { class: "row" }, buttons),
   );
   const status = el("p", { class: "soft reason", role: "status" });
   const failure = el("p", { class: "failure reason", role: "alert" });
-  const title = `Question of ${question.instance}`;
+  const title = `Approval request from ${question.instance}`;
   const node = el(
     "form",
     // Enter in a field decides nothing.
@@ -131,10 +131,10 @@ export function questionForm(question, replace) {
     try {
       const sent = { options, params, reason: node.reason.value, attempt: question.attempt };
       await post(`/runs/${question.run}/instances/${part(question.instance)}/decision`, sent);
-      outcome = `Your decision is recorded: ${listed(options)}.`;
+      outcome = `Your response was recorded: ${listed(options)}.`;
     } catch (error) {
       draw(failure, /** @type {Error} */ (error).message);
-      if (error instanceof Problem && error.code === "not_asking") outcome = "Your decision was not recorded.";
+      if (error instanceof Problem && error.code === "not_asking") outcome = "Your response was not recorded.";
     }
     sending = false;
     if (outcome) node.focus({ preventScroll: true }); // its button is about to be disabled
@@ -149,15 +149,17 @@ export function questionForm(question, replace) {
       const isOpen = !outcome && current?.attempt === question.attempt;
       inputs.disabled = !isOpen || !current.may_decide;
       if (isOpen) {
-        const why = current.by.length ? "You are not among them" : lacks("operator", current) || "You may not decide";
+        const why = current.by.length
+          ? "You are not an approver"
+          : lacks("operator", current) || "You do not have permission to respond";
         return draw(status, deciders(current, Infinity), ".", !current.may_decide && el("b", {}, ` ${why}.`));
       }
       const newer = current && current.attempt > question.attempt && current;
       draw(
         status,
-        el("b", {}, outcome || (sending ? "Sending …" : "This question is no longer open.")),
+        el("b", {}, outcome || (sending ? "Sending…" : "This request is no longer pending.")),
         " ",
-        newer && el("button", { type: "button", on: { click: () => replace(newer) } }, "Show the new question"),
+        newer && el("button", { type: "button", on: { click: () => replace(newer) } }, "Show the new request"),
       );
     },
   };

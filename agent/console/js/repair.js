@@ -51,7 +51,7 @@ function spanOf(ticks) {
 /** Why the first of some ticks is left out. @param {LeftOut[]} ticks */
 function whyOfFirst(ticks) {
   const { cause } = ticks[0];
-  return ticks.every((tick) => tick.cause === cause) ? cause : `${cause} (likewise for the others)`;
+  return ticks.every((tick) => tick.cause === cause) ? cause : `${cause} (and similarly for the others)`;
 }
 /** The note for left-out ticks whose waiting runs the repair ends. @param {LeftOut[]} ticks */
 function endedRuns(ticks) {
@@ -61,11 +61,14 @@ function endedRuns(ticks) {
 /** The options that a request has a key for: their ticks, the risk and the cure. @type {Record<string, string[]>} */
 const OPTIONS = {
   stale: [
-    "whose task has succeeded",
-    "If the task appends rows, a second run doubles them. " +
-      "A task that first deletes the rows of its day is always safe to run again.",
+    "whose task already succeeded",
+    "If the task appends rows, rerunning it creates duplicates. " +
+      "Idempotent tasks, which overwrite the day's data, are safe to rerun.",
   ],
-  older: ["from before a later run", "If the task replaces all its data, old data would replace new data."],
+  older: [
+    "older than the latest successful run",
+    "If the task replaces all its data, old data would overwrite newer data.",
+  ],
 };
 /**
  * The checkboxes that include a tick, or [""] if none does. Ticks that must be named have one for each reason.
@@ -87,7 +90,7 @@ function planRisks(risks) {
       "li",
       { key: `${risk} ${option}` },
       el("span", {}, sentence(risk), " ", el("span", { class: "quiet" }, listed(jobs.map(nameOf), NAMED))),
-      el("span", { class: option ? "quiet" : "is-stale" }, option ? "left out" : "in this plan"),
+      el("span", { class: option ? "quiet" : "is-stale" }, option ? "excluded" : "in this plan"),
     );
   return el(
     "div",
@@ -212,7 +215,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
     const kept = [...new Set(ticks.flatMap((tick) => tick.keeps))];
     const notes = [
       ticks.some((tick) => tick.changed) && "the job has changed",
-      ticks.some((tick) => tick.action === "take_over") && "takes over a waiting run",
+      ticks.some((tick) => tick.action === "take_over") && "replaces a waiting run",
       covered > 0 && `also covers ${count(covered, "earlier run")}`,
       kept.length > 0 && `keeps ${listed(kept, 3)}`,
     ].filter(Boolean);
@@ -261,15 +264,14 @@ export function repair(title, selection, closed = [], replay = undefined) {
     word: kind,
     wide: true,
     body: [
-      asksDays &&
-        el("div", { class: "row" }, dayField("from", "First day of data"), dayField("to", "Last day of data")),
+      asksDays && el("div", { class: "row" }, dayField("from", "First day"), dayField("to", "Last day")),
       selection.backfill &&
         el(
           "div",
           { class: "row" },
-          check({ name: "upstream", checked: selection.upstream }, "Also upstream jobs"),
-          check({ name: "downstream", checked: selection.downstream }, "Also downstream jobs"),
-          check({ name: "again", checked: selection.backfill.again }, "Run successful and dismissed days again"),
+          check({ name: "upstream", checked: selection.upstream }, "Include upstream jobs"),
+          check({ name: "downstream", checked: selection.downstream }, "Include downstream jobs"),
+          check({ name: "again", checked: selection.backfill.again }, "Rerun successful and dismissed days"),
         ),
       el(
         "label",
@@ -281,13 +283,13 @@ export function repair(title, selection, closed = [], replay = undefined) {
         el(
           "p",
           { class: "row" },
-          el("button", { type: "button", on: { click: asReplay } }, "Replay ticks instead"),
-          el("span", { class: "small quiet" }, "Selects ticks by their scheduled time, and asks no safety questions."),
+          el("button", { type: "button", on: { click: asReplay } }, "Replay instead"),
+          el("span", { class: "small quiet" }, "Selects runs by scheduled time, and skips the safety checks."),
         ),
     ],
     effect: async (form) => {
       await ready;
-      if (asksDays && !(form.from.value && form.to.value)) throw new Error("Choose the first and the last day.");
+      if (asksDays && !(form.from.value && form.to.value)) throw new Error("Choose the first and last day.");
       const body = sent(form);
       const { plan } = /** @type {{plan: Plan}} */ (await postOnce("/repair-plans", body));
       plan.ticks = whole(plan.ticks, plan.more_ticks);
@@ -306,8 +308,8 @@ export function repair(title, selection, closed = [], replay = undefined) {
       const fixed = [...groups(unwell, (tick) => tick.topic).values()];
       const jobs = byJob(plan.ticks);
       const stale = plan.ticks.filter((tick) => tick.ends_stale).length;
-      const idle = options.size ? "Runs nothing, unless you include runs below." : "Runs nothing.";
-      const nothing = plan.open_total || selection.backfill ? idle : "Nothing needs a repair.";
+      const idle = options.size ? "Nothing will run unless you include runs below." : "Nothing will run.";
+      const nothing = plan.open_total || selection.backfill ? idle : "Nothing needs to be repaired.";
       const told = [
         el(
           "p",
@@ -315,13 +317,13 @@ export function repair(title, selection, closed = [], replay = undefined) {
           plan.total
             ? [
                 el("b", {}, `Starts ${count(plan.total, "run")} of ${count(plan.jobs, "job")}`),
-                " as applied now, in the order of their dependencies.",
+                " in dependency order, using the current code.",
               ]
             : el("b", {}, nothing),
         ),
-        plan.done_total > 0 && el("p", {}, `Loaded already: ${count(plan.done_total, "run")}.`),
+        plan.done_total > 0 && el("p", {}, `Already loaded: ${count(plan.done_total, "run")}.`),
         stale > 0 &&
-          el("p", { class: "is-stale" }, `${count(stale, "run")} will be stale, because an input stays stale.`),
+          el("p", { class: "is-stale" }, `${count(stale, "run")} will be stale because upstream data is still stale.`),
         plan.total > 0 &&
           el(
             "ul",
@@ -331,20 +333,20 @@ export function repair(title, selection, closed = [], replay = undefined) {
         plan.jobs > LISTED && el("p", {}, `And ${count(plan.jobs - LISTED, "more job")}.`),
         selection.stale &&
           plan.total > 0 &&
-          el("p", {}, "Their tasks have succeeded before. A load that appends would double its rows."),
+          el("p", {}, "These tasks already succeeded. Rerunning a task that appends rows creates duplicates."),
         planModels(plan.models ?? [], refreshes, (isChosen) => (refreshes = isChosen)),
         planRisks(plan.risks ?? []),
-        excluded > 0 && el("p", { key: "left" }, el("b", {}, `Leaves out ${count(excluded, "run")}.`)),
+        excluded > 0 && el("p", { key: "left" }, el("b", {}, `Excludes ${count(excluded, "run")}.`)),
         el(
           "ul",
-          { class: "left", "aria-label": "Left out" },
+          { class: "left", "aria-label": "Excluded runs" },
           [...options].sort(([one], [other]) => one.localeCompare(other)).map(option),
         ),
         fixed.length > 0 &&
           el(
             "details",
             { open: fixed.length <= NAMED },
-            el("summary", {}, options.size ? "Why others are left out" : "Why they are left out"),
+            el("summary", {}, options.size ? "Why other runs are excluded" : "Why these runs are excluded"),
             el(
               "ul",
               { class: "left choices" },
@@ -359,7 +361,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
           el(
             "p",
             { class: "quiet" },
-            `Already under way, and not part of this ${kind.toLowerCase()}: ${count(plan.under_way_total, "run")}.`,
+            `Already in progress, and not part of this ${kind.toLowerCase()}: ${count(plan.under_way_total, "run")}.`,
           ),
         (plan.warnings ?? []).map(({ message }) =>
           el("p", { class: "is-stale" }, el("b", {}, "Warning: "), withCode(`${message}.`)),
@@ -372,7 +374,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
       const answer = await postOnce("/repairs", sent(form));
       if (answer.repair) return void session.go(`/ui/replays/${answer.repair.id}`);
       session.refresh();
-      return "Nothing was started: these days have succeeded meanwhile, or another repair or backfill has them.";
+      return "Nothing was started: these days have since succeeded, or are part of another repair or backfill.";
     },
   });
 }

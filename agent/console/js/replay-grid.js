@@ -17,14 +17,14 @@ const CELLS = {
   running: ["running", "▸", "running"],
   approval: ["approval", "!", "waiting for approval"],
   waiting: ["running", "…", "waiting or queued"],
-  pending: ["pending", "·", "not begun"],
+  pending: ["pending", "·", "not started"],
   not_run: ["gap", "–", "not run, skipped or cancelled"],
-  forgotten: ["gap", "?", "result forgotten"],
+  forgotten: ["gap", "?", "result no longer stored"],
 };
 /** @type {Record<string, string>} */
 const LIKE = { queued: "waiting", late: "waiting", skipped: "not_run", cancelled: "not_run" };
 /** @type {Record<string, string>} */
-const WORDS = { not_run: "not run", pending: "not begun" };
+const WORDS = { not_run: "not run", pending: "not started" };
 const ORDER = ["success", "failed", "upstream_failed", "cancelled", "skipped", "not_run", "unfinished"];
 /** @type {Record<string, string>} */
 const FILLS = { not_run: "skipped", unfinished: "running" };
@@ -48,7 +48,7 @@ function shares(one) {
 const inWords = (counts) =>
   counts.map(([state, number]) => `${number} ${WORDS[state] ?? word(state).toLowerCase()}`).join(", ");
 /** "27 succeeded, 3 failed". @param {Progress} one */
-export const told = (one) => inWords(shares(one)) || "Not begun";
+export const told = (one) => inWords(shares(one)) || "Not started";
 
 /** The ticks as a bar, with a part for each state. One tick of thousands is still visible. @param {Progress} one */
 export function splitBar(one) {
@@ -143,7 +143,7 @@ export function replayGrid() {
         el(
           "div",
           { class: "head" },
-          el("h2", {}, "Jobs by days of data"),
+          el("h2", {}, "Progress by job and day"),
           el("span", { class: "quiet" }, count(grid.jobs_total, "job"), grid.days[0] && `, ${during(grid.days)}`),
           el(
             "span",
@@ -167,7 +167,7 @@ export function replayGrid() {
         place,
         el(
           "table",
-          { class: days.length > 40 ? "dense" : null, "aria-label": "Jobs by days of data" },
+          { class: days.length > 40 ? "dense" : null, "aria-label": "Progress by job and day" },
           thead(
             titles,
             days.map((day, index) => heading(day, days[index - 1])),

@@ -154,13 +154,7 @@ function list(all) {
       : el(
           "div",
           { class: "empty" },
-          el(
-            "p",
-            {},
-            "None yet. Start a backfill in ",
-            el("a", { href: "/ui/days" }, "Days"),
-            ", or on the page of a job.",
-          ),
+          el("p", {}, "None yet. Start a backfill in ", el("a", { href: "/ui/days" }, "Days"), " or on a job's page."),
         ),
   );
 }
@@ -195,12 +189,12 @@ function detail(replay, runs, grid) {
           el("span", {}, `${replay.parallel} in parallel${replay.reverse ? ", newest first" : ""}`),
           el("span", {}, `Started by ${replay.requested_by} `, time(replay.created_at)),
           ended(replay)
-            ? el("span", {}, "Ended ", time(/** @type {string} */ (replay.finished_at)))
+            ? el("span", {}, "Finished ", time(/** @type {string} */ (replay.finished_at)))
             : left !== null &&
                 el(
                   "span",
                   {},
-                  `${left < MINUTE ? "Less than a minute" : `About ${rough(left)}`} left, until ${clock(now() + left)}`,
+                  `${left < MINUTE ? "Less than a minute" : `About ${rough(left)}`} left (${clock(now() + left)})`,
                 ),
         ),
       ],
@@ -226,7 +220,7 @@ function detail(replay, runs, grid) {
         "div",
         { class: "why" },
         el("p", { class: "reason" }, withCommands(sentence(replay.why))),
-        replay.until && el("p", { class: "soft" }, "Until ", time(replay.until), " at the latest"),
+        replay.until && el("p", { class: "soft" }, "Times out ", time(replay.until)),
       ),
     grid,
   );
@@ -236,11 +230,10 @@ function detail(replay, runs, grid) {
 function cancel(replay) {
   ask({
     title: `Cancel ${called(replay)}`,
-    word: `Cancel the ${kindOf(replay)}`,
+    word: `Cancel ${kindOf(replay)}`,
     effect: () =>
-      `Cancels ${count(replay.runs.length, "unfinished run")} and creates no more. ` +
-      `${count(replay.ticks - done(replay), "tick")} ` +
-      `${replay.ticks - done(replay) === 1 ? "stays" : "stay"} as before. It can be resumed.`,
+      `Cancels ${count(replay.runs.length, "unfinished run")} and starts no new ones. ` +
+      `${count(replay.ticks - done(replay), "run")} will be left undone. You can resume later.`,
     act: async () => {
       await post(`/replays/${replay.id}/cancel`);
       session.refresh();
@@ -256,14 +249,14 @@ function resume(replay) {
     title: `Resume ${called(replay)}`,
     word: "Resume",
     body: [
-      check({ name: "failed", checked: rest <= 0 }, "Also ticks whose run has failed"),
+      check({ name: "failed", checked: rest <= 0 }, "Also retry failed runs"),
       changed.length > 0 &&
-        check({ name: "latest" }, "Use the jobs as they are applied now", `Changed since: ${listed(changed, 5)}`),
+        check({ name: "latest" }, "Use the current job definitions", `Changed jobs: ${listed(changed, 5)}`),
     ],
     effect: (form) =>
-      `Continues with ${count(Math.max(0, rest), "tick")} that had no run` +
-      `${form.failed.checked ? `, and runs ${count(replay.counts.failed ?? 0, "failed one")} again` : ""}.` +
-      (changed.length && !form.latest.checked ? ` Uses the jobs as they were when the ${kindOf(replay)} began.` : ""),
+      `Starts ${count(Math.max(0, rest), "remaining run")}` +
+      `${form.failed.checked ? ` and retries ${count(replay.counts.failed ?? 0, "failed run")}` : ""}.` +
+      (changed.length && !form.latest.checked ? ` Uses the ${kindOf(replay)}'s original job definitions.` : ""),
     act: async (form) => {
       await post(`/replays/${replay.id}/resume`, {
         failed: form.failed.checked,

@@ -29,10 +29,10 @@ export const may = (role, place = {}) =>
 export function lacks(role, ...places) {
   const place = places.find((one) => !may(role, one));
   if (!place) return "";
-  if (role === "admin") return "Needs the grant admin@*";
+  if (role === "admin") return "Requires the admin@* grant";
   const project = projectOf(place);
-  if (project && place.namespace) return `Needs the grant ${role}@${project}/${place.namespace}`;
-  return `Needs the role ${role} for these jobs`;
+  if (project && place.namespace) return `Requires the ${role}@${project}/${place.namespace} grant`;
+  return `Requires the ${role} role for these jobs`;
 }
 /** The same for an action that takes only the user's part of some jobs. @param {Place[]} places */
 export function lacksAll(places) {
@@ -54,6 +54,6 @@ export const guarded = (missing, props) =>
         "aria-disabled": "true",
         "aria-description": missing,
         "data-hint": missing,
-        on: { click: () => say(`${missing}. Ask an admin for it.`) },
+        on: { click: () => say(`${missing}. Ask an admin for access.`) },
       }
     : props;

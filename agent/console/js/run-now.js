@@ -12,8 +12,8 @@ import { runPath } from "./states.js";
 const NAMED = 5; // other jobs in a sentence
 const SCOPES = [
   ["", "This job only"],
-  ["upstream", "With its upstream jobs"],
-  ["downstream", "With its downstream jobs"],
+  ["upstream", "With upstream jobs"],
+  ["downstream", "With downstream jobs"],
   ["pipeline", "With upstream and downstream jobs"],
 ];
 
@@ -84,14 +84,14 @@ function timeFields(day) {
   const field = (text, ...more) => el("label", { class: "field" }, el("span", {}, text), more);
   if (day)
     return [
-      field("Day of data", el("input", { type: "date", name: "day", value: day, required: true })),
+      field("Data date", el("input", { type: "date", name: "day", value: day, required: true })),
       el("div", { hidden: true }, field("Window", el("select", { name: "at" }))),
     ];
   const value = local(Math.floor(now() / MINUTE) * MINUTE);
   return field(
     "Scheduled time",
     el("input", { type: "datetime-local", name: "at", value, required: true }),
-    el("small", {}, `${ZONE}. Sets the data window of the run.`),
+    el("small", {}, `${ZONE}. Determines the run's data window.`),
   );
 }
 /**
@@ -114,7 +114,7 @@ async function offerTicks(row, form) {
     form.at.dataset.day = day;
     form.at.closest("div").hidden = options.length < 2;
   }
-  if (!form.at.value) throw new Error(`The schedule of ${row.name} has no tick with the data of ${day}.`);
+  if (!form.at.value) throw new Error(`No scheduled run of ${row.name} covers ${day}.`);
   return ` for ${form.at.selectedOptions[0].text}`;
 }
 /** @param {Schemas["JobDetailView"]} detail @param {Job} row @param {string} [day] its latest day of data, if any */
@@ -164,7 +164,7 @@ export function runNow(detail, row, day) {
               param.description && el("small", {}, param.description),
               param.type === "json" && el("small", {}, "JSON, such as ", el("code", {}, '{"key": "value"}')),
               param.pattern && !param.choices && el("small", {}, "Must match ", el("code", {}, param.pattern)),
-              missing(param) && el("small", {}, `${missing(param)}: text without a pattern is an override`),
+              missing(param) && el("small", {}, `${missing(param)}: a string without a pattern counts as an override`),
             ),
       ),
       !params.length && el("p", { class: "quiet" }, "This job has no parameters."),
@@ -178,7 +178,7 @@ export function runNow(detail, row, day) {
           SCOPES.map(([value, text]) => el("option", { value }, text)),
         ),
       ),
-      check({ name: "wait" }, "Wait for dependencies", "If not set, the run starts immediately"),
+      check({ name: "wait" }, "Wait for dependencies", "Otherwise, the run starts immediately"),
     ],
     effect: async (form) => {
       const scope = form.scope.value;
@@ -191,9 +191,7 @@ export function runNow(detail, row, day) {
         `Starts a run of ${row.name}${day ? await offerTicks(row, form) : ""}` +
         (detail.spec.steps ? ` (${count(Object.keys(detail.spec.steps).length, "step")})` : "") +
         (changed.length ? ` with ${listed(changed.map(([name, value]) => `${name} = ${value}`))}` : "") +
-        (more.length
-          ? `, and ${count(more.length, "other job")} in the order of their dependencies: ${listed(more, NAMED)}`
-          : "") +
+        (more.length ? `, and ${count(more.length, "other job")} in dependency order: ${listed(more, NAMED)}` : "") +
         ". Does not affect the schedule."
       );
     },

@@ -160,7 +160,7 @@ export default function run(id) {
     };
     const more = kinds.some(({ found, shown }) => shown < found);
     const numbers = kinds.map(({ noun, found, shown }) => (shown < found ? `${shown} of ` : "") + count(found, noun));
-    const order = hasManySteps() ? ", failed, running and slow ones first" : ", failed and running first";
+    const order = hasManySteps() ? ", failed, running and slow first" : ", failed and running first";
     const told = kinds[0].found ? numbers.join(" and ") + (more ? order : "") : `No ${kinds[0].noun}s match`;
     const title = hasManySteps() ? "Find a step" : "Find an item";
     return el(
@@ -352,7 +352,7 @@ function facts({ run, outlook }, detail, job) {
     { class: "facts" },
     start
       ? el("span", {}, "Started ", el("b", {}, time(start, seconds(start))))
-      : el("span", {}, ran ? "Not started again" : run.finished_at ? "Never started" : "Not started"),
+      : el("span", {}, ran ? "Not restarted" : run.finished_at ? "Never started" : "Not started"),
     start &&
       el(
         "span",
@@ -362,7 +362,7 @@ function facts({ run, outlook }, detail, job) {
         job?.median_seconds ? `, usually ${span(job.median_seconds)}` : "",
       ),
     !start && outlook?.expected_end && el("span", { class: "capital" }, toldEnd(outlook)),
-    end && el("span", {}, "Ended ", time(end, seconds(end))),
+    end && el("span", {}, "Finished ", time(end, seconds(end))),
     el(
       "span",
       {},
@@ -372,8 +372,8 @@ function facts({ run, outlook }, detail, job) {
     detail.window &&
       detail.window.start !== detail.window.end &&
       el("span", {}, "Window ", dated(detail.window.start), " to ", dated(detail.window.end)),
-    run.data && run.origin !== "schedule" && el("span", {}, "Tick ", dated(run.scheduled_at)),
-    run.repeats && el("a", { href: runPath(run.repeats) }, "In place of an earlier run"),
+    run.data && run.origin !== "schedule" && el("span", {}, "Scheduled for ", dated(run.scheduled_at)),
+    run.repeats && el("a", { href: runPath(run.repeats) }, "Replaces an earlier run"),
     run.unchanged && el("span", {}, "Data unchanged"),
     params.length > 0 && el("span", {}, params.map(([name, value]) => `${name} = ${asText(value)}`).join(", ")),
   );
@@ -422,7 +422,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
           el("b", {}, `Waiting for ${gate.what}`),
           " since ",
           time(gate.since),
-          gate.until && [". Gives up ", time(gate.until)],
+          gate.until && [". Times out ", time(gate.until)],
           ".",
         ),
         el("p", { class: "soft reason" }, withCommands(sentence(gate.why))),
@@ -457,7 +457,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
   const blamed = decisive.length || !stops ? decisive : run.instances.filter((one) => !one.dropped);
   const counted = new Set(blamed.map((one) => one.name));
   const failed = explanations.filter((one) => one.state === "failed" && counted.has(one.instance));
-  const replaced = newer && el("a", { class: "button first", href: runPath(newer) }, "Open the newer run of this tick");
+  const replaced = newer && el("a", { class: "button first", href: runPath(newer) }, "Open the newer run");
   const isRecent = job?.runs.some((one) => one.id === run.id);
   const all =
     job &&
@@ -513,10 +513,10 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
         "div",
         { class: "why" },
         el("p", { class: "reason" }, el("b", {}, `${named(held.instance)} `), withCommands(held.why)),
-        held.until && !held.stalled && el("p", { class: "soft" }, "Until ", time(held.until), " at the latest"),
+        held.until && !held.stalled && el("p", { class: "soft" }, "Times out ", time(held.until)),
       )
     : null;
 }
 /** @param {number | null} end */
 const estimate = (end) =>
-  end && end > now() ? `Estimated end ${end - now() < MINUTE ? seconds(end) : clock(end)}` : "";
+  end && end > now() ? `Estimated finish ${end - now() < MINUTE ? seconds(end) : clock(end)}` : "";

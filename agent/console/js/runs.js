@@ -83,7 +83,7 @@ export default function runs() {
   const box = (run) =>
     el("input", {
       type: "checkbox",
-      "aria-label": `Select ${run.job} of ${tickText(run)}`,
+      "aria-label": `Select ${run.job} for ${tickText(run)}`,
       checked: selected.has(run.id),
       on: { change: (event) => select([run], event.target.checked) },
     });
@@ -110,7 +110,7 @@ export default function runs() {
       ),
       el(
         "td",
-        { class: "next", "data-label": run.data && "Data of" },
+        { class: "next", "data-label": run.data && "Data date" },
         run.data && tickTime(run.scheduled_at, run.data),
       ),
       el("td", { class: "due soft", "data-label": "Scheduled for" }, time(run.scheduled_at)),
@@ -160,7 +160,7 @@ export default function runs() {
       const heads = {
         status: "State",
         what: "Job",
-        next: "Data of",
+        next: "Data date",
         due: "Scheduled for",
         recent: "Origin",
         plan: "Started",
@@ -178,7 +178,7 @@ export default function runs() {
           "div",
           { class: "head" },
           el("h1", {}, "Runs"),
-          el("span", { class: "quiet", role: "status" }, more && "The newest ", count(answer.runs.length, "run")),
+          el("span", { class: "quiet", role: "status" }, more && "Latest ", count(answer.runs.length, "run")),
         ),
         el(
           "form",
@@ -188,7 +188,7 @@ export default function runs() {
             list: "names",
             value: parameters().get("job"),
             "aria-label": "Job",
-            placeholder: "Name of a job",
+            placeholder: "Job name",
             autocomplete: "off",
             spellcheck: "false",
             on: { input: (event) => change({ job: event.target.value.trim() }, TYPING) },
@@ -216,7 +216,7 @@ export default function runs() {
           el("button", { type: "button", "aria-pressed": String(asTimeline()), on: { click: toggle } }, "Timeline"),
         ),
         answer.incomplete &&
-          el("p", { class: "why" }, "This agent lacks some finished runs. Other agents may have them."),
+          el("p", { class: "why" }, "Some finished runs are missing on this agent. Other agents may have them."),
         some && asTimeline() && timeline,
         some && selection(),
         some
@@ -250,7 +250,7 @@ export default function runs() {
             { class: "quiet" },
             limit < MOST
               ? el("button", { type: "button", on: { click: extend } }, "Show older runs")
-              : `The list has at most ${count(MOST, "run")}. Use the filters to find older ones.`,
+              : `This list is limited to ${count(MOST, "run")}. Use the filters to find older ones.`,
           ),
       );
     },

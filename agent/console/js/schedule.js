@@ -15,7 +15,7 @@ const MACROS = {
 const NUMBER = /^\d{1,2}$/;
 
 /** What starts a job without a schedule. @param {{on_event: boolean}} job */
-export const unscheduled = (job) => (job.on_event ? "On each event" : "On request");
+export const unscheduled = (job) => (job.on_event ? "On each event" : "On demand");
 
 /** The number of a weekday such as 1 or MON, else -1. @param {string} text */
 const weekday = (text) =>

@@ -26,28 +26,25 @@ async function look() {
     RUN.test(wanted.toLowerCase()) ? get("/runs", { id: wanted }) : null,
   ]);
   if (mine !== asked) return;
-  if (jobs.status === "rejected") return show([], `The search failed: ${jobs.reason.message}`);
+  if (jobs.status === "rejected") return show([], `Search failed: ${jobs.reason.message}`);
   const found = jobs.value.jobs.map((/** @type {any} */ job) => ({
     state: job.state,
     name: job.name,
     kind: session.projects.length > 1 ? job.project : "job",
     href: jobPath(job),
   }));
-  if (tables.status === "rejected") return show(found, `The search for tables failed: ${tables.reason.message}`);
+  if (tables.status === "rejected") return show(found, `Table search failed: ${tables.reason.message}`);
   for (const table of tables.value?.tables ?? []) {
     const { name, matched_columns: [column] = [] } = table;
     const [shown, kind] = column ? [`${shortName(name)}.${column}`, "column"] : [shortName(name), "table"];
     found.push({ state: tableState(table)[0], name: shown, kind, href: tablePath(name) });
   }
-  if (runs.status === "rejected") return show(found, `The search for runs failed: ${runs.reason.message}`);
+  if (runs.status === "rejected") return show(found, `Run search failed: ${runs.reason.message}`);
   for (const run of runs.value?.runs ?? []) {
     const name = `${run.job}, ${tickText(run)}`;
     found.push({ state: shownState(run), name, kind: "run", href: runPath(run.id) });
   }
-  show(
-    found,
-    `No jobs or tables${session.project ? ` of project ${session.project}` : ""} and no runs match “${wanted}”.`,
-  );
+  show(found, `No jobs, tables or runs match “${wanted}”${session.project ? ` in project ${session.project}` : ""}.`);
 }
 /**
  * @param {{state: string, name: string, kind: string, href: string}[]} found

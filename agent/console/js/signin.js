@@ -39,7 +39,7 @@ export async function arrive() {
 }
 /** @param {URLSearchParams} response */
 const refusal = (response) =>
-  `The provider refused the sign-in: ${response.get("error_description") ?? response.get("error")}`;
+  `The identity provider rejected the sign-in: ${response.get("error_description") ?? response.get("error")}`;
 
 /** Show the response to a sign-in that `prime login --paste` has begun. @param {URLSearchParams} response */
 function showCode(response) {
@@ -49,7 +49,7 @@ function showCode(response) {
     field.select();
     await navigator.clipboard?.writeText(field.value).then(
       () => (copy.textContent = "Copied"),
-      () => (copy.textContent = "Copy it by hand"),
+      () => (copy.textContent = "Copy it manually"),
     );
   });
   const box = open(
@@ -57,12 +57,12 @@ function showCode(response) {
     el(
       "p",
       { class: "soft" },
-      "Paste this code into the terminal in which you started ",
+      "Paste this code into the terminal where you ran ",
       el("code", {}, "prime login"),
-      ". Give it to no other person: they would be signed in as you.",
+      ". Do not share it: anyone with this code can sign in as you.",
     ),
     el("label", { class: "field" }, el("span", {}, "Code"), field),
-    el("div", { class: "last" }, el("button", {}, "Open the console"), copy),
+    el("div", { class: "last" }, el("button", {}, "Open the web UI"), copy),
   );
   field.select();
   return new Promise((resolve) => box.addEventListener("close", () => resolve(box.remove())));
@@ -106,7 +106,7 @@ function ask(why, issuers) {
     { class: "field" },
     el("span", {}, "Token"),
     token,
-    el("small", {}, "An admin creates one with ", el("code", {}, "prime token new"), "."),
+    el("small", {}, "An admin can create one with ", el("code", {}, "prime token new"), "."),
   );
   const submit = el("div", { class: "last" }, el("button", { class: !issuers.length && "first" }, "Sign in"));
   /** @param {Schemas["IssuerView"]} issuer */
@@ -120,8 +120,8 @@ function ask(why, issuers) {
     return one;
   };
   const need = issuers.length
-    ? "Use your company's account. The console keeps the sign-in"
-    : "This cluster needs a token. The console keeps it";
+    ? "Use your company account. You stay signed in"
+    : "This cluster requires a token. You stay signed in";
   const box = open(
     "Sign in",
     el("p", { class: "soft" }, `${need} until you close this tab.`),

@@ -164,7 +164,7 @@ export function stageView(title, pick, keepsSize = false) {
         {
           viewBox: `0 0 ${width} ${height}`,
           role: "group",
-          "aria-label": `${title}. The arrow keys follow dependencies.`,
+          "aria-label": `${title}. Use the arrow keys to follow dependencies.`,
         },
         lanes,
         frames,
@@ -242,10 +242,10 @@ export function stageView(title, pick, keepsSize = false) {
   const sizes = () =>
     el(
       "div",
-      { class: "row", role: "group", "aria-label": "Size" },
-      el("button", { type: "button", "aria-label": "Smaller", on: { click: () => size(zoom / 1.2) } }, "−"),
+      { class: "row", role: "group", "aria-label": "Zoom" },
+      el("button", { type: "button", "aria-label": "Zoom out", on: { click: () => size(zoom / 1.2) } }, "−"),
       el("button", { type: "button", on: { click: fit } }, "Fit"),
-      el("button", { type: "button", "aria-label": "Larger", on: { click: () => size(zoom * 1.2) } }, "+"),
+      el("button", { type: "button", "aria-label": "Zoom in", on: { click: () => size(zoom * 1.2) } }, "+"),
     );
   const isTooWide = () => stage.scrollWidth > stage.clientWidth + 1;
   return { node: stage, show, sizes, isTooWide, close: () => watcher.disconnect() };

@@ -14,7 +14,7 @@ export const WORDS = {
   running: "Running",
   late: "Late",
   approval: "Waiting for approval",
-  asked: "Asked for approval",
+  asked: "Requested approval",
   waiting: "Waiting",
   queued: "Queued",
   skipped: "Skipped",
@@ -33,7 +33,7 @@ export const WORDS = {
   repairing: "Repairing",
   unfinished: "Unfinished",
   stale: "Stale",
-  doubtful: "Doubtful",
+  doubtful: "Low row count",
   uncovered: "Gap",
 };
 /** @type {Record<string, string>} */

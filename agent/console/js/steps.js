@@ -32,7 +32,7 @@ function boxOf(step, itemAsks) {
     word(state),
     step.items ? count(step.items, "item") : worked(step) > 0 && span(worked(step) / SECOND),
     tries > 1 && count(tries, "attempt"),
-    !step.decides && "does not decide the run",
+    !step.decides && "does not affect the run's result",
   ];
   const name = step.items ? `${step.name} ×${step.items}` : step.name;
   return { id: step.name, lane: "", name, title: step.name, state, told: notes.filter(Boolean).join(", ") };
@@ -55,7 +55,7 @@ function folded(boxes, edges, chosen, opened) {
     const names = members.slice(0, ALIKE).map((box) => box.title);
     const title = `${names.join(", ")}${members.length > ALIKE ? ", …" : ""}`;
     const name = `${members.length} ${word(state).toLowerCase()}`;
-    const group = { id, lane: "", name, title, state, told: "Select to unfold", members };
+    const group = { id, lane: "", name, title, state, told: "Select to expand", members };
     for (const box of members) groups.set(box.id, group);
   }
   const shownAs = (/** @type {string} */ id) => groups.get(id)?.id ?? id;
@@ -96,7 +96,7 @@ export function stepGraph(choose) {
             { class: "head" },
             el("h2", { id: "steps-title" }, "Steps"),
             el("span", { class: "quiet" }, count(steps, "step")),
-            opened.size > 0 && el("button", { type: "button", class: "link", on: { click: foldAll } }, "Fold again"),
+            opened.size > 0 && el("button", { type: "button", class: "link", on: { click: foldAll } }, "Collapse"),
             steps > MANY && stage.sizes(),
           ),
           stage.node,

@@ -55,11 +55,11 @@ export function build(table, model) {
     title: `Build ${shortName(table.name)}`,
     word: "Build",
     body: [
-      check({ name: "above" }, "With its parents", `All models of ${job} above it`),
-      check({ name: "below" }, "With its children"),
+      check({ name: "above" }, "Include upstream models", `Only those in ${job}`),
+      check({ name: "below" }, "Include downstream models"),
       isRefreshable &&
         may("user", { project, namespace }) &&
-        check({ name: "refresh" }, "Full refresh", "Rebuilds all rows. Those that the sources no longer have are lost"),
+        check({ name: "refresh" }, "Full refresh", "Drops any rows that are no longer in the sources"),
     ],
     effect: (form) => [
       `Starts a run of ${job} that builds and tests `,
@@ -79,10 +79,10 @@ export function build(table, model) {
 function dismissOldCode(table, model) {
   const { project, job } = jobOf(model.job);
   ask({
-    title: `Dismiss the old code of ${shortName(table.name)}`,
+    title: `Dismiss the old-code notice for ${shortName(table.name)}`,
     word: "Dismiss",
     body: [reasonField(true)],
-    effect: () => "Counts the rows of this model as right. No row changes, and no reader runs again.",
+    effect: () => "Marks this model as up to date. No rows change and no jobs are rerun.",
     act: async (form) => {
       await post("/problems/dismiss", { project, jobs: [job], models: [model.id], reason: form.reason.value });
       session.refresh();
@@ -102,8 +102,8 @@ export function oldCode(table, model) {
     "p",
     { class: "prose soft", key: "old-code" },
     el("b", {}, "Old code."),
-    " A macro or a parent model has changed, and the earlier rows of this model were built without that change. ",
-    button("user", "Rebuild", () => repair(`Rebuild the old code of ${place.job}`, selection)),
+    " This model's earlier rows were built before a macro or an upstream model changed. ",
+    button("user", "Rebuild", () => repair(`Rebuild ${place.job} with the current code`, selection)),
     !table.outdated && [" or ", button("operator", "Dismiss", () => dismissOldCode(table, model))],
   );
 }
@@ -175,7 +175,7 @@ export function tableContent() {
   }
   /** @param {Model["builds"]} all @param {string | null} kind */
   function builds(all, kind) {
-    const newest = el("a", { href: runPath(all[0].run) }, "the newest run");
+    const newest = el("a", { href: runPath(all[0].run) }, "the latest run");
     return section("Builds", [resultWord(all[0].result), " in ", newest], buildChart(all, addsRows(kind)));
   }
   return (/** @type {Table} */ table) => {

@@ -7,21 +7,25 @@ import { badge, fullName, jobPath } from "./states.js";
 
 /** The state whose look a table's state has, its word, and what it means. @type {Record<string, string[]>} */
 const STATES = {
-  open: ["failed", "Missing data", "Some ticks have failed, are overdue, or wait for missing data."],
-  blocked: ["blocked", "Blocked", "This table lacks data because an upstream job or model failed or is late."],
-  stale: ["stale", "Stale", "Some of its data is out of date, and must be written again."],
+  open: ["failed", "Missing data", "Some runs that write this table failed, were missed or are overdue."],
+  blocked: ["blocked", "Blocked", "Data is missing because an upstream job or model failed or is late."],
+  stale: ["stale", "Stale", "Some of this table's data is out of date and needs to be reloaded."],
   complete: ["success", "Complete", ""],
-  empty: ["queued", "Empty", "No tick of its writer has succeeded yet."],
-  unscheduled: ["disabled", "Unscheduled", "Its writer has no schedule, so prime cannot say how complete it is."],
-  external: ["none", "External", "No job writes it, so prime cannot say how complete it is."],
+  empty: ["queued", "Empty", "No scheduled run has written this table yet."],
+  unscheduled: [
+    "disabled",
+    "Unscheduled",
+    "No scheduled job writes this table, so prime cannot track its completeness.",
+  ],
+  external: ["none", "External", "No job writes this table, so prime cannot track its completeness."],
 };
 /** Why a dbt model is out of date. @type {Record<string, string>} */
 export const CAUSES = {
   late: "its source was loaded late, reloaded or rebuilt",
-  old_code: "a macro or a parent model has changed",
-  changed: "its SQL or its materialization, or that of a model above, has changed",
+  old_code: "a macro or an upstream model changed",
+  changed: "the SQL or materialization of this model or an upstream model changed",
   revision: "its job has a new revision",
-  interrupted: "its first build or its refresh did not finish",
+  interrupted: "its first build or full refresh did not finish",
 };
 /** The usual materializations of dbt models. */
 export const KINDS = ["view", "table", "incremental", "microbatch", "snapshot", "seed", "materialized_view"];

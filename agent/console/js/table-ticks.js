@@ -27,13 +27,13 @@ function usual(ticks, measure) {
 }
 /** What is unusual about a value; "" = nothing. @param {Point} tick @param {Measure} measure @param {number} median */
 function oddity(tick, measure, median) {
-  if (measure === "rows" && tick.doubt) return `doubtful: ${tick.doubt}`;
+  if (measure === "rows" && tick.doubt) return `low row count: ${tick.doubt}`;
   const value = tick[measure];
   if (value === null || !median || tick.state !== "success") return "";
   const times = `${Math.round(value / median).toLocaleString("en-GB")} times`;
   if (measure === "seconds") return value >= Math.max(SECONDS_MIN, median * FACTOR) ? `${times} as long as usual` : "";
   if (tick.adds) return "";
-  return value >= median * FACTOR ? `${times} the usual rows` : "";
+  return value >= median * FACTOR ? `${times} the usual row count` : "";
 }
 /** @param {Point} tick */
 function hint(tick) {
@@ -63,7 +63,7 @@ function bars(ticks, measure, title) {
       ),
     );
   };
-  const scale = [median > 0 && `usually ${text(median)}`, `at most ${text(most)}`].filter(Boolean);
+  const scale = [median > 0 && `usually ${text(median)}`, `max ${text(most)}`].filter(Boolean);
   const head = el(
     "th",
     { scope: "row" },
@@ -76,7 +76,7 @@ function bars(ticks, measure, title) {
 const filler = (ticks) => Array.from({ length: TICKS - ticks.length }, () => el("td", { class: "unused" }));
 
 /** @param {Point[]} newest those of one job, the newest first */
-export function tickChart(newest, label = "Rows and durations by tick") {
+export function tickChart(newest, label = "Rows and durations by run") {
   const ticks = newest.toReversed();
   /** @param {Point} tick */
   const state = (tick) =>
@@ -139,15 +139,15 @@ export function tickList(ticks, adds) {
   };
   const heads = [
     ["sign"],
-    ["", "Data of"],
-    ["spare", "Tick"],
+    ["", "Data date"],
+    ["spare", "Scheduled for"],
     ["right", "Written"],
     ["spare right", "Duration"],
-    ["remark", "Remark"],
+    ["remark", "Details"],
   ];
   return el(
     "table",
-    { class: "plain-table tick-list", "aria-label": "Ticks" },
+    { class: "plain-table tick-list", "aria-label": "Scheduled runs" },
     thead(
       heads.map(([kind, text]) =>
         el("th", { scope: "col", class: kind }, text ?? el("span", { class: "sr" }, "State")),

@@ -124,7 +124,7 @@ export default function table() {
       el("h2", {}, "Lineage"),
       el("span", { class: "quiet" }, found.lineage?.cut && "the nearest ", count(all, "table")),
       all > near &&
-        el("button", { type: "button", class: "link", on: { click } }, whole ? "Only neighbours" : "Show all"),
+        el("button", { type: "button", class: "link", on: { click } }, whole ? "Direct dependencies only" : "Show all"),
       all > 2 * NAMED && stage.sizes(),
     );
   }
@@ -147,7 +147,7 @@ export default function table() {
           el(
             "p",
             { class: "prose is-uncovered" },
-            `${gapsSince(found)}: no run has covered some of its time, or of its input. `,
+            `${gapsSince(found)}: no run covered some periods of this table or its inputs. `,
             el("a", { href: `/ui/${query({ project: session.chosen })}` }, "Show the gaps"),
           ),
         el(
@@ -162,10 +162,10 @@ export default function table() {
               "li",
               { key: "rows" },
               el("b", {}, rowCount(rows)),
-              ` row${rows === 1 ? "" : "s"} ${model ? "written by its last build" : "in its last tick with data"}`,
+              ` row${rows === 1 ? "" : "s"} written by its last ${model ? "build" : "successful run"}`,
             ),
           jobFact("Written by ", found.writers),
-          jobFact("Lacks data of ", found.causes?.filter((key) => !found.writers.includes(key)) ?? []),
+          jobFact("Missing data from ", found.causes?.filter((key) => !found.writers.includes(key)) ?? []),
           jobFact("Read by ", found.readers),
           owners && el("li", { key: "owner" }, "Owner ", owners),
           model && el("li", { key: "model" }, "Model ", el("b", {}, model.id), ": ", resultWord(model.result)),
@@ -206,7 +206,7 @@ export default function table() {
           el(
             "section",
             { key },
-            el("div", { class: "head" }, el("h2", {}, `Last ticks of ${fullName(jobOf(key))}`)),
+            el("div", { class: "head" }, el("h2", {}, `Recent runs of ${fullName(jobOf(key))}`)),
             !found.model?.builds?.length && tickChart(ticks),
             tickList(ticks, addsRows(found.kind)),
           ),

@@ -21,7 +21,7 @@ import {
 const NAMED = 2; // jobs in a cell
 const HEADS = ["State", "Table", "Complete through", "Rows", "Written", "Written by", "Read by"];
 /** What the columns of numbers mean. @type {Record<string, string>} */
-const NUMBERS = { Rows: "The size of the table, if dbt has counted it", Written: "The rows that its last run wrote" };
+const NUMBERS = { Rows: "Total rows, if dbt counted them", Written: "Rows written by the last run" };
 
 /** @param {string[]} keys */
 const jobs = (keys) => firstOf(keys.slice(0, NAMED).map(jobLink), keys.length);
@@ -55,7 +55,7 @@ const head = (text) => el("th", { scope: "col", class: text in NUMBERS && "right
 /** Return the tables in groups, by their first writers. @param {Answer["tables"]} all */
 function byJob(all) {
   return [...Map.groupBy(all, (table) => table.writers[0] ?? "")].map(([key, own]) => {
-    const title = el("th", { scope: "rowgroup", colspan: HEADS.length }, key ? jobLink(key) : "Written by no job");
+    const title = el("th", { scope: "rowgroup", colspan: HEADS.length }, key ? jobLink(key) : "External tables");
     return el("tbody", { key }, el("tr", { class: "of-job" }, title), own.map(line));
   });
 }
@@ -83,17 +83,17 @@ export default function tables() {
       ),
       el(
         "select",
-        { key: "kind", "aria-label": "Kind", on: { change: (event) => list.filter({ kind: event.target.value }) } },
-        [...kinds].map((value) => el("option", { value, selected: value === kind }, value || "All kinds")),
+        { key: "kind", "aria-label": "Type", on: { change: (event) => list.filter({ kind: event.target.value }) } },
+        [...kinds].map((value) => el("option", { value, selected: value === kind }, value || "All types")),
       ),
     ];
   }
   function nothing() {
-    if (parameters().has("only_problems")) return "No data of these tables is missing or stale.";
+    if (parameters().has("only_problems")) return "These tables have no missing or stale data.";
     if (["search", "namespace", "kind"].some((name) => parameters().has(name))) return "No tables match.";
     const [reads, writes] = ["reads", "writes"].map((key) => el("code", {}, key));
     return [
-      "No job has a table yet. SQL jobs have those of their queries; others name them in ",
+      "No tables yet. prime detects the tables in SQL queries; other jobs declare them with ",
       reads,
       " and ",
       writes,
@@ -107,7 +107,12 @@ export default function tables() {
     view() {
       const title = el("h1", {}, "Tables");
       if (!answer)
-        return el("div", { class: "sheet" }, title, el("p", { class: "soft" }, "This view needs upgraded agents."));
+        return el(
+          "div",
+          { class: "sheet" },
+          title,
+          el("p", { class: "soft" }, "This view will be available once all agents are upgraded."),
+        );
       return el(
         "div",
         { class: "sheet" },

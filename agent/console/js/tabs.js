@@ -58,7 +58,7 @@ export function tabsView(log, code) {
    * @type {Record<string, {most: number, asked?: string, data?: any}>}
    */
   const states = {};
-  const bar = own(el("div", { class: "tabs", role: "tablist", "aria-label": "Details of the run" }));
+  const bar = own(el("div", { class: "tabs", role: "tablist", "aria-label": "Run details" }));
   /** @param {string} tab */
   function show(tab) {
     shown = tab;
@@ -75,9 +75,9 @@ export function tabsView(log, code) {
     if (tab === "code") return code.view();
     if (tab === "notes") return notes(explained);
     const state = states[tab];
-    if (!state?.data) return tab === shown && quiet("Reading …");
+    if (!state?.data) return tab === shown && quiet("Loading…");
     if (state.data instanceof Problem && state.data.code === "no_previous_run")
-      return quiet("The job had no successful run before this one.");
+      return quiet("There is no earlier successful run to compare with.");
     if (state.data instanceof Error) return el("p", { class: "quiet" }, withCommands(sentence(state.data.message)));
     if (tab === "state") return runState(explained.run, state.data);
     const named = labels(explained.run.instances);
@@ -225,7 +225,7 @@ function files({ assets }, paged, named) {
         "div",
         { key: one.instance },
         el("h3", {}, `${named(one.instance)}, attempt ${one.attempt}`),
-        texts.map(([path, text]) => file(path, text ?? "This file is not text.", few)),
+        texts.map(([path, text]) => file(path, text ?? "This is a binary file.", few)),
         Object.entries(one.files ?? {}).map(([entry, hash]) =>
           file(`files: ${entry}`, `Not rendered. Archive ${hash}`, false),
         ),
@@ -254,7 +254,7 @@ function described({ type, size, length, shape, columns, url, gone }) {
       el("code", {}, type),
       [extent, size > 0 && bytes(size), url && `in ${url}`].filter(Boolean).map((one) => `, ${one}`),
     ),
-    gone && el("p", { class: "is-late reason" }, `The value is gone: ${gone}`),
+    gone && el("p", { class: "is-late reason" }, `The value is no longer available: ${gone}`),
     columns.length > 0 &&
       el(
         "ul",
@@ -295,7 +295,7 @@ function notes({ run, events }) {
       note.value = "";
       session.refresh();
     } catch (error) {
-      say(`The note was not added: ${/** @type {Error} */ (error).message}`);
+      say(`Could not add the note: ${/** @type {Error} */ (error).message}`);
     }
     add.disabled = false;
   };
@@ -315,7 +315,7 @@ function notes({ run, events }) {
       el("input", {
         name: "note",
         "aria-label": "Note",
-        placeholder: "What others should know about this run",
+        placeholder: "Add a note about this run",
         required: true,
         disabled: !may("operator", run),
         maxlength: 1000,

@@ -214,7 +214,7 @@ function attemptMarks(one, x, chosen, choose) {
         {
           "data-hint":
             `${label(one)}, attempt ${attempt.number} on ${attempt.agent}\n${word(attemptState(attempt))}` +
-            `${attempt.lends_slot ? ", only waits and holds no slot" : ""} · ` +
+            `${attempt.lends_slot ? ", waiting (slot released)" : ""} · ` +
             `${span((end - start) / SECOND)}${attempt.message ? `\n${attempt.message}` : ""}`,
           on: {
             click: (event) => {

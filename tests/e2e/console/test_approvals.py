@@ -70,10 +70,10 @@ def test_a_named_viewer_rejects_and_approves_and_another_operator_cannot(agent: 
             assert "Retrying" not in page.content()
     with signed_in(agent, browser, "ann", "viewer", "") as page:
         page.set_viewport_size({"width": 390, "height": 800})
-        expect(page.get_by_role("region", name="open question")).to_contain_text(TEXT)
+        expect(page.get_by_role("region", name="pending approval")).to_contain_text(TEXT)
         assert cramped(page) == []
-        page.get_by_role("link", name="Decide").click()
-        form = page.get_by_role("form", name="Question")
+        page.get_by_role("link", name="Review").click()
+        form = page.get_by_role("form", name="Approval request")
         assert (form.locator(".asked").inner_text(), cramped(page)) == (TEXT, [])
         form.get_by_label("Reason").fill("<i>too few</i>")
         page.keyboard.press("Enter")  # decides nothing
@@ -83,7 +83,7 @@ def test_a_named_viewer_rejects_and_approves_and_another_operator_cannot(agent: 
         expect(page.get_by_role("list", name="Decisions")).to_contain_text("Reject: <i>too few</i>")
         assert agent.wait_final(run_id)["reason"] == "rejected"
         agent.client().post(f"/api/v1/runs/{run_id}/retry", {})
-        form.get_by_role("button", name="Show the new question").click()
+        form.get_by_role("button", name="Show the new request").click()
         form.get_by_role("button", name="Approve").click()
         expect(page.locator(".title .state")).to_have_text("Succeeded")
         expect(page.locator(".fill-failed")).to_have_count(0)
@@ -94,13 +94,13 @@ def test_an_answer_does_not_count_for_a_later_question(agent: AgentProcess, brow
     apply(agent, "prices")
     run_id = asked(agent, agent.submit("prices"))["run"]
     with signed_in(agent, browser, "olga", "operator", f"runs/{run_id}") as page:
-        form = page.get_by_role("form", name="Question")
+        form = page.get_by_role("form", name="Approval request")
         form.get_by_label("Reason").fill("checked")
         request = hold(page, "**/decision", form.get_by_role("button", name="Approve").click)
         agent.client().post(f"/api/v1/runs/{run_id}/clear", {"instances": ["build"]})
         newer = asked(agent, run_id)
         reread(page)  # after slow reads a page pauses for up to a minute, and it aborts the held request after 30 s
-        expect(form.get_by_role("button", name="Show the new question")).to_be_visible()
+        expect(form.get_by_role("button", name="Show the new request")).to_be_visible()
         expect(form.get_by_role("button", name="Approve")).to_be_disabled()
         request.continue_()
         expect(form.get_by_role("status")).to_contain_text("not recorded")
@@ -127,7 +127,7 @@ def test_a_form_sends_several_options_and_typed_params(agent: AgentProcess, brow
     agent.client().post("/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]})
     run_id = asked(agent, agent.submit("form"))["run"]
     with signed_in(agent, browser, "fred", "operator", f"runs/{run_id}") as page:
-        form = page.get_by_role("form", name="Question")
+        form = page.get_by_role("form", name="Approval request")
         for name, text in {"rows": "0", "note": "", "extra": '{"a": [1]}'}.items():
             form.get_by_label(name).fill(text)
         form.get_by_label("level").select_option("2")

@@ -21,13 +21,13 @@ def test_days_are_backfilled_cancelled_and_resumed(agent: AgentProcess, page: Pa
     row, dialog = page.locator("tr", has_text="sum"), page.get_by_role("dialog")
     row.get_by_label(" 7 Jan: never loaded").drag_to(row.get_by_label(" 9 Jan: never loaded"))
     page.get_by_role("button", name="Backfill").click()
-    dialog.get_by_label("Also upstream jobs").check()
+    dialog.get_by_label("Include upstream jobs").check()
     expect(dialog.get_by_role("list", name="Plan").get_by_text("3 runs, Sun 7 Jan to Tue 9 Jan 2024")).to_have_count(2)
     dialog.get_by_role("button", name="Backfill").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Backfill of 2 jobs, Sun 7 Jan to Tue 9 Jan")
     expect(page.get_by_label("load, Sun 7 Jan: 1 running")).to_be_visible()
     page.get_by_role("button", name="Cancel", exact=True).click()
-    dialog.get_by_role("button", name="Cancel the backfill").click()
+    dialog.get_by_role("button", name="Cancel backfill").click()
     expect(page.locator("h1 + .state")).to_have_text("Cancelled")
     (tmp_path / "go").touch()
     page.get_by_role("button", name="Resume").click()
@@ -55,7 +55,7 @@ def test_a_plan_asks_about_older_ticks_and_names_the_cure(agent: AgentProcess, p
     dialog = page.get_by_role("dialog")
     expect(dialog.locator("code")).to_contain_text(["needs_ticks: all"])
     expect(dialog.get_by_role("button", name="Backfill")).to_be_disabled()
-    dialog.get_by_label("from before a later run").check()
+    dialog.get_by_label("older than the latest successful run").check()
     dialog.get_by_role("button", name="Backfill").click()
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
     assert (tmp_path / "loaded").read_text() == "2024-01-08\n"
@@ -66,8 +66,8 @@ def test_the_plan_of_a_replay_shows_the_windows(agent: AgentProcess, browser: Br
     with clean_page(browser, "status of 422", timezone_id="UTC") as page:  # the first days are after the schedule's end
         page.goto(f"{agent.url}/ui/jobs/p/windowed")
         page.get_by_role("button", name="Backfill").click()
-        page.get_by_role("button", name="Replay ticks instead").click()
-        for label in ("First tick on", "Last tick on"):
+        page.get_by_role("button", name="Replay instead").click()
+        for label in ("First scheduled date", "Last scheduled date"):
             page.get_by_label(label).fill(TUESDAY)
         times = ["8 Jan 2024 00:00", "9 Jan 2024 00:00", "9 Jan 2024 02:00"]
         expect(page.get_by_role("list", name="Windows").locator("time")).to_have_text(times)
@@ -78,9 +78,9 @@ def test_run_now_asks_for_the_day_of_the_data(agent: AgentProcess, page: Page) -
     page.goto(f"{agent.url}/ui/jobs/p/daily")
     page.get_by_role("button", name="Run now").click()
     dialog = page.get_by_role("dialog")
-    dialog.get_by_label("Day of data").fill("2020-01-01")
-    expect(dialog.locator(".effect")).to_contain_text("no tick")
-    dialog.get_by_label("Day of data").fill("2024-01-08")
+    dialog.get_by_label("Data date").fill("2020-01-01")
+    expect(dialog.locator(".effect")).to_contain_text("No scheduled run")
+    dialog.get_by_label("Data date").fill("2024-01-08")
     expect(dialog.locator(".effect")).to_contain_text("2024-01-08")
     dialog.get_by_role("button", name="Run now").click()
     expect(page.get_by_role("log")).to_contain_text("loads 2024-01-08")

@@ -48,7 +48,7 @@ def test_empty_days_are_marked_and_are_reloaded_or_dismissed(agent: AgentProcess
     wait_for_doubts(2)
 
     page.goto(f"{agent.url}/ui/")
-    entries = page.get_by_role("region", name="Doubtful days").get_by_role("listitem")
+    entries = page.get_by_role("region", name="Low row counts").get_by_role("listitem")
     expect(entries).to_contain_text(["Tue 9 Jan", "Mon 8 Jan"])
     page.set_viewport_size({"width": 360, "height": 900})
     assert cramped(page) == []

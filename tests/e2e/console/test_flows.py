@@ -40,7 +40,7 @@ def test_a_job_is_run_with_parameters_and_its_log_followed_to_the_end(agents: Cl
     expect(log).to_contain_text("batch 5")
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
     assert page.locator("main u, main b script, .lines i i").count() == 0
-    page.get_by_label("Search in the log").fill("BATCH")
+    page.get_by_label("Search the log").fill("BATCH")
     expect(page.get_by_text("1 of 5")).to_be_visible()
 
 
@@ -56,7 +56,7 @@ def test_a_failure_says_why_on_the_first_page_and_a_retry_repairs_it(agents: Clu
     (agents.root / "repaired").touch()
     page.get_by_role("button", name="Retry").click()
     dialog = page.get_by_role("dialog")
-    expect(dialog).to_contain_text("Runs shell again.")
+    expect(dialog).to_contain_text("Reruns shell.")
     dialog.get_by_role("button", name="Retry").click()
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
     page.get_by_role("link", name="Overview").click()
@@ -91,7 +91,7 @@ def test_a_log_goes_on_when_the_leader_that_sends_it_is_killed(agents: Cluster, 
         page.get_by_role("button", name="Cancel").click()
         dialog = page.get_by_role("dialog")
         expect(dialog).to_contain_text("Stops shell on")
-        dialog.get_by_role("button", name="Cancel the run").click()
+        dialog.get_by_role("button", name="Cancel run").click()
         expect(page.locator("h1 + .state")).to_have_text("Cancelled")
     agents.heal()
 
@@ -126,7 +126,7 @@ def test_a_page_with_a_part_that_did_not_arrive_loads_itself_again(agents: Clust
         network.send("Network.enable")
         network.send("Network.setBlockedURLs", {"urls": ["*/ui/js/format.js"]})
         page.goto(f"{agents.members[0].url}/ui/jobs", wait_until="commit")
-        expect(page.locator("#notices")).to_contain_text("could not be loaded")
+        expect(page.locator("#notices")).to_contain_text("failed to load")
         network.send("Network.setBlockedURLs", {"urls": []})
         expect(page.get_by_role("link", name="sales.index")).to_be_visible()
 

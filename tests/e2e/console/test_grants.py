@@ -83,7 +83,7 @@ def visit(page: Page, path: str) -> None:
 
 def needs(button: Locator, grant: str) -> None:
     expect(button).to_be_disabled()
-    expect(button).to_have_accessible_description(f"Needs the grant {grant}")
+    expect(button).to_have_accessible_description(f"Requires the {grant} grant")
 
 
 def test_a_viewer_of_one_namespace_has_every_screen_and_learns_which_grant_an_action_needs(

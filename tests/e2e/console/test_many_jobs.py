@@ -80,7 +80,7 @@ def browse(url: str) -> None:
         expect(page.locator(".node[aria-current=true]")).to_be_in_viewport()
         page.set_viewport_size({"width": 720, "height": 900})
         for _ in range(5):
-            page.get_by_role("button", name="Larger").click()
+            page.get_by_role("button", name="Zoom in").click()
         assert page.locator(".stage").evaluate("stage => (stage.scrollTo(9999, 0), stage.scrollLeft)") > 100
         expect(page.locator(".lane + text")).to_be_in_viewport(ratio=1)
 

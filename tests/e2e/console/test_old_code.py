@@ -21,7 +21,7 @@ def test_a_click_on_a_change_of_code_opens_its_diff_and_its_repair(agent: AgentP
 
     page.goto(f"{agent.url}/ui/days?until=2024-01-13")
     expect(page.locator("td.old-code")).to_have_count(3)
-    page.get_by_role("button", name="Code 1 changes to code 2").click()
+    page.get_by_role("button", name="diff from version 1 to 2").click()
     dialog = page.get_by_role("dialog")
     expect(dialog.locator(".minus")).to_have_text("-echo '<b>' 10")
     expect(dialog.locator(".plus")).to_have_text("+echo '<b>' 20")
@@ -29,12 +29,12 @@ def test_a_click_on_a_change_of_code_opens_its_diff_and_its_repair(agent: AgentP
     dialog.get_by_role("button", name="Close").click()
 
     page.locator("td.old-code").last.click(position={"x": 4, "y": 10})
-    page.get_by_role("button", name="Changed code").press("Enter")  # the keyboard reaches the same dialog
+    page.get_by_role("button", name="View code change").press("Enter")  # the keyboard reaches the same dialog
     dialog.get_by_role("button", name="Close").click()
     page.set_viewport_size({"width": 360, "height": 900})
     expect(page.locator("table.days thead [data-cell]")).to_have_count(7)
     assert cramped(page) == []
-    page.get_by_role("button", name="Code 1 changes to code 2").click()
+    page.get_by_role("button", name="diff from version 1 to 2").click()
     expect(dialog.locator(".plus")).to_be_visible()
     assert cramped(page) == []
     dialog.get_by_role("button", name="Repair old days").click()

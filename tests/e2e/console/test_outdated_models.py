@@ -98,7 +98,7 @@ def test_the_graph_has_the_models_between_load_and_report_and_tables_has_their_k
     places = [page.locator(".stage").get_by_role("button", name=name).bounding_box()["x"] for name in names]
     assert places == sorted(set(places))
     expect(page.locator(".stage .edge")).to_have_count(5)
-    page.get_by_role("button", name="Fold models").click()
+    page.get_by_role("button", name="Collapse models").click()
     expect(page.locator(".stage .node")).to_have_count(3)
     page.get_by_role("button", name="models: Stale, 4 models").click()
     page.get_by_role("button", name="orders: Out of date").click()
@@ -106,7 +106,7 @@ def test_the_graph_has_the_models_between_load_and_report_and_tables_has_their_k
 
     visit(page, dbt, "tables")
     page.get_by_role("button", name="Group by job").click()
-    expect(page.locator(".of-job")).to_have_text(["load", "models", "Written by no job"])
-    page.get_by_label("Kind").select_option("incremental")
+    expect(page.locator(".of-job")).to_have_text(["load", "models", "External tables"])
+    page.get_by_label("Type").select_option("incremental")
     expect(page.locator(".tables .what a")).to_have_text(["m.margin", "m.orders"])
     expect(page.locator(".tables td.right")).to_have_text(["70", "7"] * 2)

@@ -25,7 +25,7 @@ def test_every_page_shows_the_pause_until_the_cluster_is_resumed(
     agent.client().post("/api/v1/projects/p/namespaces/n/jobs", {"specs": [{"path": "job.yaml", "yaml": JOB}]})
     page.clock.install()
     page.goto(f"{agent.url}/ui/")
-    expect(page.get_by_role("heading", level=1)).to_have_text("No job runs while the cluster is paused")
+    expect(page.get_by_role("heading", level=1)).to_have_text("No jobs run while the cluster is paused")
     page.goto(f"{agent.url}/ui/cluster")
     expect(page.get_by_role("heading", level=1)).to_contain_text("paused")
     notice = page.locator(".notice", has_text="prime cluster resume")

@@ -43,7 +43,7 @@ def test_a_late_report_is_repaired_from_its_root_with_the_fix(agent: AgentProces
     expect(page.locator(".why")).to_contain_text(re.compile("Cause: (p/)?orders.*no column <b>eur</b>"))
     page.goto(f"{agent.url}/ui/")
     problem = page.locator(".attention > li")
-    for part in ("no column <b>eur</b>", "Blocks", "morning", "has changed since"):
+    for part in ("no column <b>eur</b>", "Blocks", "morning", "changed after the failure"):
         expect(problem).to_contain_text(part)
     problem.get_by_role("button", name="Repair").click()
     expect(page.get_by_role("dialog")).to_contain_text("3 runs of 3 jobs")
@@ -106,7 +106,7 @@ def test_an_outage_of_30_jobs_is_one_problem_with_one_repair(agent: AgentProcess
     until(lambda: agent.client().get("/api/v1/runs", state="running")["runs"], "the repair is at work")
     page.goto(f"{agent.url}/ui/")
     expect(problem).to_have_count(1)
-    expect(problem).to_contain_text("Repair under way: 0 of 30 runs")
+    expect(problem).to_contain_text("Repair in progress: 0 of 30 runs")
     (tmp_path / "go").touch()
     wait_for(agent)
     assert sorted((tmp_path / "loaded").read_text().split()) == names
@@ -135,7 +135,7 @@ def test_bad_data_of_tuesday_is_marked_and_repaired_with_what_has_read_it(
     expect(page.get_by_role("region", name="1 stale day")).to_contain_text("margin")
     page.get_by_role("button", name=re.compile(r"Repair (p.)?sales")).click()
     expect(dialog.get_by_role("button", name="Repair")).to_be_disabled()
-    dialog.get_by_label("whose task has succeeded").check()
+    dialog.get_by_label("whose task already succeeded").check()
     expect(dialog).to_contain_text("2 runs of 2 jobs")
     confirm(page)
     wait_for(agent)
@@ -180,7 +180,7 @@ def test_a_range_of_days_is_selected_and_repaired_and_the_rest_dismissed(
         page.get_by_role("link", name="Overview").click()
         page.get_by_role("button", name="Dismiss").click()
         dialog = page.get_by_role("dialog")
-        expect(dialog).to_contain_text("2 days of 2 jobs")
+        expect(dialog).to_contain_text("2 days in 2 jobs")
         dialog.get_by_label("Reason").fill("the shops were closed")
         dialog.get_by_role("button", name="Dismiss").click()
         wait_for(agent)
@@ -259,7 +259,7 @@ def test_a_failed_tick_is_repaired_with_its_dismissed_input(
     if screen == "whole":
         dialog.get_by_label("dismissed or closed").check()
     else:  # "Repair all" includes these by itself
-        dialog.get_by_label("whose task has succeeded").check()
+        dialog.get_by_label("whose task already succeeded").check()
     expect(dialog).to_contain_text(f"{2 + len(others)} runs of {2 + len(others)} jobs")
     confirm(page)
     wait_for(agent)
@@ -311,7 +311,7 @@ def test_the_pages_work_in_a_cluster_that_has_no_tick_records_yet(agent: AgentPr
         page.route(
             re.compile(r"/api/.*/(problems|days|record)\b"), lambda route: route.fulfill(status=409, json=refusal)
         )
-        for path, text in {"": "Runs per half hour", "jobs/p/older": "Upcoming ticks", "days": "upgraded"}.items():
+        for path, text in {"": "Runs per half hour", "jobs/p/older": "Upcoming runs", "days": "upgraded"}.items():
             page.goto(f"{agent.url}/ui/{path}")
             expect(page.locator("main")).to_contain_text(text)
 
@@ -335,7 +335,7 @@ def test_a_failed_event_is_dismissed_and_the_form_takes_json(agent: AgentProcess
     expect(events.get_by_role("listitem")).to_have_count(1)
     agent.apply("order", "true", extra="trigger: {webhook: {secret: HOOK}}\n")
     events.get_by_role("button", name="Retry").click()
-    dialog.get_by_label("Use the job as it is applied now").check()
+    dialog.get_by_label("Use the current job definition").check()
     dialog.get_by_role("button", name="Retry").click()
     expect(events).to_have_count(0)
 

@@ -65,11 +65,11 @@ def test_the_console_works_below_a_prefix_and_outlasts_an_expired_login(
 
         login.session += 1
         start.click()
-        expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("login")
+        expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("session has expired")
         assert guarded.client().get(["runs"], job="gated")["runs"] == []
         page.keyboard.press("Escape")
         with page.expect_event("load"):
-            page.get_by_role("button", name="Log in again").click()
+            page.get_by_role("button", name="Sign in again").click()
         page.get_by_role("button", name="Run now").click()  # the same page, with the same token
         start.click()
 
@@ -103,7 +103,7 @@ def test_a_proxy_that_asks_for_a_login_without_a_redirect_does_not_cost_the_toke
         page.goto(f"{url.removesuffix('/prime')}/oauth2/start?rd=/prime/ui/replays")
         sign_in(page, guarded.token)
         expect(page).to_have_title(re.compile("Backfills"))
-        pages, again = page.get_by_role("navigation", name="Pages"), page.get_by_role("button", name="Log in again")
+        pages, again = page.get_by_role("navigation", name="Pages"), page.get_by_role("button", name="Sign in again")
         for screen in ("Days", "Runs"):
             login.session += 1
             pages.get_by_role("link", name=screen).click()

@@ -35,7 +35,7 @@ def test_one_button_repairs_missing_and_stale_days_and_names_each_risk(
     risks = dialog.get_by_role("list", name="Risks").get_by_role("listitem")
     expect(dialog).to_contain_text("1 run of 1 job")
     expect(risks).to_contain_text(["prices", "fees"])
-    expect(risks).to_contain_text(["in this plan", "left out"])
+    expect(risks).to_contain_text(["in this plan", "excluded"])
     assert cramped(page) == []
 
     dialog.get_by_role("checkbox", name="fees").check()

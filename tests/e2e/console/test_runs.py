@@ -49,11 +49,11 @@ def test_a_failure_is_compared_with_the_last_success_noted_and_retried_with_the_
     expect(panel.get_by_role("listitem")).to_contain_text("<i>asked</i> the supplier")
 
     page.get_by_role("button", name="Retry").click()
-    expect(dialog).to_contain_text("the job has not changed")
+    expect(dialog).to_contain_text("The job has not changed")
     page.keyboard.press("Escape")
     agent.apply("orders", script, assets={"query.sql": encoded("SELECT total\n")})
     page.get_by_role("button", name="Retry").click()
-    expect(dialog.get_by_label("Use the applied spec")).to_be_checked()
+    expect(dialog.get_by_label("Use the current job definition")).to_be_checked()
     expect(dialog.locator(".plus")).to_have_text("+SELECT total")
     dialog.get_by_role("button", name="Retry").click()
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
@@ -61,7 +61,7 @@ def test_a_failure_is_compared_with_the_last_success_noted_and_retried_with_the_
 
     agent.apply("orders", script, assets={"query.sql": encoded("SELECT total, tax\n")})
     page.get_by_role("button", name="Clear").click()
-    dialog.get_by_label("Use the applied spec").check()
+    dialog.get_by_label("Use the current job definition").check()
     expect(dialog).to_contain_text("Starts a new run")
     dialog.get_by_role("button", name="Clear").click()
     expect(page.get_by_role("log")).to_contain_text("SELECT total, tax")
@@ -93,7 +93,7 @@ def test_a_retry_that_ends_before_it_starts_does_not_deny_the_earlier_attempts(a
     finally:
         client.post(drain, {"on": False})
     page.goto(f"{agent.url}/ui/runs/{run}")
-    expect(page.locator(".facts").first).to_contain_text("Not started again")
+    expect(page.locator(".facts").first).to_contain_text("Not restarted")
 
 
 def test_a_retry_of_a_selection_uses_the_fixes_and_undoes_no_repair(
@@ -158,5 +158,5 @@ def test_the_list_of_jobs_says_in_words_what_starts_each(agent: AgentProcess, pa
     for number, extra in enumerate((*keys, "trigger: {webhook: {secret: HOOK}}", "")):
         agent.apply(f"worded{number}", "true", extra=f"{extra}\n")
     page.goto(f"{agent.url}/ui/jobs?q=worded&sort=name")
-    words = [re.compile(f"^{re.escape(text)}") for text in (*crons.values(), "On each event", "On request")]
+    words = [re.compile(f"^{re.escape(text)}") for text in (*crons.values(), "On each event", "On demand")]
     expect(page.locator("#rows .plan")).to_have_text(words)

@@ -26,7 +26,7 @@ def refuse(route: Route) -> None:
 
 def search_log(page: Page, text: str) -> Locator:
     """Search the log, and return the status."""
-    page.get_by_label("Search in the log").fill(text)
+    page.get_by_label("Search the log").fill(text)
     return page.locator(".log").get_by_role("status")
 
 
@@ -81,7 +81,7 @@ def test_a_search_that_is_under_way_or_has_failed_says_so(agent: AgentProcess, r
         page.goto(f"{agent.url}/ui/runs/{run}")
         held = hold(page, "**/logs/search?*", lambda: search_log(page, "first"))
         status = page.locator(".log").get_by_role("status")
-        expect(status).to_have_text("Searching …")
+        expect(status).to_have_text("Searching…")
         refuse(held)
         expect(status).to_contain_text("disk trouble")
         page.keyboard.press("Enter")

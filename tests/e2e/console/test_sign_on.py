@@ -159,7 +159,7 @@ def test_the_console_says_why_a_sign_in_fails_and_ignores_a_foreign_code(site: S
         begin.click()
         expect(page.get_by_label("Account")).to_be_visible()
         page.goto(f"{url}/ui/login?code=foreign&state=foreign")
-        page.get_by_role("button", name="Open the console").click()
+        page.get_by_role("button", name="Open the web UI").click()
         for account, reason in (("locked", "it is locked"), ("ads-bob", "groups=ads")):
             begin.click()
             sign_in(page, account)

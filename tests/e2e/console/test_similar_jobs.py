@@ -37,7 +37,7 @@ def test_a_job_runs_with_its_upstream_jobs_which_the_graph_folds(agent: AgentPro
 
     page.goto(f"{agent.url}/ui/graph?project=p")
     expect(page.locator(".node")).to_have_count(4)
-    page.get_by_label("Fold", exact=True).fill("ingest.*")
+    page.get_by_label("Group jobs", exact=True).fill("ingest.*")
     page.keyboard.press("Enter")
     expect(page.locator(".node")).to_have_text(["ingest.* (3 jobs)", "join"])
     expect(page.locator(".stage .edge")).to_have_count(1)
@@ -45,4 +45,4 @@ def test_a_job_runs_with_its_upstream_jobs_which_the_graph_folds(agent: AgentPro
     assert cramped(page) == []
     page.get_by_role("button", name="ingest.* (3 jobs)").click()
     expect(page.locator(".node")).to_have_count(4)
-    expect(page.get_by_label("Fold", exact=True)).to_have_value("")
+    expect(page.get_by_label("Group jobs", exact=True)).to_have_value("")

@@ -67,7 +67,7 @@ def visit(page: Page, scene: Scene, path: str) -> None:
     expect(page.locator("main h1")).to_be_visible()
     for _level in range(2):
         page.evaluate("for (const one of document.querySelectorAll('main details')) one.open = true")
-        expect(page.get_by_text("Reading …")).to_have_count(0)
+        expect(page.get_by_text("Loading…")).to_have_count(0)
 
 
 PAGES = {
@@ -93,7 +93,7 @@ def test_a_page_keeps_scroll_position_focus_selection_and_open_sections(
     visit(page, scene, path)
     if path == "runs/{run}":
         expect(page.get_by_role("log")).to_contain_text("widewide")
-        page.get_by_label("Search in the log").fill("2")
+        page.get_by_label("Search the log").fill("2")
     page.locator(focused).first.evaluate(SETTLE)
     before = page.evaluate(STATE)
     assert (before["focus"], bool(before["selection"]), bool(before["scroll"])) == (True, True, True)
@@ -107,7 +107,7 @@ def test_a_page_keeps_scroll_position_focus_selection_and_open_sections(
     [
         ("", "Search jobs, tables and runs"),
         ("jobs", "Name, description or owner"),
-        ("runs/{run}", "Search in the log"),
+        ("runs/{run}", "Search the log"),
         ("runs/{run}?tab=notes", "Note"),
         ("runs", "Job"),
         ("graph", "Job"),
@@ -129,13 +129,13 @@ def test_a_log_keeps_its_place_when_the_reason_above_it_goes(agent: AgentProcess
     page.goto(f"{agent.url}/ui/runs/{run}")
     log = page.get_by_role("log")
     expect(log).to_contain_text("300")
-    page.get_by_label("Search in the log").fill("150")
+    page.get_by_label("Search the log").fill("150")
     top = log.evaluate("(one) => one.scrollTop")
     agent.client().post(f"/api/v1/runs/{run}/mark", {"state": "success", "reason": "by hand"})
     reread(page)
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
     assert log.evaluate("(one) => one.scrollTop") == top > 0
-    expect(page.get_by_label("Search in the log")).to_be_focused()
+    expect(page.get_by_label("Search the log")).to_be_focused()
 
 
 def test_a_row_keeps_the_focus_when_it_moves_up(scene: Scene, agent: AgentProcess, page: Page) -> None:

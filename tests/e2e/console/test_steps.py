@@ -92,7 +92,7 @@ def test_the_logs_of_steps_are_merged_filtered_and_open_on_the_failure(agent: Ag
     expect(log.locator("> div > b")).to_have_text(["fetch", "load", "load", "load"])
     page.get_by_label("Level").select_option("Errors")
     errors = ["ERROR no column", "in orders"]
-    expect(log.locator("> div > span")).to_have_text([*errors, "The attempt has failed: exit code 3"])
+    expect(log.locator("> div > span")).to_have_text([*errors, "Attempt failed: exit code 3"])
     page.get_by_label("Instance and attempt").select_option("load/1")
     expect(log.locator("> div > span")).to_have_text(errors)
     page.get_by_label("Instance and attempt").select_option("All steps")

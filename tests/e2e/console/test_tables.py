@@ -40,7 +40,7 @@ def test_a_table_shows_its_lineage_and_odd_days_and_is_repaired(
     page.goto(f"{agent.url}/ui/")
     page.locator("p", has_text="Affects").get_by_role("link", name="raw.orders").click()
     expect(page.locator(".facts")).to_contain_text("Complete through Thu 4 Jan 2024")
-    remarks = ["", "exit code 3", "", "10 times the usual rows", "", ""]  # the empty day has no earlier week
+    remarks = ["", "exit code 3", "", "10 times the usual row count", "", ""]  # the empty day has no earlier week
     expect(page.locator("td.remark")).to_have_text(remarks)
     expect(page.locator(".stage .node text")).to_have_text(["raw.orders", MARKUP, "mart.daily"])
     page.set_viewport_size({"width": 360, "height": 900})

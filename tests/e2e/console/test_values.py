@@ -49,9 +49,9 @@ def test_a_failed_item_is_named_opened_found_and_cleared(agent: AgentProcess, pa
     assert cramped(page) == []
     page.get_by_role("button", name="Clear").click()
     dialog = page.get_by_role("dialog")
-    expect(dialog.locator(".effect")).to_contain_text("Runs shell and 14 items again")
+    expect(dialog.locator(".effect")).to_contain_text("Reruns shell and 14 items")
     dialog.get_by_label("shell.1 (shop-1)").check()
-    expect(dialog.locator(".effect")).to_contain_text("Runs shell and shell.1 (shop-1) again")
+    expect(dialog.locator(".effect")).to_contain_text("Reruns shell and shell.1 (shop-1)")
     dialog.get_by_role("button", name="Clear").click()
     expect(dialog).to_be_hidden()
     again = [one["name"] for one in agent.wait_final(run)["instances"][1:] if len(one["attempts"]) > 1]
