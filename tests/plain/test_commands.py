@@ -182,4 +182,4 @@ def test_the_demo_runs_in_a_new_clone(mac: Mac) -> None:
     shutil.copy(ROOT / "requirements.lock", clone)
     for name in ("scripts", "examples"):
         shutil.copytree(ROOT / name, clone / name)
-    assert "Which data is complete?" in mac.run("PYTHON=python /bin/bash prime/scripts/demo")
+    assert "The weekly report matches" in mac.run("PYTHON=python /bin/bash prime/scripts/demo")

@@ -18,10 +18,16 @@ JUNE = {"end_date": "2025-06-30"}
 DAILY = {"cron": "0 2 * * *", "start": "2025-05-31", "schedule": JUNE, "window": "1d"}
 WEEKLY = {"cron": "0 4 * * MON", "start": "2025-06-02", "schedule": JUNE, "window": "1w"}
 TASK = {"config": {"URL": "{{ .proj.warehouse }}", "REPORTS": "{{ .proj.reports }}"}}
+ANNOUNCE = {  # a hook that runs after the task; a real one might post to a chat
+    "name": "shell",
+    "instance": "announce",
+    "hooktype": "post",
+    "config": {"SCRIPT": "echo the rentals of {{ .DSTART | Date }} are ready"},
+}
 COLUMNS = pa.schema({"id": "int64", "day": "date32", "station": "string", "minutes": "int64", "cents": "int64"})
 
 
-@prime.job(**DAILY, files=["exports"], writes=["extracted"], task=TASK)
+@prime.job(**DAILY, files=["exports"], writes=["extracted"], task=TASK, hooks=[ANNOUNCE])
 def extract(run: prime.Run):
     """Copies one day of the export into the table `extracted`, and returns it as a frame."""
     rows = []
