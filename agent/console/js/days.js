@@ -27,7 +27,7 @@ export const CELLS = {
   approval: ["!", "waiting for approval"],
   uncovered: ["◌", "in a gap"],
   unloaded: ["○", "never loaded"],
-  gap: ["–", "dismissed or skipped"],
+  gap: ["–", "dismissed, skipped or not needed"],
   none: ["·", "not scheduled"],
 };
 /** @type {Record<string, Place>} */
