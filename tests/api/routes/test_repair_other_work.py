@@ -163,7 +163,7 @@ async def test_a_plan_says_which_ticks_rely_on_other_work(tmp_path: Path) -> Non
             "core": "p/load",
             "report": None,
         }
-        assert "it has failed; it waits for a run of load outside this plan" in [tick["why"] for tick in ticks]
+        assert "it failed; it waits for a run of load outside this plan" in [tick["why"] for tick in ticks]
         ticks = (await house.agent.ok("POST", PLANS, {"jobs": ["core"]}))["plan"]["ticks"]
         assert {tick["job"]: tick["relies_on"] for tick in ticks} == {"core": "p/load", "report": None}
 
