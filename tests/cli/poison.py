@@ -16,7 +16,21 @@ EVIL = "<\x1b]0;title\x07\x1b[2J\x1b[31m\x1b]8;;http://x\x1b\\\x9b1A\x08\r\u202e
 UNSAFE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 # What commands read, and do not only show.
-READ = {"id", "run", "replay", "state", "type", "kind", "stream", "base64", "code", "severity", "role"}
+READ = {
+    "id",
+    "run",
+    "replay",
+    "state",
+    "type",
+    "kind",
+    "stream",
+    "base64",
+    "code",
+    "severity",
+    "role",
+    "day",
+    "shown_as",
+}
 MOMENT = re.compile(r"\d{4}-\d\d-\d\dT[0-9:.]+Z")
 NAMES = {
     "envs",

@@ -27,9 +27,9 @@ from tests.e2e.agents import AgentProcess
 
 pytestmark = [pytest.mark.system, pytest.mark.no_cover]  # measured, each process takes twice as long to start
 
-LOUD = r'printf "\033]0;title\007\033[31mred\033[0m\rover\342\200\256\n"'
-LOUD_BYTES = b"\x1b]0;title\x07\x1b[31mred\x1b[0m\rover\xe2\x80\xae\n"
-LOUD_SHOWN = "\\u001b]0;title\\u0007\x1b[31mred\x1b[0m\\rover\\u202e\n"
+LOUD = r'printf "\033]0;title\007\033[31mred\033[0m\nfirst\rover\342\200\256\n"'
+LOUD_BYTES = b"\x1b]0;title\x07\x1b[31mred\x1b[0m\nfirst\rover\xe2\x80\xae\n"
+LOUD_SHOWN = "\\u001b]0;title\\u0007\x1b[31mred\x1b[0m\nfirst\\rover\\u202e\n"
 
 
 QUERY = b"select 1 -- \x1b]0;t\x07 \xe2\x80\xae\n"
@@ -233,6 +233,7 @@ replay resume {replay}
 schedule list
 event list
 event retry 12345678
+days
 problems
 problems dismiss nobody --reason why
 table list
@@ -323,7 +324,7 @@ def loud(applied: Prime, folder: Path) -> dict[str, str]:
 def test_no_command_lets_a_text_steer_the_terminal(loud: dict[str, str], agent: AgentProcess, folder: Path) -> None:
     ask = ["--host", agent.url, "run", "logs", loud["run"], "--instance", "shell"]
     assert prime(*ask).out == LOUD_BYTES.decode()
-    assert on_terminal(*ask) == LOUD_SHOWN
+    assert on_terminal(*ask) == LOUD_SHOWN.replace("first\\r", "")  # a log shows a redrawn line's final state
     steered, silent = [], []
     with relay(agent.url) as url:
         for line in SHOWING.strip().split("\n"):

@@ -55,4 +55,4 @@ def _with_line(event: Any, line: bytes) -> Any:
 
 def line_bytes(line: api.LogLineEvent) -> bytes:
     """Return the bytes that the task wrote."""
-    return base64.b64decode(encoded) if (encoded := line.get("base64")) else line["text"].encode()
+    return base64.b64decode(encoded) if (encoded := line.get("base64")) else line["text"].encode(errors="replace")
