@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import Final
 
 from consensus import configuration, leader
 from consensus.configuration import ConfChange, Configuration
@@ -27,6 +28,8 @@ from consensus.raft import NO_TERM, Pending, Raft
 from consensus.ready import Ready, Role, SoftState
 from consensus.storage import Storage, entry_bytes
 from consensus.turns import Pacing
+
+_HEARTBEATS: Final = frozenset({MessageType.HEARTBEAT, MessageType.HEARTBEAT_RESPONSE})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -337,6 +340,20 @@ class Node:
         raft.read_states = []
         raft.snapshot_needed = False
         raft.log.accept(applied)
+
+    def take_heartbeats(self) -> list[Message]:
+        """Return the heartbeats and heartbeat responses that need not wait for the next Ready.
+
+        Call this only after the current Ready is durable. These messages promise nothing but their term, so those of
+        the stored term are safe to send.
+        """
+        early: list[Message] = []
+        later: list[Message] = []
+        for message in self.raft.messages:
+            is_early = message.type in _HEARTBEATS and message.term == self._hard_state.term
+            (early if is_early else later).append(message)
+        self.raft.messages = later
+        return early
 
     def advance(self) -> None:
         """Report that the last Ready is stored and applied."""

@@ -15,7 +15,8 @@ The driver handles one Ready at a time:
    committed. Nothing it sends would be wrong, but the others could wait for it for ever.
 5. It calls `Node.advance`. Only now does this node's own log count for the quorum.
 
-Between `Node.ready` and `Node.advance` the node accepts messages, ticks and proposals.
+Between `Node.ready` and `Node.advance` the node accepts messages, ticks and proposals. Step 4 can outlast an election
+timeout, so the driver sends `Node.take_heartbeats` while it is making progress there.
 """
 
 from __future__ import annotations

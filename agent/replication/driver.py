@@ -460,6 +460,7 @@ class Driver:
             self.applied_term = entry.term
             self._proposals.applied(entry, result)
             if queue and self._clock() > end:
+                self._outbox.send(self.node.take_heartbeats())  # otherwise a long batch would cause an election
                 self.wake()
                 break
         self._reads.applied(self.applied)

@@ -23,6 +23,16 @@ def snapshot(index: int, members: ConfState = THREE) -> Snapshot:
     return Snapshot(SnapshotMeta(index, 1, members), b"state")
 
 
+@pytest.mark.parametrize(("term", "is_early"), [(1, True), (2, False)])
+def test_a_heartbeat_is_answered_before_the_next_ready_only_if_its_term_is_stored(term, is_early):
+    node = custom(hard_state=HardState(1, 0, 0)).node
+    node.step(Message(MessageType.HEARTBEAT, 1, 2, term))
+    response = Message(MessageType.HEARTBEAT_RESPONSE, 2, 1, term)
+
+    assert (response in node.take_heartbeats()) == is_early
+    assert (response in node.ready().messages) != is_early
+
+
 # -- what is refused ---------------------------------------------------------------------------------------------------
 
 

@@ -344,6 +344,44 @@ def test_a_machine_that_is_behind_is_waited_for(tmp_path: Path) -> None:
     run(tmp_path, body)
 
 
+@pytest.mark.parametrize("slow", ["leader", "followers"])
+def test_applying_a_long_batch_causes_no_election(tmp_path, slow):
+    def apply_slowly(apply, entry):
+        asyncio.get_running_loop().clock.now_s += 0.01
+        return apply(entry)
+
+    async def body(one):
+        leader = await one.leader()
+        await leader.driver.propose(b"first")
+        term = leader.driver.node.term
+        for member in [leader] if slow == "leader" else one.followers():
+            member.book.apply = partial(apply_slowly, member.book.apply)
+
+        lines = [b"line %d" % number for number in range(200)]
+        await asyncio.gather(*map(leader.driver.propose, lines))
+        await agree(one, [b"first", *lines])
+
+        assert leader.driver.leads
+        assert {member.driver.node.term for member in one.members.values()} == {term}
+
+    run(tmp_path, body)
+
+
+def test_a_leader_that_cannot_apply_entries_is_replaced(tmp_path):
+    async def body(one):
+        stuck = await one.leader()
+        others = [member.node for member in one.followers()]
+        stuck.book.open = False
+        proposal = stuck.driver.submit(b"held up")
+
+        successor = await one.leader(others)
+
+        assert await successor.driver.propose(b"next") == 2
+        proposal.cancel()
+
+    run(tmp_path, body)
+
+
 def test_a_closed_driver_takes_nothing_and_answers_everybody(tmp_path: Path) -> None:
     async def body(one: Cluster) -> None:
         leader = await one.leader()

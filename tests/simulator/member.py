@@ -222,6 +222,8 @@ class Member:
     def apply(self) -> None:
         """Steps 4 and 5, with nothing in between: the state machine takes what is committed."""
         self.apply_snapshot()
+        if len(self.unapplied) > 1:  # the driver may yield between any two entries
+            self._send(tuple(self.node.take_heartbeats()))
         while self.unapplied:
             self.apply_next()
         self.advance()
