@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.releases.earlier_tests.session import run
+from tests.releases.earlier_tests.session import PATCHES, run
 from tests.releases.installations import PACKAGES
 
 TESTS = """
@@ -105,3 +105,18 @@ def test_a_part_of_the_earlier_tests_runs_with_a_helper_of_today(
     part = ["tests/cli/test_days.py", "-k", "moved or harness"]
     assert run(clone, "HEAD~", part, current=["tests/harness.py"]) == 0
     assert "2 passed, 2 deselected" in capfd.readouterr().out
+
+
+@pytest.mark.no_cover
+def test_a_patch_adapts_a_helper_of_the_release(clone):
+    patch = """\
+--- a/tests/harness.py
++++ b/tests/harness.py
+@@ -1,2 +1,2 @@
+ from agent import main
+-def start(): return main.start()
++def start(): return main.start(None)
+"""
+    commit(clone, {f"{PATCHES}/HEAD~2.patch": patch}, "Adapt the harness")
+
+    assert run(clone, "HEAD~2", ["tests/cli/test_days.py", "-k", "harness"]) == 0

@@ -20,6 +20,7 @@ from tests.releases.installations import PACKAGES
 # The tests that run if no path is named. Most of them use commands, files and the API of real or simulated agents.
 FROM_OUTSIDE: Final = ("tests/api", "tests/chaos/days", "tests/cli", "tests/e2e", "tests/service", "tests/testing")
 PROGRAM: Final = (*PACKAGES, "pyproject.toml", "requirements.lock")
+PATCHES: Final = "tests/releases/earlier_tests"  # COMMIT.patch adapts that release's test helpers to today's internals
 
 
 def run(root: Path, commit: str, arguments: Sequence[str], current: Sequence[str] = ()) -> int:
@@ -53,6 +54,9 @@ def _show(text: str) -> None:
 def _prepare(history: History, folder: Path, current: Sequence[str]) -> None:
     root = history.root
     history.unpack(folder, left_out=PROGRAM)
+    patch = root / PATCHES / f"{history.commit}.patch"
+    if patch.exists():
+        subprocess.run(["git", "apply", patch], cwd=folder, check=True)
 
     moves = Moves(root, history.changes(*PACKAGES))
     for package in (folder / "tests").rglob("__init__.py"):  # other folders have data, such as broken jobs files
