@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -85,18 +86,19 @@ class AgentProcess:
     def wait_ready(self) -> None:
         """Return when it takes work. Fails with its log where it ends or takes too long."""
         until_s, pause_s = time.monotonic() + READY_S, pauses(0.05)
+        answers = Counter()
         while time.monotonic() < until_s:
             assert self._process is not None
             assert self._process.poll() is None, self.log.read_text()[-4000:]
             if (self.data_dir / "agent.json").exists():
                 try:
                     Client([self.url], limit_s=5.0).get("/readyz")
-                except Exception:
-                    pass
+                except Exception as error:
+                    answers[str(error)] += 1
                 else:
                     return
             time.sleep(next(pause_s))
-        raise AssertionError(f"not ready after {READY_S} s: {self.log.read_text()[-4000:]}")
+        raise AssertionError(f"not ready after {READY_S} s: {dict(answers)}\n{self.log.read_text()[-4000:]}")
 
     @property
     def pid(self) -> int:
