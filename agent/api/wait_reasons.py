@@ -82,6 +82,6 @@ class Waits:
 def with_wait(explanation: Explanation, reasons: WaitReasons) -> Explanation:
     """Return the explanation of an instance, extended by what its attempt waits for."""
     if trouble := dict(reasons.troubles).get(explanation.instance):
-        return replace(explanation, why=f"{explanation.why}; its end cannot be seen: {trouble}", stalled=True)
+        return replace(explanation, why=f"{explanation.why}; its status is unavailable: {trouble}", stalled=True)
     reason = reasons.waits.get(explanation.instance)
-    return explanation if reason is None else replace(explanation, why=f"{explanation.why}; it has not begun: {reason}")
+    return explanation if reason is None else replace(explanation, why=f"{explanation.why}; not started yet: {reason}")

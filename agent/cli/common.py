@@ -117,7 +117,7 @@ def refused(error: Refused) -> None:
         fail(f"{error.detail} ({error.code}){_token_advice(error)}{_apply_advice(error)}", REFUSED)
     if any("unknown key 'requires_prime'" in problem["message"] for problem in error.problems):
         what = "the agent is older than 0.23, which Python functions and jobs with requires_prime need"
-        fail(f"{what}; upgrade all agents, or apply with the prime of their release ({error.code})", REFUSED)
+        fail(f"{what}; upgrade all agents, or use a CLI that matches their version ({error.code})", REFUSED)
     show_problems(error.problems, folder_here())
     errors = sum(problem["severity"] == "error" for problem in error.problems)
     fail(f"the agent refused the request: {count(errors, 'error')} ({error.code})", REFUSED)
@@ -247,7 +247,7 @@ def _token_advice(error: Refused) -> str:
         return ". No token was sent, because only a file of the project names that address: use `prime context add`"
     of_secrets = context.parent is not None and context.parent.command.name == "secret"
     if error.code == "not_allowed" and of_secrets and context.params.get("namespace") == "":
-        return ". For a secret of one namespace, add --namespace NAME"
+        return ". For a namespace secret, add --namespace NAME"
     if error.status == UNAUTHORIZED or error.code == "not_allowed":
         return ". The token comes from PRIME_TOKEN, the file PRIME_TOKEN_FILE, or the context (`prime context list`)"
     return ""
@@ -269,8 +269,8 @@ def _apply_advice(error: Refused) -> str:
         if not has_job(load_folder(folder.root), str(name)):
             return ""
     if _has_only_namespaces(project):  # the job of another team gives the same error
-        return ". This folder has it: it is not applied, or you have no grant for its namespace (`prime access show`)"
-    return ". This folder has it: apply it with `prime job apply`"
+        return ". It exists locally, but is not applied or you lack access to its namespace (`prime access show`)"
+    return ". It exists locally; deploy it with `prime job apply`"
 
 
 def _has_only_namespaces(project: str) -> bool:
@@ -419,7 +419,7 @@ def no_project(start: str | Path) -> str:
     place = Path(start).resolve()
     misnamed = next((path for folder in (place, *place.parents) for path in almost_named(folder, PROJECT_FILE)), None)
     hint = f"; rename {misnamed} to {PROJECT_FILE}" if misnamed is not None else ""
-    return f"{place} is not in a project: it has no {PROJECT_FILE}, nor has a folder above it{hint}"
+    return f"{place} is not in a project: no {PROJECT_FILE} was found there or in any parent folder{hint}"
 
 
 def checked(folder: Folder) -> Folder:

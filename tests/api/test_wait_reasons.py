@@ -91,7 +91,7 @@ async def test_explain_tells_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
         await agent.running(run["id"])
         assert agent.worker.waits_of("other") == {}
         (told,) = (await agent.ok("GET", f"/api/v1/runs/{run['id']}/explain"))["explanations"]
-        assert told["why"] == f"attempt 1 is running on {AGENT}; it has not begun: {WHY}"
+        assert told["why"] == f"attempt 1 is running on {AGENT}; not started yet: {WHY}"
 
 
 @in_loop

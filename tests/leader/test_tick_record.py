@@ -262,7 +262,7 @@ def test_beyond_the_limit_old_ticks_are_forgotten_and_never_count_as_a_success_p
     for run_id in ("w", "many"):
         (why,) = explain_gates(line.driver.table, line.driver.run(run_id))
         assert (why.state, why.awaited[0].state) == ("waiting", "forgotten")
-        assert mentions(why.why, "forgotten", "replay")
+        assert mentions(why.why, "no known result", "replay")
     report(line, day(2))
     assert line.driver.run("w").begun
 
@@ -278,7 +278,7 @@ def test_a_forgotten_past_holds_a_run_up_until_it_has_a_result_again(monkeypatch
     days(line, SUCCESS)
     later = line.driver.run(run_of(line, day(3, 4)))
     assert len(line.driver.table.rows.records["p/j"].periods) == 1
-    assert mentions(explain_gates(line.driver.table, later)[0].why, "forgotten")
+    assert mentions(explain_gates(line.driver.table, later)[0].why, "no known result")
     report(line, day(2, 3))
     assert later.begun
 

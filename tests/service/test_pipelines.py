@@ -334,7 +334,7 @@ async def test_a_pipeline_is_cancelled_whole(tmp_path: Path) -> None:
         )
         told = await agent.ok("GET", f"/api/v1/runs/{ids['bottom']}/explain")
         assert told["gates"][0]["awaited"][0]["run"] in {ids["left"], ids["right"]}
-        assert "of 2 are not met yet" in told["explanations"][0]["why"]
+        assert "of 2 not met yet" in told["explanations"][0]["why"]
         cancelled = await agent.ok("POST", f"/api/v1/pipelines/{found['id']}/cancel")
         assert {run["state"] for run in cancelled["pipeline"]["runs"]} >= {"cancelled"}
         state, of_jobs = await ended(agent, found["id"])

@@ -97,7 +97,7 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
         )
     if cluster_state.get("paused_since"):  # older agents do not send it
         formatting.advice(
-            f"PAUSED since its restore at {formatting.cell(cluster_state['paused_since'])}: nothing is started, sent, "
+            f"PAUSED after a restore at {formatting.cell(cluster_state['paused_since'])}: nothing is started, sent, "
             "mirrored or deleted until `prime cluster resume`"
         )
     has_memory = any(agent.get("memory") for agent in cluster_state["agents"])  # older agents do not send it

@@ -71,9 +71,9 @@ def wait_until_idle(client: api.Client, agent: str) -> None:
             formatting.note(f"warning: {agent} is lost, and {count(row['running'], 'attempt')} may still run there")
             return
         runs = f" and {count(row['workspaces'], 'run')} with a workspace" if row.get("workspaces") else ""
-        remedy = f", which is silent; if its host is down: prime cluster declare-lost {agent} --assume-stopped"
+        remedy = f", which is unresponsive; if its host is down: prime cluster declare-lost {agent} --assume-stopped"
         silent = remedy if row["state"] == "silent" else ""
-        notes.show(f"waits for {count(row['running'], 'attempt')}{runs} on {agent}{silent}")
+        notes.show(f"waiting for {count(row['running'], 'attempt')}{runs} on {agent}{silent}")
         time.sleep(AGAIN_S)
 
 
@@ -100,11 +100,11 @@ def wait_for_hand_over(client: api.Client, agent: str, limit_s: float, *, force:
             return
         if time.monotonic() >= end_s:
             fail(
-                f"{agent} still waits for {waits}. It stays in the cluster and takes no new work. Repeat the command, "
+                f"{agent} is waiting for {waits}. It stays in the cluster and takes no new work. Repeat the command, "
                 "or remove it with --force, which can lose data",
                 REFUSED,
             )
-        notes.show(f"waits for {waits}")
+        notes.show(f"waiting for {waits}")
         time.sleep(AGAIN_S)
 
 
@@ -172,5 +172,5 @@ def wait_until_archived(client: api.Client, agent: str, limit_s: float, *, lose:
                 "Repair the archive and repeat the command, or accept the loss with --lose-logs",
                 REFUSED,
             )
-        notes.show(f"waits for the archive: {backlog}")
+        notes.show(f"waiting for the archive: {backlog}")
         time.sleep(AGAIN_S)

@@ -176,10 +176,10 @@ def run(
     if depth is not None and scope is None:
         fail("--depth needs --upstream, --downstream or --pipeline", USAGE)
     if scope is not None and (since or until or asset):
-        fail("--from, --to and --asset are for a run of a single job, not for a pipeline", USAGE)
+        fail("--from, --to and --asset apply only to a single job, not to a pipeline", USAGE)
     body |= selection_of(select, full_refresh=full_refresh, is_alone=scope is None and file is None)
     if check_dependencies and (since or until):
-        fail("--check-dependencies waits for ticks, and a run with --from and --to stands for none", USAGE)
+        fail("--check-dependencies cannot be combined with --from and --to, because such a run has no tick", USAGE)
     wait_for_dev(client)
     if environment_name():
         refuse_run(settings_of(client, project_name(project)))
@@ -190,7 +190,7 @@ def run(
         from agent.project.requests import job_body
 
         if scope is not None or check_dependencies:
-            fail("--file runs a single spec at once: apply it to run it with its dependencies or dependents", USAGE)
+            fail("--file runs only that spec; to include upstream or downstream jobs, apply it first", USAGE)
         adhoc, project = _adhoc(client, file, project)
         timing = partial(_adhoc_timing, client, project, adhoc)
         body |= data_of(since, until, asset, lambda: [zone_of(timing()).key])
@@ -230,7 +230,7 @@ def _after_submit(client: api.Client, started: api.RunView, *, wait: bool, follo
         formatting.note(f"run {run_id} is accepted")
     if follow:
         if started["gates"]:
-            formatting.note(f"the run does not start yet: `prime run explain {run_id}` shows what it waits for")
+            formatting.note(f"the run cannot start yet; `prime run explain {run_id}` shows why")
         end(client, follow_run(client, run_id, err=formatting.wants_document()), shown=True)
     elif wait:
         end(client, wait_for_run(client, run_id))
@@ -461,7 +461,7 @@ def graph(
     if name is None and (upstream or downstream):
         fail("--upstream and --downstream need the name of a job", USAGE)
     if fold and form == "json":
-        fail("--fold changes only drawings; leave it out for -o json", USAGE)
+        fail("--fold only affects diagrams; omit it with -o json", USAGE)
     project = project_name(project)
     response = client.get(("projects", project, "graph"), job=name, upstream=upstream, downstream=downstream)
     if form == "json":
@@ -661,7 +661,7 @@ def next_(name: str, after: Time | None, number: int) -> None:
         formatting.show_json({"ticks": ticks})
     elif not scheduled:
         upstream = spec.schedule.after
-        on_request = "has no schedule.interval: it runs only on request"
+        on_request = "has no schedule.interval: it runs only on demand"
         why = f"runs as soon as {upstream} has succeeded" if upstream else on_request
         click.echo(f"the job {name} {why}")
     else:

@@ -126,7 +126,7 @@ def exec_(
     from prime._dag_contract import EARLIER_FILE
 
     if from_run and (at or day or outputs or inputs):
-        fail("--from-run gives the time and the inputs; use it without --at, --day, --inputs and --outputs", USAGE)
+        fail("--from-run supplies the time and inputs; use it without --at, --day, --inputs and --outputs", USAGE)
     source = None if from_run is None else SourceRun.find(from_run, name)
     take_dev_environment()
     if source is not None:
@@ -369,7 +369,7 @@ def _item(
         return f"{instance}.0", json.dumps(_parsed(text))
     if isinstance(text, int):
         if text >= len(items):
-            fail(f"there is no item {instance}.{text}: the numbers begin with 0, and this run has {len(items)}", USAGE)
+            fail(f"there is no item {instance}.{text}: numbering starts at 0, and this run has {len(items)}", USAGE)
         return f"{instance}.{text}", items[text]
     known = [json.loads(item) for item in items]
     wanted = known if text is None else [value for value in known if value in (text, _parsed(text))][:1]

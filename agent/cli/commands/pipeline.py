@@ -235,7 +235,7 @@ def show_gates(gates: list[api.GateExplanationView]) -> None:
         if command := gate.get("command"):  # older agents do not send it
             job = gate["awaited"][0]["job"]
             elsewhere = "If another scheduler runs it, use `prime run import`"
-            formatting.note(f"{job} has not run yet; `{command}` runs what is due. {elsewhere}")
+            formatting.note(f"{job} has not run yet; run it with `{command}`. {elsewhere}")
 
 
 def get(client: api.Client, pipeline: str) -> None:

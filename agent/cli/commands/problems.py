@@ -530,7 +530,7 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
     if others := outlook.get("other_open_ticks"):
         job = _Names(with_project=True).one(others)
         missing = count(others["count"], f"missing {_unit([others], others['count'])}")
-        formatting.advice(f"its job has {missing}: `prime problems --job {job}`")
+        formatting.advice(f"this job has {missing}: `prime problems --job {job}`")
     if expected(outlook):
         click.echo(f"this run {expected(outlook)}")
 

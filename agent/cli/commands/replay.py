@@ -148,7 +148,7 @@ def _show_plan(plan: api.PlanAnswer) -> None:
     formatting.note(f"{ticks}{extent}: {runs} would be run, {len(rows) - runs} skipped")
     show_applied(plan)
     if plan["refused"]:
-        formatting.note(f"note: an agent would refuse this replay now: {plan['refused']}")
+        formatting.note(f"note: this replay would currently be rejected: {plan['refused']}")
 
 
 def list_options(command: F) -> F:
@@ -325,7 +325,7 @@ def _wants_latest(client: api.Client, replay_id: str) -> bool:
     if not changed:
         return False
     formatting.note(f"these jobs have changed since {replay_id} began: {listed(changed)}")
-    return click.confirm("Use them as they are applied now (--latest)? No: as they were", default=True, err=True)
+    return click.confirm("Use their current versions (--latest) instead of the original ones?", default=True, err=True)
 
 
 def _after(

@@ -120,7 +120,7 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
         with suppress(Refused):  # the job is deleted
             record = client.get(("projects", selection["project"], "jobs", selection["job"], "record"), limit=1)
             for name in dict.fromkeys(former["name"] for former in record["former_names"]):
-                formatting.note(f"note: its runs before a rename have the name {name}: `prime run list {name}`")
+                formatting.note(f"note: runs from before the rename are under {name}: `prime run list {name}`")
 
 
 def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_only: bool) -> None:
@@ -361,10 +361,10 @@ def retry(
         _repeat(client, run_id, body, config, param)
         return
     if config or param:
-        fail("--config and --param need --latest: a retry uses the values of the run", USAGE)
+        fail("--config and --param need --latest: a plain retry reuses the original values", USAGE)
     if pipelines.is_pipeline(run_id):
         if downstream:
-            fail("--downstream is for a run: retrying a pipeline always includes what is downstream", USAGE)
+            fail("--downstream is for a run: retrying a pipeline always includes downstream jobs", USAGE)
         pipelines.show_change(client.post(("pipelines", run_id, "retry"), body), "runs again")
         return
     _after(client.post(("runs", run_id, "retry"), body), "runs again")
@@ -550,7 +550,7 @@ def _show_diff(response: api.DiffAnswer) -> None:
     if changes:
         formatting.table(["WHAT", "BEFORE", "AFTER", "OF"], changes)
     elif not response["texts"]:
-        formatting.note("no differences in what can be compared")
+        formatting.note("no differences in the parts that could be compared")
     names_of: dict[str, list[str]] = {}
     for name, text in response["texts"].items():
         names_of.setdefault(text, []).append(name)

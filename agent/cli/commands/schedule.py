@@ -132,7 +132,7 @@ def show_ticks(response: api.TicksAnswer) -> None:
     formatting.table(["TICK", "RUN", "STATE", "DATA", "REASON"], rows)
     status = response["schedule"]
     if status is None:
-        click.echo("the job has no schedule.interval: it runs only on request")
+        click.echo("the job has no schedule.interval: it runs only on demand")
         return
     if status["due_tick"] is not None and status["late_s"] >= 1:
         why = f": {status['message']}" if status["message"] else ""
@@ -181,7 +181,7 @@ def _show_record(response: api.RecordAnswer) -> None:
     if response["more"]:
         formatting.note("there are older ticks: use --until or --limit")
     if not response["complete"]:
-        formatting.note("results from before the upgrade are still being entered")
+        formatting.note("results from before the upgrade are still being recorded")
     for old in response["timetables"][-6:-1]:
         when = f"after {old['after']}" if old["after"] else f"{old['interval']} ({old['location']})"
         had = f"was {when}" if old["after"] or old["interval"] else "was off"

@@ -363,7 +363,7 @@ def show_audit(audit: Iterable[api.AuditView]) -> None:
 def show_notifications(response: api.RunDetailAnswer | api.ExplainAnswer | api.ReplayAnswer) -> None:
     """Print the notifications about a run or a replay, if the response has them."""
     if response.get("events_forgotten"):
-        click.echo("the notifications about its end are no longer stored")
+        click.echo("this run's completion notifications are no longer stored")
     if response.get("events"):
         show_events(response["events"])
 

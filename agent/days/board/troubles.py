@@ -76,9 +76,9 @@ async def of_open_ticks(row: JobRow, survey: Survey, days: DataDayFinder) -> Tro
     why = cause.why
     if root != number:
         above = graph.nodes[root].ticks
-        waits = "waits for" if tick is not None else "could not start because of"
+        waits = "waiting for" if tick is not None else "could not start because of"
         day = day_words(windows.known.get(above.path), above.last_ms)
-        why = f"{waits} {above.job_name} of {day}: {why}"
+        why = f"{waits} {above.job_name} ({day}): {why}"
     due_ms = tick.due_ms if tick is not None else None
     if due_ms is not None and due_ms <= graph.finder.now_ms:
         why = f"was due at {timestamp(due_ms)}; {why}"
@@ -170,6 +170,6 @@ async def of_unrecorded_wait(table: Table, row: JobRow, days: DataDayFinder) -> 
         if stuck is not None:
             windows = await days.of_jobs([stuck.path])
             tick = day_words(windows.known.get(stuck.path), stuck.last_ms)
-            why = f"waits for {stuck.job_name} of {tick}: {stuck.state.replace('_', ' ')}"
+            why = f"waiting for {stuck.job_name} ({tick}): {stuck.state.replace('_', ' ')}"
             return Trouble(row, row.state, run.id, "", why, run.scheduled_at_ms, _gives_up_ms(run))
     return None

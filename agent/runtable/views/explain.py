@@ -48,8 +48,8 @@ _STATE_VERBS: Final = {
 STOP_GRACE_MS: Final = 10_000  # between SIGTERM and SIGKILL, as the worker requests it
 _SLOTS: Final = {
     Slot.TAKEN: "",
-    Slot.LENT: "; it only waits, and holds no slot",
-    Slot.WANTED: "; its wait is over, and it goes on when its agent, pool and namespace have a free slot",
+    Slot.LENT: "; it has released its slot while it waits",
+    Slot.WANTED: "; it has finished waiting, and will resume when its agent, pool and namespace have a free slot",
 }
 
 
@@ -128,24 +128,23 @@ def _explanation(
         until_ms = _until_ms(run, instance)
         if attempt is not None and (silence := silent.get(attempt.agent)) is not None:
             why += (
-                f"; the leader has received nothing from that agent for {silence.for_ms // 1000} s, and awaits it "
-                f"until about {timestamp(silence.lost_at_ms // 1000 * 1000)}. If its host is down: "
+                f"; the leader has not heard from that agent for {silence.for_ms // 1000} s, and will declare it lost "
+                f"at about {timestamp(silence.lost_at_ms // 1000 * 1000)}. If its host is down, run "
                 f"`prime cluster declare-lost {attempt.agent} --assume-stopped`"
             )
             return Explanation(name, instance.state, why, instance.since_ms, silence.lost_at_ms, stalled=True)
         return Explanation(name, instance.state, why, instance.since_ms, until_ms)
     since = timestamp(unproven_end.since_ms)
     why = (
-        f"attempt {attempt.number} on {attempt.agent} cannot be proven to have ended, since {since}: "
-        f"{unproven_end.error}. It stays unfinished because its work may still run. The agent keeps stopping it "
-        "until its end is proven"
+        f"since {since}, {attempt.agent} has been unable to confirm that attempt {attempt.number} has stopped: "
+        f"{unproven_end.error}. The attempt may still be running, so the agent keeps trying to stop it"
     )
     return Explanation(name, instance.state, why, instance.since_ms, None, stalled=True)
 
 
 def why_paused(pause: Pause) -> str:
     """Return the reason for every wait in a paused cluster."""
-    return f"the cluster is paused since its restore at {timestamp(pause.since_ms)}, until `prime cluster resume`"
+    return f"the cluster is paused after a restore at {timestamp(pause.since_ms)}; run `prime cluster resume`"
 
 
 def _until_ms(run: Run, instance: Instance) -> int | None:
@@ -186,7 +185,7 @@ def _why(table: Table, run: Run, instance: Instance, silent: Container[str], wor
         return _why_final(run, instance, words)
     if instance.runs_items:
         found = run.items_of(instance)
-        return f"{sum(item.final for item in found)} of its {len(found)} items have ended"
+        return f"{sum(item.final for item in found)} of {len(found)} items finished"
     return _why_open(table, run, instance, silent, words)
 
 
@@ -197,8 +196,8 @@ def _why_open(table: Table, run: Run, instance: Instance, silent: Container[str]
         return _why_unknown(table, instance, attempt, table.need(run, instance))
     if attempt is not None and attempt.stop_wanted is not None:
         return (
-            f"is being stopped ({attempt.stop_wanted}): attempt {attempt.number} on {attempt.agent} has not ended yet; "
-            "it is killed after its grace period"
+            f"stopping ({attempt.stop_wanted}): attempt {attempt.number} on {attempt.agent} has not exited yet, "
+            "and will be killed after the grace period"
         )
     if instance.state is InstanceState.PENDING:
         return why_held(table, run) if run.held else _why_pending(table, run, instance, words)
@@ -206,15 +205,15 @@ def _why_open(table: Table, run: Run, instance: Instance, silent: Container[str]
         return _why_retried(instance)
     if instance.state is InstanceState.RUNNING:
         assert attempt is not None
-        before = f", which has adopted it from {attempt.earlier[-1]}" if attempt.earlier else ""
+        before = f", which adopted it from {attempt.earlier[-1]}" if attempt.earlier else ""
         return f"attempt {attempt.number} is running on {attempt.agent}{before}{_SLOTS[attempt.slot]}"
     if attempt is not None:
         how = f"adopted from {attempt.earlier[-1]} by" if attempt.earlier else "assigned to"
-        return f"attempt {attempt.number} was {how} {attempt.agent}, which has not reported its start yet"
+        return f"attempt {attempt.number} was {how} {attempt.agent}, which has not reported starting it yet"
     need = table.need(run, instance)
     key = (run.id, instance.plan.name)
     if need.barred:
-        return f"{need.barred}; waits until an admin allows it (`prime access apply`)"
+        return f"{need.barred}; waiting for an admin to allow it (`prime access apply`)"
     return (_why_pinned if need.agent else _why_not_assigned)(table, need, key, silent)
 
 
@@ -223,26 +222,26 @@ def _why_pinned(table: Table, need: SchedulingKey, key: InstanceKey, silent: Con
     agent = table.rows.agents[need.agent]
     there = f"the run's workspace is on {agent.id}"
     if agent.lost:
-        return f"{there}, which is lost; waits for its return (on_agent_lost: wait)"
+        return f"{there}, which is lost; waiting for that agent to return (on_agent_lost: wait)"
     if why := user_refusal(agent, need):
-        return f"{there}, which cannot run it as the user {need.user}: {why}; waits until it can"
+        return f"{there}, which cannot run tasks as user {need.user}: {why}; waiting until it can"
     if not fits(agent, need._replace(memory_bytes=0)):
-        return f"{there}, which is no longer an agent {_with(need)}; waits until it is"
+        return f"{there}, which is no longer an agent {_with(need)}; waiting until it qualifies again"
     if not agent.slots:
-        return f"{there}, which is out of disk space; waits until it has some"
+        return f"{there}, which is out of disk space; waiting for free space"
     return f"{_why_not_assigned(table, need, key, silent)}; {there}"
 
 
 def _why_unknown(table: Table, instance: Instance, attempt: Attempt, need: SchedulingKey) -> str:
     """Explain an instance whose agent is lost: which agent can adopt the work, or what can end it."""
     if not attempt.engine:
-        by_hand = "an operator who cancels or marks it with `--assume-stopped`, or for the run's time-out"
+        by_hand = "an operator to cancel or mark it with `--assume-stopped`, or for the run to time out"
         if attempt.agent not in table.rows.agents:
             return (
-                f"the agent {attempt.agent} was removed from the cluster and can no longer report the end of attempt "
-                f"{attempt.number}: waits for {by_hand}"
+                f"agent {attempt.agent} was removed from the cluster and can no longer report the result of attempt "
+                f"{attempt.number}: waiting for {by_hand}"
             )
-        return f"{instance.message} (attempt {attempt.number}): waits for a report of that agent, for {by_hand}"
+        return f"{instance.message} (attempt {attempt.number}): waiting for that agent to report, for {by_hand}"
     executor = instance.plan.executor
     agents = sorted(table.rows.agents.values(), key=lambda agent: agent.id)
     if any(adopts(agent, need, attempt.engine) for agent in agents):
@@ -250,36 +249,36 @@ def _why_unknown(table: Table, instance: Instance, attempt: Attempt, need: Sched
     reaching = [agent for agent in agents if agent.adoptable.get(executor) == attempt.engine]
     out = "; ".join(_unavailable(reaching, need))
     return (
-        f"{instance.message}: attempt {attempt.number} waits for an agent whose executor {executor!r} reaches the same "
-        f"engine, or for the run's time-out{'; ' if out else ''}{out}"
+        f"{instance.message}: attempt {attempt.number} is waiting for an agent whose {executor!r} executor reaches "
+        f"the same engine, or for the run to time out{'; ' if out else ''}{out}"
     )
 
 
 def _why_retried(instance: Instance) -> str:
     if (question := instance.open_question) is not None:
         who = listed(question.by) or "any operator"
-        return f"is waiting for approval by {who}, with `prime run approve` or in the console; it holds no slot"
+        return f"waiting for approval by {who}, with `prime run approve` or in the web UI; it holds no slot"
     if instance.blocked:
         return (
-            f"attempt {instance.number} could not start: {instance.message}. This uses up no retry. The next "
-            "attempt follows after this wait, or at once when its quota has room or a secret of the project is set"
+            f"attempt {instance.number} could not start: {instance.message}. This does not count as a retry. prime "
+            "will try again after a delay, or as soon as the quota has room or a project secret is set"
         )
     last = instance.attempts[-1]
     if last.waited:
         how = f"exit code {last.exit_code}" if last.reason is Reason.EXIT_CODE else str(last.reason)
-        until = f", at most until {timestamp(instance.until_ms)}" if instance.until_ms else ""
+        until = f", until {timestamp(instance.until_ms)}" if instance.until_ms else ""
         return (
-            f"is not ready yet: attempt {last.number} on {last.agent} ended with {how}, and {_tries(instance)} so far. "
-            f"The next follows after this wait{until}"
+            f"not ready yet: attempt {last.number} on {last.agent} ended with {how} ({_tries(instance)} so far). "
+            f"prime will keep checking{until}"
         )
     left = instance.plan.retry.count - tries(instance) + 1
-    return f"try {tries(instance)} failed ({instance.reason}); waits for its retry, {left} left"
+    return f"try {tries(instance)} failed ({instance.reason}); waiting to retry, {left} left"
 
 
 def _tries(instance: Instance) -> str:
     """Return how many attempts there were since the last clear."""
     count = instance.number - instance.clears
-    return f"there {'was' if count == 1 else 'were'} {count} attempt{'' if count == 1 else 's'}"
+    return f"{count} attempt{'' if count == 1 else 's'}"
 
 
 def _why_final(run: Run, instance: Instance, words: TickWords) -> str:
@@ -294,7 +293,7 @@ def _why_final(run: Run, instance: Instance, words: TickWords) -> str:
         return "nothing failed" if instance.plan.kind is InstanceKind.FAIL else f"skipped: {_by_rule(run, instance)}"
     message = f": {instance.message}" if instance.message else ""
     aside = (
-        "; it does not decide the run" if instance.state is InstanceState.FAILED and not instance.plan.decides else ""
+        "; this does not fail the run" if instance.state is InstanceState.FAILED and not instance.plan.decides else ""
     )
     return f"{instance.state}{_how(instance)}{message}{_by_operator(run, instance)}{aside}"
 
@@ -341,36 +340,36 @@ def _what_goes_first(table: Table, run: Run) -> str:
     """Return for what a repair holds a new tick."""
     plan = replay.plan if (replay := table.rows.replays.get(run.claimed)) else None
     is_awaited = plan and plan.repair and plan.position(run.project, run.job) in plan.repair.awaited
-    return "first runs older ticks of the job" if is_awaited else "is running an older tick of the job"
+    return "must run this job's older ticks first" if is_awaited else "is running an older tick of this job"
 
 
 def _why_pending(table: Table, run: Run, instance: Instance, words: TickWords) -> str:
     task = run.instance(instance.plan.item_of)
     if task is not None:
-        limit = f"which runs at most {task.plan.at_once} of its items at once"
+        limit = f"which runs at most {task.plan.at_once} of its items at a time"
         limit = limit if task.plan.at_once else f"and {_why_no_place(instance)}"
-        return f"waits for {task.plan.name}, {limit if task.runs_items else f'which is {task.state}'}"
+        return f"waiting for {task.plan.name}, {limit if task.runs_items else f'which is {task.state}'}"
     if run.behind:
         is_paused = run.gates[0].plan.kind is GateKind.ENABLED
-        return f"waits: {why_dag_paused(table, run.project, run.job)}" if is_paused else why_behind(table, run, words)
+        return f"waiting: {why_dag_paused(table, run.project, run.job)}" if is_paused else why_behind(table, run, words)
     if run.claimed:
-        what = "replaces this run by one with the job as it is applied now"
+        what = "will replace this run with one that uses the job's current version"
         what = what if will_be_replaced(table, run) else _what_goes_first(table, run)
-        return f"waits for the repair {run.claimed}, which {what}"
+        return f"waiting for repair {run.claimed}, which {what}"
     if not run.begun:
         waiting = sum(gate.waits for gate in run.gates)
-        return f"waits for the dependencies of its run: {waiting} of {len(run.gates)} are not met yet"
+        return f"waiting for the run's dependencies: {waiting} of {len(run.gates)} not met yet"
     if reload_waits.is_waiting(run):
         jobs = listed(reload_waits.reloading_jobs(table, run)) or "its upstream jobs"
-        return f"waits for the reloads of {jobs} to finish, for at most an hour"
+        return f"waiting up to an hour for the reloads of {jobs} to finish"
     if instance.plan.kind is InstanceKind.FAIL and sensors.verdict(run) is InstanceState.SUCCESS:
-        return "waits for a failure of an earlier hook or the task"
+        return "runs only if the task or an earlier hook fails"
     awaited = [earlier.plan.name for earlier in run.instances if not earlier.final and _comes_before(earlier, instance)]
     awaited = awaited or approvals.unfinished_before(run, instance)
     if not awaited and instance.plan.active_max:
-        return f"waits {_why_no_place(instance)}"
+        return f"waiting {_why_no_place(instance)}"
     rule = instance.plan.trigger_rule
-    return f"waits for {listed(awaited, 20)}" + ("" if rule is TriggerRule.ALL_SUCCESS else f" (trigger rule {rule})")
+    return f"waiting for {listed(awaited, 20)}" + ("" if rule is TriggerRule.ALL_SUCCESS else f" (trigger rule {rule})")
 
 
 def _why_no_place(instance: Instance) -> str:
@@ -384,36 +383,38 @@ def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey, silen
     agents = sorted(table.rows.agents.values(), key=lambda agent: agent.id)
     with_engine = [agent for agent in agents if executor in agent.executors]
     if not with_engine:
-        return f"{no_agent_has(table, executor)}; waits until one has"
+        return f"{no_agent_has(table, executor)}; waiting for one that does"
     with_engine = [agent for agent in with_engine if set(need.others) <= set(agent.executors)]
     if not with_engine:
         names = ", ".join(map(repr, sorted((executor, *need.others))))
-        return f"the instances of the run share a workspace, and no agent has all of {names}; waits until one has"
+        return f"the run's tasks share a workspace, and no agent has all of {names}; waiting for one that does"
     no_folder = why_no_folder(table, table.rows.runs[key[0]], constraints)
     suited = [agent for agent in with_engine if fits(agent, need)]
     if not suited:
         lacking = _lacking(with_engine, constraints) + _demanded(table, key)
-        without = f"no agent with executor {executor!r} has {lacking}; waits until one has"
+        without = f"no agent with executor {executor!r} has {lacking}; waiting for one that does"
         return why_too_large(with_engine, need) or _without_user(with_engine, need) or no_folder or without
     able = [agent for agent in suited if may_run(agent, need) and agent.slots]
     away = [agent.id for agent in able if agent.id in silent]
     able = [agent for agent in able if agent.id not in silent]
-    out = "; ".join([*([] if need.agent else _unavailable(suited, need)), *([_are(away, "silent")] if away else [])])
+    out = "; ".join(
+        [*([] if need.agent else _unavailable(suited, need)), *([_are(away, "not responding")] if away else [])]
+    )
     if not able:
-        return no_folder or f"waits for an agent {_with(need)}: {out}"
+        return no_folder or f"waiting for an agent {_with(need)}: {out}"
     if table.rows.hold_ms:
         return (
-            "waits for the leases of the agents before the recovery or restore, which may still run work; a new leader "
-            f"assigns nothing for {table.rows.hold_ms / 1000:g} s"
+            "waiting for old leases to expire, because agents from before the recovery or restore may still be running "
+            f"tasks; a new leader assigns nothing for {table.rows.hold_ms / 1000:g} s"
         )
     no_room = why_no_room(table, need, key)
     if no_room is not None:
         return no_room
     if with_slot := [agent for agent in able if table.busy(agent.id) < agent.slots]:
-        return why_no_memory(table, with_slot, need, key) or "is about to be assigned"
+        return why_no_memory(table, with_slot, need, key) or "about to be assigned"
     full = f"all {len(able)} agents {_with(need)} are full" if len(able) > 1 else f"agent {able[0].id} is full"
     slots = sum(agent.slots for agent in able)
-    return f"waits for a slot: {full} ({slots} slot{'s' if slots != 1 else ''}){'; ' if out else ''}{out}"
+    return f"waiting for a slot: {full} ({slots} slot{'s' if slots != 1 else ''}){'; ' if out else ''}{out}"
 
 
 def _without_user(agents: list[Agent], need: SchedulingKey) -> str:
@@ -422,7 +423,7 @@ def _without_user(agents: list[Agent], need: SchedulingKey) -> str:
     if unable is None:
         return ""
     why = f"{unable.id}: {user_refusal(unable, need)}"
-    return f"no agent can run it as {need.user}, the user of its namespace ({why}); waits until one can"
+    return f"no agent can run it as {need.user}, the namespace's user ({why}); waiting for one that can"
 
 
 def _lacking(agents: list[Agent], constraints: tuple[tuple[str, str], ...]) -> str:
@@ -439,7 +440,7 @@ def _demanded(table: Table, key: InstanceKey) -> str:
     run = table.rows.runs[key[0]]
     policy = table.rows.access.policy(run.project, run.namespace)
     labels = [f"{label}={value}" for label, value in policy.agents] if policy is not None else []
-    return f" (the policy of its namespace demands {_labels(labels)})" if labels else ""
+    return f" (the namespace policy requires {_labels(labels)})" if labels else ""
 
 
 def _any_has(agents: list[Agent], label: str, value: str) -> bool:
@@ -479,4 +480,4 @@ def agents_with(table: Table, executor: str) -> list[Agent]:
 def no_agent_has(table: Table, executor: str) -> str:
     """Return the message for an empty result of `agents_with`, with the executors that are ready."""
     ready = sorted({name for agent in table.rows.agents.values() if not agent.lost for name in agent.executors})
-    return f"no agent has the executor {executor!r} ready (ready: {', '.join(ready) or 'none'})"
+    return f"no agent has the {executor!r} executor ready (ready: {', '.join(ready) or 'none'})"

@@ -28,10 +28,10 @@ _GOOD: Final = frozenset({RunState.SUCCESS.value, NoRun.SUPERSEDED.value})
 _BAD: Final = RUN_UNSUCCESSFUL | {NoRun.MISSED, NoRun.FORGOTTEN}
 _NO_RUN: Final = {
     NoRun.MISSING: "no run yet",
-    NoRun.EARLIER: "no run, because its schedule began later here",
-    NoRun.DISABLED: "no run, because its schedule has been disabled",
+    NoRun.EARLIER: "no run, because it predates the schedule on this cluster",
+    NoRun.DISABLED: "no run, because the schedule was disabled",
     NoRun.MISSED: "no run, because it was missed",
-    NoRun.FORGOTTEN: "no known result: it is forgotten, because the job's tick record has reached its limit",
+    NoRun.FORGOTTEN: "no known result, because the job's tick record reached its size limit",
     NoRun.SUPERSEDED: "a later success that replaces it (behavior.needs_ticks: latest)",
 }
 
@@ -94,12 +94,12 @@ def _explanation(
     if gate.plan.kind is GateKind.PAST:
         return _past(table, run, gate, words)
     if gate.plan.kind is GateKind.ENABLED:
-        why = f"waits: {why_dag_paused(table, run.project, run.job)}" if gate.waits else _ended(gate)
+        why = f"waiting: {why_dag_paused(table, run.project, run.job)}" if gate.waits else _ended(gate)
         return GateExplanation(
             gate.plan.kind, what_of(gate, words.day), gate.state, why, gate.since_ms, gate.due_ms, 0, ()
         )
     if run.behind:
-        why = f"not reached yet: the run first waits for {what_of(run.gates[0])}"
+        why = f"not checked yet: the run must first wait for {what_of(run.gates[0])}"
         return GateExplanation(gate.plan.kind, what_of(gate, words.day), gate.state, why, gate.since_ms, None, 0, ())
     awaited = _awaited(table, gate, final_states)
     awaited.sort(key=lambda run: run.state in _GOOD or is_met(gate.plan, run.state))
@@ -128,9 +128,9 @@ def why_dag_paused(table: Table, project: str, job: str) -> str:
     """Return why the runs that are requested for a DAG wait, and what ends that."""
     off = paused_dags.off_of(table.rows, f"{project}/{job}")
     if off is None:
-        return f"the DAG {job} was paused, and its job is deleted"
+        return f"the DAG {job} was paused, and its job has been deleted"
     why = "another scheduler runs it" if off.reason is OffReason.NOT_TAKEN_OVER else off.text
-    return f"the DAG {job} is paused ({why}), until `prime job enable {job} --project {project}`"
+    return f"the DAG {job} is paused ({why}); unpause it with `prime job enable {job} --project {project}`"
 
 
 def _past(table: Table, run: Run, gate: Gate, words: TickWords) -> GateExplanation:
@@ -206,22 +206,22 @@ def _why(gate: Gate, awaited: list[Awaited], words: TickWords) -> str:
     repeatable = gate.plan.on_failure is OnFailure.WAIT and (
         gate.plan.replay or any(run.state in _BAD for run in awaited)
     )
-    after = "; a failed run can still be repeated with `prime repair`" if repeatable else ""
+    after = "; a failed run can still be rerun with `prime repair`" if repeatable else ""
     if after and gate.plan.replay:
-        after += f", unless replay {gate.plan.replay} has created it"
-    return f"waits: {progress}{rule}" + (after if gate.plan.kind is GateKind.TICKS else "")
+        after += f", unless replay {gate.plan.replay} created it"
+    return f"waiting: {progress}{rule}" + (after if gate.plan.kind is GateKind.TICKS else "")
 
 
 def _progress(gate: Gate, awaited: list[Awaited], words: TickWords) -> str:
     """Return how far the awaited runs are, and the command that creates those which the schedule does not."""
     if len(awaited) == 1:
         state = ASKING if awaited[0].asking else awaited[0].state
-        progress = f"it has {_NO_RUN[state]}" if isinstance(state, NoRun) else f"it is {state}"
+        progress = f"it has {_NO_RUN[state]}" if isinstance(state, NoRun) else f"its state is {state}"
     else:
         counts = Counter(run.state for run in awaited)
         progress = f"{sum(counts[state] for state in _GOOD)} of {len(awaited)} succeeded"
         lost = sum(run.state is FORGOTTEN for run in awaited)  # equal to NoRun.FORGOTTEN, but their gate is open
-        progress += f", {lost} are forgotten" if lost > 1 else ""
+        progress += f", {lost} no longer on record" if lost > 1 else ""
         counts[FORGOTTEN] -= lost
         progress += "".join(
             f", {counts[state]} with {text}"
@@ -245,10 +245,10 @@ def _why_http(gate: Gate) -> str:
     last = f"{gate.asked} requests, last response: {gate.message}" if gate.asked else "no request yet"
     if not gate.waits:
         return f"{_ended(gate)}; {last}"
-    return f"waits for a 2xx response: {last}; next request at {timestamp(gate.next_ms)}"
+    return f"waiting for a 2xx response: {last}; next request at {timestamp(gate.next_ms)}"
 
 
 def _ended(gate: Gate) -> str:
     if gate.timed_out:
         return "timed out"
-    return {GateState.OPEN: "met", GateState.SKIPPED: "its run is skipped"}.get(gate.state, "its run cannot start")
+    return {GateState.OPEN: "met", GateState.SKIPPED: "this run was skipped"}.get(gate.state, "this run cannot start")

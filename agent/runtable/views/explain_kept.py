@@ -21,15 +21,16 @@ def why_no_folder(table: Table, run: Run, labels: Container[tuple[str, str]]) ->
     holders = [name for name, value in offers.items() if value == OFFERED]
     if any(not (agents[name].lost or agents[name].draining) for name in holders):
         return ""
-    what = f"waits for the kept folder of {key}"
-    cure = f"if it is gone for good, an admin runs `prime cluster move-keep {key} AGENT`"
+    what = f"waiting for the kept folder of {key}"
+    cure = f"if it is gone for good, an admin can run `prime cluster move-keep {key} AGENT`"
     if holders:
         states = [f"{name} ({'lost' if agents[name].lost else 'draining'})" for name in holders]
         return f"{what}, which is only on {listed(states)}; {cure}"
     if offers:
-        return f"{what}, which cannot be made: {listed([f'{name}: {why}' for name, why in offers.items()])}"
+        return f"{what}, which cannot be created: {listed([f'{name}: {why}' for name, why in offers.items()])}"
     if row is None:
-        return f"{what}, which the first agent that can run this instance makes; an ephemeral one needs --keep-dir"
+        return f"{what}, which the first suitable agent will create; ephemeral agents need --keep-dir"
     policy = table.rows.access.policy(run.project, run.namespace)
     name = folder_name(key, policy.run_as if policy is not None else "")
-    return f"{what}: no agent finds its mark in {name} of its --keep-dir (first on {row.agent or 'a volume'}); {cure}"
+    origin = row.agent or "a volume"
+    return f"{what}, created on {origin}: no agent can find its marker in {name} under --keep-dir; {cure}"

@@ -22,12 +22,12 @@ HOLDERS_MAX: Final = 3  # in one message
 def why_held(table: Table, run: Run) -> str:
     """Explain a held run: the limit, and the active runs."""
     if run.lends:
-        return f"its dependencies are met, and it waits for its concurrency limit: {describe_limit(table, run)}"
+        return f"dependencies are met, but the job is at its concurrency limit: {describe_limit(table, run)}"
     ending = "; those are being cancelled" if run.overlap is Overlap.CANCEL_PREVIOUS else ""
     active = [table.rows.runs[run_id] for run_id in table.concurrency.active(job_of(run))]
     shared = len(active) > run.max_active and any(other.lends for other in active)
     lent = "; older and retried runs can start while a run waits for its dependencies" if shared else ""
-    return f"waits for its concurrency limit: {describe_limit(table, run)}{ending}{lent}"
+    return f"waiting at the concurrency limit: {describe_limit(table, run)}{ending}{lent}"
 
 
 def reservations_of(table: Table) -> Reservations:
@@ -52,10 +52,10 @@ def why_no_room(table: Table, need: SchedulingKey, key: InstanceKey) -> str | No
     kept = reservations.against(need)
     project = table.rows.runs[key[0]].project
     if pool is None:
-        return None if kept is None else f"waits for {_name(kept.pool)}: {_kept_for(kept, table, project)}"
+        return None if kept is None else f"waiting for {_name(kept.pool)}: {_kept_for(kept, table, project)}"
     why = _why_full(table, need, pool)
     if reservations.has_turn(need) and reservations.queue.head(need) == key:
-        return f"{why}; it is next, and free slots are kept for it"
+        return f"{why}; it is next, and free slots are reserved for it"
     return f"{why}; {_kept_for(kept, table, project)}" if kept is not None and kept.pool == pool else why
 
 
@@ -66,13 +66,13 @@ def visible_name(table: Table, key: InstanceKey, project: str) -> str:
 
 
 def _name(pool: PoolKey) -> str:
-    named = f"the pool {pool[1]}" if pool[0] else f"a slot of the namespace {pool[1]}"
+    named = f"pool {pool[1]}" if pool[0] else f"a slot in namespace {pool[1]}"
     return {ALL_REPLAYS: "a slot for replays", ALL_TESTS: "a slot for tests"}.get(pool, named)
 
 
 def _kept_for(kept: Reservation, table: Table, project: str) -> str:
     instance = visible_name(table, kept.instance, project)
-    return f"free slots are kept for {instance}, which is next and needs {kept.slots}"
+    return f"free slots are reserved for {instance}, which is next and needs {kept.slots}"
 
 
 def _why_full(table: Table, need: SchedulingKey, pool: PoolKey) -> str:
@@ -84,32 +84,32 @@ def _why_full(table: Table, need: SchedulingKey, pool: PoolKey) -> str:
     if pool == ALL_REPLAYS:
         most = replays_max(table)
         taken = table.taken.replays
-        return f"waits for a slot: replays may take {most} slots of the cluster, and have taken {taken}"
+        return f"waiting for a slot: replays may use {most} of the cluster's slots, and are using {taken}"
     if pool == ALL_TESTS:
         most = tests_max(table)
         taken = table.taken.tests
-        return f"waits for a slot: tests may take {most} slots of the cluster, and have taken {taken}"
+        return f"waiting for a slot: tests may use {most} of the cluster's slots, and are using {taken}"
     if pool == step_pool(need):
-        return f"waits for its step's limit of {need.step_max} (max_active), taken by {_holders(table, pool)}"
+        return f"waiting at the step's limit of {need.step_max} (max_active); running: {_holders(table, pool)}"
     required = dict(required_slots(need))[pool]
     slots = slots_of(table, pool)
     taken = table.taken.slots.get(pool, 0)
     project, name = pool
     if not project:
         holders = f", taken by {_holders(table, pool)}" if taken else ""
-        return f"waits for {_name(pool)}: its policy allows {_slots(slots or 0)}{holders}"
+        return f"waiting for {_name(pool)}: its policy allows {_slots(slots or 0)}{holders}"
     size = table.rows.projects[project].sizes.get(name)
     set_by = f" (set by {because(size.who, size.why)})" if size is not None else ""
     if slots is None:
         return (
-            f"waits for the pool {name}, which project {project} does not have; set its slots in the config "
-            f"pool.{name}, or with `prime pool set`"
+            f"waiting for pool {name}, which project {project} does not define; set its size with the "
+            f"pool.{name} config key or `prime pool set`"
         )
     if required > slots:
         remedy = f"raise pool.{name}" if size is None else "raise it with `prime pool set`"
-        return f"waits for the pool {name}, which has {_slots(slots)}{set_by}: it needs {required}; {remedy}"
-    usage = f"{taken} of {_slots(slots)}{set_by} taken, by {_holders(table, pool)}"
-    return f"waits for the pool {name}: {usage}; it needs {required}"
+        return f"waiting for pool {name}, which has {_slots(slots)}{set_by}: it needs {required}; {remedy}"
+    usage = f"{taken} of {_slots(slots)}{set_by} taken by {_holders(table, pool)}"
+    return f"waiting for pool {name}: {usage}; it needs {required}"
 
 
 def _holders(table: Table, pool: PoolKey) -> str:

@@ -22,7 +22,7 @@ def why_too_large(agents: Sequence[Agent], need: SchedulingKey) -> str:
         return ""
     return (
         f"it requests {memory_text(need.memory_bytes)} of memory, but the largest suitable agent has "
-        f"{memory_text(max(sizes))} (task-memory); waits until one has enough"
+        f"{memory_text(max(sizes))} (task-memory); waiting for a larger agent"
     )
 
 
@@ -38,14 +38,14 @@ def why_no_memory(table: Table, agents: Sequence[Agent], need: SchedulingKey, ke
     awaited = memory.awaited_agent(need) if memory.free(emptiest) < need.memory_bytes else None
     agent = awaited or emptiest
     project = table.rows.runs[key[0]].project
-    parts = [f"waits for {memory_text(need.memory_bytes)} of memory: {_usage(table, agent, project)}"]
+    parts = [f"waiting for {memory_text(need.memory_bytes)} of memory: {_usage(table, agent, project)}"]
     if not can_make_room(table, agent, need):
-        parts.append("tasks keep their memory while they wait, so it cannot start there until one of those ends")
+        parts.append("tasks keep their memory while they wait, so it cannot start there until one of them finishes")
     elif (keeper := memory.keeper_against(agent, need)) is not None:
         name = visible_name(table, reservations.queue.head(keeper), project)
-        parts.append(f"free memory is kept for {name}, which needs {memory_text(keeper.memory_bytes)}")
+        parts.append(f"free memory is set aside for {name}, which needs {memory_text(keeper.memory_bytes)}")
     elif awaited is not None and reservations.queue.head(need) == key:
-        parts.append("free memory is kept for it")
+        parts.append("free memory is set aside for it")
     if len(agents) > 1:
         parts.append("no other agent has room either")
     return "; ".join(parts)
@@ -64,4 +64,4 @@ def _usage(table: Table, agent: Agent, project: str) -> str:
         waiting = ", waiting" if key in table.lenders.get(agent.id, ()) else ""
         holders.append(f"{visible_name(table, key, project)} ({memory_text(sizes[key])}{waiting})")
     usage = f"agent {agent.id} has {memory_text(sum(sizes.values()))} of {memory_text(agent.memory_bytes)} reserved"
-    return f"{usage}, by {listed(holders, HOLDERS_MAX)}" if holders else usage
+    return f"{usage} by {listed(holders, HOLDERS_MAX)}" if holders else usage

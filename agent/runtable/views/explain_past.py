@@ -14,12 +14,12 @@ from agent.util.timestamps import timestamp
 
 TICK_BEFORE: Final = "the run of the tick before"
 _COMING: Final = {
-    TickState.FOLLOWING: "waits for the job that this one runs after",
-    TickState.DUE: "is about to get its run",
+    TickState.FOLLOWING: "is waiting for the upstream job",
+    TickState.DUE: "is about to be scheduled",
 }
 _WITHOUT_RUN: Final = {
-    TickState.FOLLOWED_FAILED: "has no run, because the job that this one runs after has failed then",
-    TickState.FORGOTTEN: "is forgotten, because the job's tick record has reached its limit",
+    TickState.FOLLOWED_FAILED: "has no run, because the upstream job failed",
+    TickState.FORGOTTEN: "has no known result, because the job's tick record reached its size limit",
 }
 
 
@@ -30,8 +30,9 @@ def why_behind(table: Table, run: Run, words: TickWords = BY_TIME) -> str:
     while before is not None and isinstance(before.row, Run) and before.row.behind:
         before = past_of(table, before.row)
         between = between + 1
-    others = f", as {between} earlier run{'s do' if between > 1 else ' does'}" if between else ""
-    return f"waits for its past{others} (behavior.depends_on_past): {describe_past(table, run, before, words)}"
+    others = f", behind {between} other run{'s' if between > 1 else ''}" if between else ""
+    past = describe_past(table, run, before, words)
+    return f"waiting for an earlier tick{others} (behavior.depends_on_past): {past}"
 
 
 def describe_past(table: Table, run: Run, before: Before | None, words: TickWords = BY_TIME) -> str:
@@ -45,22 +46,22 @@ def describe_past(table: Table, run: Run, before: Before | None, words: TickWord
     if before.row is not None:
         subject = f"run {before.run_id} of {day or at}"
     if before.done:
-        return f"{subject} has done its work"
+        return f"{subject} is complete"
     if isinstance(before.row, Run):
         return f"{subject} is {before.row.state}"
     if before.state in _COMING:
         return f"{subject} {_COMING[before.state]}"
     job = f"{run.job} --project {run.project}"
-    without = f"To go on without it: `prime run import {job} --at {at} --state success`"
+    without = f"To continue without it: `prime run import {job} --at {at} --state success`"
     if before.row is None:
         what = _WITHOUT_RUN.get(before.state) or f"ended as {ENDED_AS.get(before.state, before.state)}"
         command = words.command(key, before.tick_ms, before.tick_ms)
-        return f"{subject} {what}. `{command}` runs it. {without}"
+        return f"{subject} {what}. Run it with `{command}`. {without}"
     first_id, first = _first_cause(table, before.run_id, before.row)
     first_tick = words.day(key, first.scheduled_at_ms) or timestamp(first.scheduled_at_ms)
     return (
-        f"run {first_id} of {first_tick} ended as {first.state}. `prime run retry {first_id}` "
-        f"repeats it, and later runs follow. `prime repair {job}` uses the job as it is applied now. {without}"
+        f"run {first_id} of {first_tick} ended as {first.state}. To unblock later runs, retry it with "
+        f"`prime run retry {first_id}`, or with `prime repair {job}` to use the job's current version. {without}"
     )
 
 

@@ -17,7 +17,7 @@ from agent.runtable.views.explain import why_paused
 from agent.util.text import listed
 from agent.util.timestamps import timestamp
 
-_FULL: Final = "waits for room in the run table, which is full"
+_FULL: Final = "waiting for room in the run table, which is full"
 NAMED_MAX: Final = 3  # runs in a sentence, which must fit a line of progress
 
 DayOf = Callable[[Run], str | None]
@@ -38,7 +38,7 @@ def explain_replay(table: Table, replay: Replay, day_of: DayOf = lambda _run: No
     if table.rows.pause is not None and not replay.final:
         return ReplayExplanation(why_paused(table.rows.pause), table.rows.pause.since_ms)
     if table.rows.level < levels.PREVIOUS and not replay.final:
-        return ReplayExplanation("waits until all agents are upgraded; `prime cluster status` shows their releases")
+        return ReplayExplanation("waiting until all agents are upgraded; `prime cluster status` shows their releases")
     if replay.plan.repair is not None:
         return explain_repair(table, parts_of(table, replay), day_of)
     if replay.final:
@@ -46,17 +46,17 @@ def explain_replay(table: Table, replay: Replay, day_of: DayOf = lambda _run: No
     runs = list(unfinished(table, replay))
     if not runs:
         return ReplayExplanation(_why_no_run(table, replay))
-    awaited = f"{named_runs(runs, day_of)} to end"
+    awaited = f"{named_runs(runs, day_of)} to finish"
     if replay.cancelled_by is not None:
-        why = f"is being cancelled by {replay.cancelled_by}: waits for {awaited}"
+        why = f"being cancelled by {replay.cancelled_by}: waiting for {awaited}"
     elif replay.stopped:
-        why = f"stops after a failure, as requested: waits for {awaited}"
+        why = f"stopping after a failure, as requested: waiting for {awaited}"
     elif replay.exhausted:
-        why = f"has created all its runs: waits for {awaited}"
+        why = f"all runs created: waiting for {awaited}"
     elif len(runs) < replay.plan.parallel:
         why = _why_no_run(table, replay)
     else:
-        why = f"waits for {awaited} ({replay.plan.parallel} at once)"
+        why = f"waiting for {awaited} ({replay.plan.parallel} at a time)"
     ends = [run.end_due_ms for run in runs if run.end_due_ms is not None]
     return ReplayExplanation(why, runs[0].created_at_ms, max(ends, default=None))
 
@@ -78,9 +78,9 @@ def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> Repl
         return ReplayExplanation(why if failed or blocked else "the planned work is finished", ended_ms)
     runs = [run for part in parts for run in unfinished(table, part)]
     if not runs:
-        return ReplayExplanation(_FULL if _is_full(table) else "its next day waits for upstream runs")
-    cancelled = "" if cancelled_by is None else f"is being cancelled by {cancelled_by}: "
-    why = f"{cancelled}waits for {named_runs(runs, day_of)} to end (at most {parts[0].plan.parallel} at once)"
+        return ReplayExplanation(_FULL if _is_full(table) else "the next day is waiting for upstream runs")
+    cancelled = "" if cancelled_by is None else f"being cancelled by {cancelled_by}: "
+    why = f"{cancelled}waiting for {named_runs(runs, day_of)} to finish (at most {parts[0].plan.parallel} at a time)"
     return ReplayExplanation(why, min(run.created_at_ms for run in runs))
 
 
@@ -89,7 +89,7 @@ def _rest_of_backfill(replay: Replay) -> str:
     days = terms_of(replay).backfill
     if days is None:
         return ""
-    return f". Remove the cause, and load the rest with `prime repair{' --stale' if days.again else ''}`"
+    return f". Fix the cause, then load the rest with `prime repair{' --stale' if days.again else ''}`"
 
 
 def _is_full(table: Table) -> bool:
@@ -102,8 +102,8 @@ def _why_no_run(table: Table, replay: Replay) -> str:
         return _FULL
     for position, job in enumerate(replay.plan.jobs):
         if not replay.progress[position].exhausted and not room_of_replayed(table, replay, position):
-            return f"waits for room: {why_no_room(job.project, codec.run_of(job).namespace)}"
-    return "is about to create its next run"
+            return f"waiting for room: {why_no_room(job.project, codec.run_of(job).namespace)}"
+    return "about to create the next run"
 
 
 def _why_final(replay: Replay) -> str:
@@ -113,10 +113,8 @@ def _why_final(replay: Replay) -> str:
         return f"stopped after a failure, as requested; `{replay.command} resume {replay.id}` continues it"
     failed = replay.count(*RUN_UNSUCCESSFUL)
     if failed:
-        return (
-            f"{failed} of its ticks have not succeeded; `{replay.command} resume {replay.id} --failed` runs these again"
-        )
-    return "all its ticks have been run"
+        return f"{failed} of its ticks did not succeed; `{replay.command} resume {replay.id} --failed` reruns them"
+    return "all ticks have run"
 
 
 def named_runs(runs: Sequence[Run], day_of: DayOf) -> str:

@@ -92,12 +92,12 @@ class ReplayParts:
         runs = [run for part in parts for run in self.unfinished(part, reach)]
         asking = [run for run in runs if run.id in self._table.asking]
         if asking and self._table.rows.pause is None:
-            why = f"{ASKING} of {named_runs(asking, day_of)}; `prime approval list` has the questions"
+            why = f"{ASKING} of {named_runs(asking, day_of)}; `prime approval list` shows the requests"
             return ReplayExplanation(why, asking[0].created_at_ms)
         if self.is_whole(replay, reach):
             return explain_replay(self._table, replay, day_of)
         if all(part.final for part in parts):
-            return ReplayExplanation(f"has ended; {others}, which count for its state", replay.finished_at_ms)
+            return ReplayExplanation(f"finished; {others}, which also affect its state", replay.finished_at_ms)
         if not runs:
             return ReplayExplanation(f"none of its unfinished runs is yours; {others}")
-        return ReplayExplanation(f"waits for {named_runs(runs, day_of)} to end; {others}", runs[0].created_at_ms)
+        return ReplayExplanation(f"waiting for {named_runs(runs, day_of)} to finish; {others}", runs[0].created_at_ms)

@@ -177,9 +177,9 @@ async def test_an_executor_that_no_agent_has_is_told_when_a_run_is_asked_for_and
         await agent.ok("POST", JOBS, {"specs": [{**made, "yaml": made["yaml"] + hook}]})
         answer = await agent.ok("POST", f"{P}/jobs/hello/runs", {})
         (note,) = answer["notes"]
-        assert note.startswith("no agent has the executor 'docker' ready (ready: mock): container waits until one has")
+        assert note.startswith("no agent has the 'docker' executor ready (ready: mock): container will wait")
         explained = await agent.ok("GET", f"/api/v1/runs/{answer['run']['id']}/explain")
-        assert "no agent has the executor 'docker'" in explained["explanations"][0]["why"]
+        assert "no agent has the 'docker' executor" in explained["explanations"][0]["why"]
         await agent.ok("POST", f"/api/v1/runs/{answer['run']['id']}/cancel", {})
         await agent.ok("POST", JOBS, {"specs": [spec("other")]})
         assert (await agent.ok("POST", f"{P}/jobs/other/runs", {}))["notes"] == []

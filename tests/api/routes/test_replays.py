@@ -52,7 +52,7 @@ async def test_each_tick_has_its_run_one_after_the_other(tmp_path: Path) -> None
         assert (made["start"], made["end"]) == ("2024-01-01T00:00:00Z", "2024-01-03T23:59:59.999000Z")
         done = await ended(agent, made["id"])
         assert (done["state"], done["counts"], done["made"]) == ("success", {"success": 3}, 3)
-        assert (done["why"], done["runs"]) == ("all its ticks have been run", [])
+        assert (done["why"], done["runs"]) == ("all ticks have run", [])
         found = await runs(agent, made["id"][:8])
         assert [one["scheduled_at"] for one in found] == [f"2024-01-0{day}T02:00:00Z" for day in (3, 2, 1)]
         assert {(one["origin"], one["replay"], one["requested_by"]) for one in found} == {
@@ -197,7 +197,7 @@ async def test_r24_it_is_cancelled_with_its_runs_and_resumed_where_it_was(tmp_pa
         await agent.until(lambda: len(agent.worker.attempts) == 2)
         shown = (await agent.ok("GET", f"{REPLAYS}/{made['id']}"))["replay"]
         assert len(shown["runs"]) == 2
-        assert re.match(r"waits for \S+ \d{4}-\d\d-\d\d\S* \(run \w+\), ", shown["why"]), shown["why"]
+        assert re.match(r"waiting for \S+ \d{4}-\d\d-\d\d\S* \(run \w+\), ", shown["why"]), shown["why"]
         assert await agent.refused("POST", f"{REPLAYS}/{made['id']}/resume") == (409, "replay_not_final")
         await agent.ok("POST", f"{REPLAYS}/{made['id'][:7]}/cancel", headers={"Prime-User": "bert"})
         done = await ended(agent, made["id"])
@@ -237,7 +237,7 @@ async def test_a_full_table_delays_a_replay_and_the_leader_asks_again(tmp_path: 
         await agent.replica.propose(c.SetLimits(now_ms, Limits(runs_max=0)))
         made = await create(agent)
         shown = (await agent.ok("GET", f"{REPLAYS}/{made['id']}"))["replay"]
-        assert shown["why"] == "waits for room in the run table, which is full"
+        assert shown["why"] == "waiting for room in the run table, which is full"
         await agent.replica.propose(c.SetLimits(now_ms, Limits()))
         assert (await ended(agent, made["id"]))["state"] == "success"
 

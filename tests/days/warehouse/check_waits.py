@@ -91,7 +91,7 @@ class Waits:
             _awaits_command(one) and ms_of(one["scheduled_at"]) > ms_of(run["scheduled_at"]) for one in others
         ):
             told = (await self._api("explainRun", run=run["id"]))["explanations"]
-            if not any(one["why"].startswith("waits for the repair") for one in told):  # which replaces it
+            if not any(one["why"].startswith("waiting for repair") for one in told):  # which replaces it
                 return [(table, "waits for the place of a later run that only waits for its command")]
         return []
 

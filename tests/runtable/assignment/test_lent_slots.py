@@ -32,7 +32,7 @@ def test_a_lent_slot_serves_other_work_and_returns_before_new_work_gets_it() -> 
     driver = cluster(1)
     running(driver, "parent")
     assert ask(driver, "parent", Slot.LENT) == "ok"
-    assert mentions(driver.why(run_id="parent"), "no slot")
+    assert mentions(driver.why(run_id="parent"), "released its slot")
     running(driver, "child")
     driver.submit(run_id="next")
     assert ask(driver, "parent", Slot.WANTED) == "ok"

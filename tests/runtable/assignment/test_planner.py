@@ -289,7 +289,7 @@ def test_explain_says_what_each_instance_waits_for_p11(driver: Driver) -> None:
     driver.submit(*job_with_hooks(RetryPolicy(2, 60)))
     assert mentions(driver.why("check"), "a1", 1)
     assert mentions(driver.why("bq2bq"), "check")
-    assert mentions(driver.why("rescue"), "failure")
+    assert mentions(driver.why("rescue"), "fails")
     driver.start("bq2bq", "r0")
     driver.end("bq2bq", run_id="r0")
     assert not mentions(driver.why("check"), "a1")
@@ -342,7 +342,7 @@ def test_unknown_work_does_not_wait_for_a_report_of_an_agent_that_was_removed_p1
     driver.lose()
     driver.say(c.AgentRemoved(driver.now_ms, "a1"))
     assert mentions(driver.why(), "a1", "removed", "operator")
-    assert "waits for a report" not in driver.why()
+    assert "that agent to report" not in driver.why()
 
 
 def test_an_attempt_whose_end_cannot_be_proven_says_so_and_has_no_end_of_its_own_p11(driver: Driver) -> None:
@@ -372,7 +372,7 @@ def test_a_silent_agent_is_told_of_where_it_has_the_work_p11(driver: Driver) -> 
 def test_work_that_only_a_silent_agent_can_run_names_that_agent_p11(driver: Driver) -> None:
     driver.submit()
     (told,) = explain(driver.table, driver.run(), silent=silences(driver.table, {"a1": 7_400}, START_MS))
-    assert mentions(told.why, "a1", "silent")
+    assert mentions(told.why, "a1", "not responding")
 
 
 def test_agents_that_are_lost_count_for_no_executor(driver: Driver) -> None:
@@ -380,7 +380,7 @@ def test_agents_that_are_lost_count_for_no_executor(driver: Driver) -> None:
     assert [agent.id for agent in agents_with(driver.table, "mock")] == ["a1"]
     driver.lose()
     assert agents_with(driver.table, "mock") == []
-    assert no_agent_has(driver.table, "mock") == "no agent has the executor 'mock' ready (ready: docker)"
+    assert no_agent_has(driver.table, "mock") == "no agent has the 'mock' executor ready (ready: docker)"
 
 
 def until_ms(driver: Driver, name: str = "bq2bq") -> int | None:

@@ -162,9 +162,9 @@ def test_explain_and_the_metrics_say_for_whom_slots_are_kept_p11() -> None:
     ask(driver, "wide", 2, task(pool="db", pool_slots=4))
     ask(driver, "small", 1, task(pool="db"))
     assert given_out(driver) == []
-    assert mentions(driver.why(run_id="small0"), "db", "kept", "wide0/bq2bq", 4)
-    assert mentions(driver.why(run_id="wide0"), "db", "1 of 4", "first0/bq2bq", "kept")
-    assert not mentions(driver.why(run_id="wide1"), "kept")
+    assert mentions(driver.why(run_id="small0"), "db", "reserved", "wide0/bq2bq", 4)
+    assert mentions(driver.why(run_id="wide0"), "db", "1 of 4", "first0/bq2bq", "reserved")
+    assert not mentions(driver.why(run_id="wide1"), "reserved")
     assert statistics.instances_ready(driver.table) == {"slot": 0, "pool": 3, "replays": 0, "agent": 0}
     driver.cancel("wide0")
     driver.cancel("wide1")

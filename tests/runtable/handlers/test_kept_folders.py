@@ -49,7 +49,7 @@ def test_p12_the_folders_are_limited_and_those_of_a_test_end_with_it(
 
 def test_p11_work_waits_for_an_agent_that_sees_the_mark(driver: Driver) -> None:
     driver.submit(task(labels=dict([LABEL])))
-    assert (driver.plan(), mentions(driver.why(), "p/n", "first agent")) == ([], True)
+    assert (driver.plan(), mentions(driver.why(), "p/n", "first suitable agent")) == ([], True)
     driver.up(labels={LABEL[0]: "Read-only file system"})
     assert mentions(driver.why(), "a1", "Read-only file system")
     driver.up()

@@ -498,7 +498,7 @@ def test_what_has_opened_a_gate_was_there_though_it_is_forgotten(driver: Driver)
     for run_id in list(driver.table.rows.finished):
         driver.table.forget_finished(run_id)
     (told,) = explain_gates(driver.table, driver.run())
-    assert mentions(told.why, "met", "forgotten", 0, 2)
+    assert mentions(told.why, "met", "no longer on record", 0, 2)
 
 
 def test_a_run_that_waits_may_be_marked_by_hand(driver: Driver) -> None:

@@ -51,7 +51,7 @@ def test_a_command_is_tried_until_it_succeeds_and_takes_a_slot_only_while_it_run
     assert mentions(driver.why("fail"), "file")
     driver.go("file")
     assert driver.states()["setup"] is InstanceState.SCHEDULED
-    assert mentions(driver.why("fail"), "failure")
+    assert mentions(driver.why("fail"), "fails")
     driver.go("setup")
     driver.go("pre")
     driver.go("bq2bq")

@@ -104,7 +104,7 @@ def test_by_default_a_run_waits_until_a_replay_has_run_the_missed_tick(driver: D
     miss(driver, MissedReason.LATE)
     assert not driver.run().begun
     assert told(driver).awaited[0].state == NoRun.MISSED
-    assert mentions(told(driver).why, "waits", "missed", "replay")
+    assert mentions(told(driver).why, "waiting", "missed", "replay")
     replay(driver)
     assert driver.run().begun
 
