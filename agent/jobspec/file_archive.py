@@ -29,7 +29,7 @@ MARK: Final = b"prime files 1\n"
 PIECE_BYTES: Final = 256 * 1024
 LISTING_BYTES_MAX: Final = 8 * 1024 * 1024
 OWN_PREFIX: Final = ".prime-"  # of the scripts and programs that prime writes into `in/`
-LEAVE_OUT: Final = "list what no task needs in .primeignore"
+LEAVE_OUT: Final = "list unneeded files in .primeignore"
 _LEVEL: Final = 6
 
 

@@ -82,7 +82,7 @@ def read_environment(name: str, reader: Reader) -> Environment:
     texts = {name: secret for name, secret in environment.secrets.items() if isinstance(secret, str)}
     warn_of_unexpanded(reader.child("secrets"), texts, "write {env: NAME} to read an environment variable")
     if environment.host and environment.executor:
-        reader.problem("executor", "is for an agent that the command starts; the agents at `host` have their own")
+        reader.problem("executor", "only applies to agents that the CLI starts; agents at `host` use their own")
     reader.close()
     return environment
 
@@ -92,7 +92,7 @@ def read_secrets(reader: Reader) -> dict[str, Secret]:
     secrets: dict[str, Secret] = {}
     for name in reader.names():
         if not isinstance(reader.find(name), MappingNode):
-            secrets[name] = reader.required(name, "a text, or {env: NAME}")
+            secrets[name] = reader.required(name, "a string, or {env: NAME}")
             continue
         variable = reader.child(name)
         secrets[name] = EnvironmentVariable(variable.required("env", "the name of an environment variable"))

@@ -215,7 +215,7 @@ class Folder(Reader):
         for path in map(Path, self._modules):
             is_read = jobs_files.NAME.fullmatch(path.name) or self.name(path) in read
             if not is_read and jobs_files.defines_jobs(quiet.read(path)):
-                self.ignore(path, f"its jobs are ignored because of its name; rename it to {path.stem}_jobs.py")
+                self.ignore(path, f"jobs in this file are ignored due to its name; rename it to {path.stem}_jobs.py")
 
     def _job_folders(self) -> list[str]:
         assert self.project is not None
@@ -323,8 +323,8 @@ class Folder(Reader):
         if namespace and jobs_files.NAME.fullmatch(path.name) and jobs_files.imports_prime(self.read(path)):
             yield from self._defined(namespace, path)
         else:
-            expected = "jobs.py or NAME_jobs.py in the folder of a namespace, with `import prime`"
-            self._add(Problem(self.name(path), 1, 1, "", f"is no jobs file; expected {expected}"))
+            expected = "jobs.py or NAME_jobs.py in a namespace folder, with `import prime`"
+            self._add(Problem(self.name(path), 1, 1, "", f"is not a jobs file; expected {expected}"))
 
     def _defined(self, namespace: str, path: Path) -> Iterator[FolderJob]:
         """Yield the jobs of a jobs file. Without an owner, a job has its namespace as one."""
@@ -434,7 +434,7 @@ class Folder(Reader):
                 bases[namespace.name] = base
                 continue
             wrong = "belongs to another namespace" if base.is_dir() else "does not exist"
-            message = f"the folder {namespace.job_path} of the namespace {namespace.name} {wrong}"
+            message = f"the folder {namespace.job_path} for namespace {namespace.name} {wrong}"
             self._add(Problem(PROJECT_FILE, 1, 1, f"namespaces[{index}].job.path", message))
         return bases
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from agent.jobspec.jobspec import JobSpec, WindowSpec
 
 CHAIN_MAX: Final = 200  # of jobs with `after` that are resolved in one call (P12)
-_CURE: Final = 'give it the keyword `window`, such as window="1d", or window=None if it needs none'
+_CURE: Final = 'pass the `window` argument, such as window="1d", or window=None if it needs none'
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +99,7 @@ class Followers:
             if unread := self._project().unread:
                 return spec, f"the window of {name} is unknown, because {unread[0]} has errors", Severity.ERROR
             lacks = f"{name} is not in this project's folder, so its {' and '.join(job.lacks)} cannot be inherited"
-            cure = _CURE if "window" in job.lacks else "give it the keyword `timezone`"
+            cure = _CURE if "window" in job.lacks else "pass the `timezone` argument"
             return spec, f"{lacks}; {cure}" if job.has_run else "", Severity.WARNING
         window = upstream.task.window
         zone = self._zone(upstream)
@@ -108,7 +108,7 @@ class Followers:
             if upstream.version != spec["version"] and not window.preset:
                 return (
                     spec,
-                    f"the window of {name} has the rules of version {upstream.version}; {_CURE}",
+                    f"the window of {name} follows the rules of version {upstream.version}; {_CURE}",
                     Severity.WARNING,
                 )
             keys = {key: value for key, value in asdict(window).items() if value}
@@ -119,7 +119,7 @@ class Followers:
         if "preset" not in own and zone not in ("", "UTC"):
             own = {"location": zone, **own}
         ignored = "preset" in own and job.timezone not in ("", zone or "UTC")
-        message = f"timezone has no effect, because the window {own.get('preset')} has the zone of {name}; remove it"
+        message = f"timezone has no effect, because the window {own.get('preset')} uses {name}'s time zone; remove it"
         if own:
             spec = {
                 **spec,

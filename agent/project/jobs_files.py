@@ -34,7 +34,7 @@ _ESCAPED: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uf
 _PATH: Final = re.compile(r"(.*\.(?:py|zip))#[^/]*")  # also of a DAG
 _NO_DATA: Final = re.compile(r"\..*|.*\.py|(job|this|.*\.test)\.yaml")
 _ANY_PYTHON: Final = ">=3.10"  # as every task has
-_ADD_FILES: Final = "add what it lacks to the keyword `files`"
+_ADD_FILES: Final = "add the missing files to the `files` argument"
 _FAILURES: Final = (ChildFailed, OSError, UnicodeError)
 _HOME: Final = Path(__file__).parents[2]  # of prime's packages
 
@@ -226,7 +226,7 @@ class Importer:
             lock = {f"{PACKAGES_ASSET}.lock": text for text in self._texts(f"{file}.lock").values()}
             return _Packages(PACKAGES_ASSET, {PACKAGES_ASSET: f"{block[0]}\n", **lock})
         if re.search(r"(?m)^# /// script$", text):
-            raise ChildFailed("the block `# /// script` has no end; begin each line with `# `, and add `# ///`")
+            raise ChildFailed("the `# /// script` block is not closed; begin each line with `# `, and add `# ///`")
         if re.search(r"(?m)^\s*\[project\]", project.get("pyproject.toml", "")):
             declared = _declared("pyproject.toml", project["pyproject.toml"])
             needs_python = declared.get("requires-python", _ANY_PYTHON) != _ANY_PYTHON
@@ -283,7 +283,7 @@ class Importer:
                 else:
                     enough.setdefault(module, []).append({*job.files})
             if failed.isdisjoint(modules) and (unsent := [name for name in job.found if self._is_unsent(name, sent)]):
-                message = f"job {job.spec['name']}: the import reads {listed(unsent, 5)}, which its task does not get"
+                message = f"job {job.spec['name']}: the import reads {listed(unsent, 5)}, which the task will not have"
                 yield Problem(file, job.line, 1, "", f"{message}; {_ADD_FILES}", Severity.WARNING)
 
     def _import_error(
@@ -339,8 +339,8 @@ def _declared(file: str, declaration: str) -> Mapping[str, Any]:
     declared: Mapping[str, Any] = document.get("project", document)
     required = declared.get("dependencies", ())
     if isinstance(required, list) and any(re.match(r"(?i)\s*prime(?![\w.-])", str(one)) for one in required):
-        why = "on PyPI that is another company's program; remove it, as tasks get `prime` from the agent"
-        raise ChildFailed(f"{file} requires the package prime, and {why}")
+        why = "that name belongs to an unrelated project on PyPI; remove it, because tasks get `prime` from the agent"
+        raise ChildFailed(f"{file} requires the prime package, but {why}")
     return declared
 
 

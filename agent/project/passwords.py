@@ -97,8 +97,8 @@ def about_passwords(findings: Sequence[Finding]) -> str:
     places = listed([finding.place for finding in findings], PLACES_SHOWN)
     exemptions = list(dict.fromkeys(finding.exemption for finding in findings[:PLACES_SHOWN]))
     return (
-        f"there seems to be a password in {places}, which every viewer could read. "
-        "Store it with `prime secret set NAME`, give the job the config `NAME: '{{ .secret.NAME }}'`, and read that "
+        f"found a possible password in {places}, which any viewer could read. "
+        "Store it with `prime secret set NAME`, add `NAME: '{{ .secret.NAME }}'` to the job's config, and read that "
         "environment variable. If no task needs the file, list it in .primeignore. "
         f"If a line is harmless, add the comment `{EXEMPTION}` to it, or list it under `project` in optimus.yaml: "
         f"`password_exemptions: {json.dumps(exemptions, ensure_ascii=False)}`"

@@ -176,9 +176,9 @@ class Packer:
                 check_amounts(files, size)
                 continue
             if (identity := (status.st_dev, status.st_ino)) in above:
-                raise ArchiveError(f"{self._name(path)} is a link to a folder above it; remove it, or {LEAVE_OUT}")
+                raise ArchiveError(f"{self._name(path)} is a symlink to a parent folder; remove it, or {LEAVE_OUT}")
             if _is_data_dir(direct):
-                raise ArchiveError(f"{self._name(path)} is an agent's data directory, with its keys; {LEAVE_OUT}")
+                raise ArchiveError(f"{self._name(path)} is an agent's data directory and contains keys; {LEAVE_OUT}")
             if (folders := folders + 1) > FILES_MAX:
                 raise ArchiveTooLarge(f"it has more than {FILES_MAX} folders; {LEAVE_OUT}")
             rules = (*self._rules_in(path), *rules)
@@ -200,7 +200,7 @@ class Packer:
             if resolve or stat.S_ISLNK(status.st_mode):
                 real = Path(direct := os.path.realpath(direct))
                 if not (real.is_relative_to(self._root) or real.is_relative_to(base)):
-                    text = f"{self._name(path)} leads to {real}, outside the project; copy it into the project"
+                    text = f"{self._name(path)} resolves to {real}, outside the project; copy it into the project"
                     raise ArchiveError(text)
                 status = os.stat(direct)  # noqa: PTH116
         except FileNotFoundError as error:
@@ -214,10 +214,10 @@ class Packer:
     def _missing(self, path: str) -> str:
         name = self._name(path)
         if os.path.islink(path):  # noqa: PTH114
-            return f"{name} is a link to nothing; remove it, or list it in {IGNORE_FILE}"
+            return f"{name} is a broken symlink; remove it, or list it in {IGNORE_FILE}"
         if re.search(r"[*?]", name):
-            return f"{name} does not exist; name a file or a folder, not a pattern"
-        return f"{name} does not exist; paths start at the folder of optimus.yaml, or with ./ at that of the job"
+            return f"{name} does not exist; specify a file or folder, not a pattern"
+        return f"{name} does not exist; paths are relative to optimus.yaml, or to the job's folder with a ./ prefix"
 
     def _above(self, path: Path, base: Path) -> Sequence[Path]:
         """Return the folders above a path whose rules apply to it, from the top down."""
@@ -233,12 +233,12 @@ class Packer:
             rules = (*self._rules_in(str(folder)), *rules)
             if folder.is_relative_to(base) and _is_data_dir(str(folder)):
                 raise ArchiveError(
-                    f"{self._name(str(below))} is never sent, because it is in an agent's data directory"
+                    f"{self._name(str(below))} cannot be uploaded, because it is in an agent's data directory"
                 )
             if folder.is_relative_to(base) and _is_left_out(str(below), rules, folder=below.is_dir()):
                 if _is_left_out(str(below), (), folder=False):
-                    raise ArchiveError(f"{self._name(str(below))} is never sent, because of its name")
-                raise _Ignored(f"{self._name(str(below))} is never sent, because a {IGNORE_FILE} lists it")
+                    raise ArchiveError(f"{self._name(str(below))} cannot be uploaded: its name is always excluded")
+                raise _Ignored(f"{self._name(str(below))} cannot be uploaded, because it is listed in {IGNORE_FILE}")
         return rules
 
     def _rules_in(self, folder: str) -> _Rules:

@@ -81,7 +81,7 @@ def parse_cases(
     for index, node in enumerate(reader.nodes("tests")):
         key = f"tests[{index}]"
         if not isinstance(node, MappingNode):
-            problems.add(node.position, key, f"expected a mapping of keys, got {kind_of(node)}")
+            problems.add(node.position, key, f"expected a mapping, got {kind_of(node)}")
             continue
         whole = MappingNode(_with_defaults(defaults, node.entries), node.position)
         case = CaseReader(Reader(whole, node.position, reading, key, "tests[]"), file, jobs, own_job, reading).case(

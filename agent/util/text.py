@@ -32,5 +32,5 @@ def printable(text: str) -> str:
 def keeping_their_code(count: int) -> str:
     """Return the line of a plan, and the note of an apply, about jobs whose files change only outside their code."""
     if count == 1:
-        return "1 job gets changed files, but keeps its code"
-    return f"{count} jobs get changed files, but keep their code"
+        return "1 job has file changes but no code changes"
+    return f"{count} jobs have file changes but no code changes"

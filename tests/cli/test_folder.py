@@ -58,7 +58,7 @@ def test_namespaces_whose_folder_is_missing_or_taken_are_problems(tmp_path: Path
     (tmp_path / "j").mkdir()
     folder = project(tmp_path, "j", "nowhere", "j")
     assert found(folder) == []
-    assert [(one.key, one.message.split("of the namespace ")[1]) for one in folder.problems] == [
+    assert [(one.key, one.message.split("for namespace ")[1]) for one in folder.problems] == [
         ("namespaces[1].job.path", "n1 does not exist"),
         ("namespaces[2].job.path", "n2 belongs to another namespace"),
     ]

@@ -95,7 +95,7 @@ def test_an_edited_constant_names_only_the_days_of_the_function_that_uses_it(sho
     planned = shop.ask("job", "plan")
     assert [line for line in planned.out.splitlines() if line.startswith("~")] == ["~ orders", "~ rebuild"]
     for text in (planned.out, shop.do("job apply")):
-        assert all(part in text for part in ("SHARE in lib/rules.py", "2024-01-02..2024-01-03", command, "1 job gets"))
+        assert all(part in text for part in ("SHARE in lib/rules.py", "2024-01-02..2024-01-03", command, "1 job has"))
     assert (shop.codes("orders"), shop.codes("report"), shop.codes("rebuild")) == (
         (2, {1: 2, 2: 0}),
         (1, {1: 2}),

@@ -46,7 +46,7 @@ def test_hooks_run_in_the_order_that_the_job_names() -> None:
 @pytest.mark.parametrize(
     ("hooks", "key", "part"),
     [
-        ("  - {name: shell, instance: a, after: [b], config: {SCRIPT: a}}\n", "hooks[0].after", "there is no hook 'b'"),
+        ("  - {name: shell, instance: a, after: [b], config: {SCRIPT: a}}\n", "hooks[0].after", "unknown hook 'b'"),
         (
             "  - {name: shell, instance: a, hooktype: pre, config: {SCRIPT: a}}\n"
             "  - {name: shell, instance: b, after: [a], config: {SCRIPT: a}}\n",

@@ -161,7 +161,7 @@ def test_an_asset_that_includes_one_that_reads_outputs_is_left_out_as_well() -> 
 def test_an_asset_that_nobody_would_find_is_refused() -> None:
     (problem,) = problems(bundle(), {"a": b"\n{{ .tasks.drop.outputs.k }}"})
     assert (problem.file, problem.line) == ("a", 2)
-    assert problem.message.endswith("no instance comes late enough to read this asset")
+    assert problem.message.endswith("no task or hook runs late enough to read this asset")
     (problem,) = problems(bundle(), {"a": b"{{ .tasks.nope.outputs.k }}"})
     assert "the run has no instance 'nope'" in problem.message
 

@@ -522,7 +522,7 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
 
         if folder.project is None or not any(one.airflow and one.airflow.mounts for one in folder.project.namespaces):
             show_problems(map(problem_view, folder.problems), folder)
-            fail("--secrets needs DAG files with airflow.mounts; an apply imports no others with secrets", USAGE)
+            fail("--secrets requires airflow.mounts; `job apply` imports all other DAG files without secrets", USAGE)
         values = {name: value for file in secrets for name, value in secrets_in(file).items()}
         folder.dag_importing = lambda order: Imported(order.run_here(values if order.source.mounts else {}))
     below = None if where.resolve() == folder.root.resolve() else where

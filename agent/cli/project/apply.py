@@ -159,7 +159,7 @@ def post_jobs(post: Callable[[Any], T], body: dict[str, Any]) -> T:
         for job in (*body.get("specs", ()), body.get("spec", {})):
             job.pop(EXECUTABLE, None)
         response = send_jobs(post, body)
-        formatting.note("note: this agent is older than the command; the assets lose their execute bits")
+        formatting.note("note: this agent is older than the CLI, so assets will lose their execute bits")
     return response
 
 
@@ -285,8 +285,8 @@ def removed_job_notes(client: api.Client, selection: Selection, where: Path, app
     if any(found.errors for found in selection.folder.dags.values()):  # the job of a refused DAG stays
         return []
     return [
-        f"{count(len(names), 'applied job')} no longer in the folder of the namespace {namespace}: "
-        f"{listed(names)}; `prime job apply --prune` deletes such jobs"
+        f"{count(len(names), 'applied job')} no longer in the {namespace} namespace's folder: "
+        f"{listed(names)}; use `prime job apply --prune` to delete removed jobs"
         for namespace, names in missing_jobs(client, selection, where, applied).items()
     ]
 
@@ -310,7 +310,7 @@ def unapplied_match_notes(client: api.Client, selection: Selection) -> list[str]
                 raise
             continue
         if new := sorted(changed.intersection(file.parsed.by_pattern) - {one["job"] for one in applied}):
-            notes.append(f"a pattern of {job.name} matches {listed(new)}; apply {job.name} too, so that it waits")
+            notes.append(f"a pattern in {job.name} matches {listed(new)}; reapply {job.name} to add the dependency")
     return notes
 
 
@@ -388,5 +388,5 @@ def _put(client: api.Client, project: str, settings: Any) -> api.AppliedView:
     except Refused as error:
         if error.code != "invalid" or "unknown field `environment`" not in error.detail:
             raise
-        text = "this agent is too old for --environment; upgrade all agents of the cluster first"
+        text = "this agent is too old for --environment; upgrade all agents in the cluster first"
         raise Refused(409, "feature_level", text) from error

@@ -50,7 +50,7 @@ def _import(client: api.Client, project: str, order: DagImport, *, is_plan: bool
         except Refused as error:
             causes = "; ".join(dict.fromkeys(one["message"] for one in error.problems)) or error.detail
             if error.status != HTTPStatus.FORBIDDEN:
-                raise ChildFailed(f"the agents refuse the import: {causes}") from None
+                raise ChildFailed(f"the cluster rejected the DAG import: {causes}") from None
             denial = causes
     return Imported(None if order.source.image else order.run_here({}), withheld, denial, knows_secrets=True)
 
@@ -81,17 +81,17 @@ def _run(client: api.Client, project: str, order: DagImport, secrets: dict[str, 
     body = {"spec": job_body(job), "reason": "import of the DAG files"}
     key = uuid.uuid4().hex
     accepted = send_jobs(lambda sent: client.post(url, sent, key=key, read_s=APPLY_S), body)
-    for text in (f"an agent imports the DAG files of {order.namespace}", *accepted["notes"]):
+    for text in (f"using an agent to import the DAG files in {order.namespace}", *accepted["notes"]):
         formatting.note(f"note: {text}")
     run = _ended(client, accepted["run"])
     if run["state"] != "success":
-        raise ChildFailed(f"the import on an agent has failed: {_cause(client, run)}; see `prime run logs {run['id']}`")
+        raise ChildFailed(f"the import failed on the agent: {_cause(client, run)}; see `prime run logs {run['id']}`")
     outputs = client.get(("runs", run["id"], "outputs"), consistent=True)["outputs"]
     try:
         packed = bytes(ord(letter) - FACTS_OFFSET for letter in outputs[-1]["outputs"][FACTS])
         return zlib.decompressobj().decompress(packed, FACTS_BYTES_MAX)
     except (LookupError, TypeError, ValueError, zlib.error):
-        raise ChildFailed(f"the import on an agent has left no result; see `prime run show {run['id']}`") from None
+        raise ChildFailed(f"the DAG import on the agent returned no result; see `prime run show {run['id']}`") from None
 
 
 def _ended(client: api.Client, run: api.RunView) -> api.RunView:

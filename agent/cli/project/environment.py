@@ -92,8 +92,8 @@ def refuse_other(applied: api.ProjectView | None, folder: Folder, own: Own, *, s
     if theirs == ours:
         return
     if own is not None:
-        cure = f"use --environment {theirs}" if theirs else "leave out --environment"
-        fail(f"{_differing(project, theirs, ours)}; {cure}. Changing it needs the grant user@{project}", REFUSED)
+        cure = f"use --environment {theirs}" if theirs else "omit --environment"
+        fail(f"{_differing(project, theirs, ours)}; {cure}. Switching requires the grant user@{project}", REFUSED)
     if theirs and not switch:
         cure = f"use --environment {theirs}, or add --switch-environment to replace its values"
         fail(f"{_differing(project, theirs, ours)}; {cure}", REFUSED)
@@ -109,4 +109,4 @@ def refuse_run(applied: api.ProjectView | None) -> None:
 
 def _differing(project: str, theirs: str, ours: str) -> str:
     there, here = (f"the environment {name!r}" if name else "no environment" for name in (theirs, ours))
-    return f"the project {project} has {there} in this cluster, and this command has {here}"
+    return f"project {project} uses {there} in this cluster, but this command uses {here}"

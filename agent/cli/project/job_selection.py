@@ -54,8 +54,8 @@ class Selection:
     def unchecked_notes(self) -> list[str]:
         """Return a sentence for each of these namespaces."""
         return [
-            f"not checked in {name}: {', '.join(dags.unchecked)}. Only an agent can import these DAGs, and "
-            f"{dags.denial}. No job of {name} counts as removed"
+            f"not checked in {name}: {', '.join(dags.unchecked)}. Only an agent can import these DAGs, but "
+            f"{dags.denial}. No jobs in {name} are treated as removed"
             for name, dags in self.unchecked.items()
         ]
 
@@ -75,13 +75,13 @@ class Selection:
         from agent.jobspec.errors import Severity
 
         if unread := [found.unread for found in self.folder.dags.values() if found.unread]:
-            fail(f"left out the DAG files in {', '.join(unread)}; their applied jobs stay as they are", RUN_FAILED)
+            fail(f"skipped the DAG files in {', '.join(unread)}; their applied jobs were not changed", RUN_FAILED)
         if self.unchecked and not self.is_plan:
             fail("\n".join(self.unchecked_notes()), RUN_FAILED)
         if refused := {
             (one.file, one.key) for one in self.folder.dag_problems(self.below) if one.severity is Severity.ERROR
         }:
-            fail(f"left out {count(len(refused), 'refused DAG')}; their applied jobs stay as they are", RUN_FAILED)
+            fail(f"skipped {count(len(refused), 'refused DAG')}; their applied jobs were not changed", RUN_FAILED)
 
     def errors(self) -> list[api.ProblemView]:
         """Return the errors that `job validate` finds, without the plugins that only an agent may have."""
@@ -127,8 +127,8 @@ class Selection:
         config = self.folder.project.config
         if not missing or retry_of(config) is not None or OF_OPTIMUS.isdisjoint(map(str.lower, config)):
             return []
-        text = "without behavior.retry, which Optimus retries 3 times after 5m and prime does not"
-        return [f"{count(missing, 'scheduled job')} {text}; `retry.count: 3` in project.config retries them all"]
+        text = "without behavior.retry, which prime will not retry (Optimus retries 3 times, 5m apart)"
+        return [f"{count(missing, 'scheduled job')} {text}; set `retry.count: 3` in project.config to enable retries"]
 
 
 def read_jobs(
@@ -181,7 +181,7 @@ def _leave_out_others(selection: Selection, project: str, own: Own) -> None:
     kept = [job for job in selection.jobs if job.namespace not in others]
     if not kept:
         fail(f"these jobs need the grant {needed}; ask an admin for it", REFUSED)
-    formatting.note(f"note: left out {count(len(selection.jobs) - len(kept), 'job')}, for which you lack {needed}")
+    formatting.note(f"note: skipped {count(len(selection.jobs) - len(kept), 'job')} because you lack {needed}")
     selection.jobs = kept
 
 
@@ -238,7 +238,7 @@ def _refuse_errors(selection: Selection, where: Path) -> None:
     )
     for job in changed:
         if not job.namespace:
-            fail(f"{folder.shown(job.file.path)} is in no namespace of {folder.shown('optimus.yaml')}", USAGE)
+            fail(f"{folder.shown(job.file.path)} is outside all namespaces in {folder.shown('optimus.yaml')}", USAGE)
     if not selection.jobs and not (selection.is_plan and selection.unchecked):
         selection.exit_if_refused()
-        fail(f"there is no job.yaml below {where} in the folder of a namespace", USAGE)
+        fail(f"no job.yaml found under {where} in any namespace folder", USAGE)

@@ -78,7 +78,7 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     assert folder.project is not None
     project = folder.project.name
     if capture is not None and where.resolve() != folder.root.resolve():
-        fail("--capture compares the whole project; leave out PATH", USAGE)
+        fail("--capture compares the whole project; omit PATH", USAGE)
     airflow = with_dags(capture) if capture is not None else None
     selection = read_jobs(client, folder, where, is_plan=True)
     before = applied_settings(client, folder)
@@ -222,7 +222,7 @@ def _between_jobs(
 ) -> api.DependencyPlanView:
     """Return the inferred and matched dependencies that would begin or end, and the ticks that would become stale."""
     if not all(job.get("draft") for job in jobs):
-        formatting.note("note: this agent is older than the command; the plan has no inferred dependencies")
+        formatting.note("note: this agent is older than the CLI, so the plan omits inferred dependencies")
         return {"dependencies": [], "warnings": [], "revisions": [], "restates": [], "unused_state": []}
     drafts = [job["draft"] for job in jobs]
     gone = [name for names in deleted.values() for name in names]
@@ -314,15 +314,15 @@ def _lines(
         yield from _job_lines(job, revisions.get(f"{project}/{job['name']}"))
     for namespace, names in missing.items():
         for name in names:
-            fate = "would be deleted" if prune else "stays; `job apply --prune` deletes it"
-            yield f"- {name} is not in the folder of the namespace {namespace}: {fate}"
+            fate = "would be deleted" if prune else "kept; use `job apply --prune` to delete it"
+            yield f"- {name} is not in the {namespace} namespace's folder: {fate}"
     gone = [name for names in missing.values() for name in names]
     new = [job["name"] for job in jobs if job["effect"] == "new" and job["next_tick"]]
     if gone and new:
         pair = f"{gone[0]} {new[0]}" if len(gone) == len(new) == 1 else "OLD NEW"
         formatting.note(
-            "note: a job under a new name has no state and no past ticks, and with catch_up it runs them again; "
-            f"to keep them, run `prime job rename {pair}` before the apply"
+            "note: a job applied under a new name starts without state or history, and catch_up reruns its past ticks; "
+            f"to keep both, run `prime job rename {pair}` before applying"
         )
     for change in dependencies:
         reader, writer = (key.removeprefix(f"{project}/") for key in (change["job"], change["on"]))
@@ -355,9 +355,9 @@ def _details(job: api.PlannedJobView, revision: api.PlannedRevisionView | None) 
         values = [one for one in values if not _is_of_files(one)]
     yield from _values(values)
     if moved := job.get("window"):
-        yield f"    the window moves: the tick {moved['tick']} gets {moved['after']} instead of {moved['before']}"
+        yield f"    the window changes: tick {moved['tick']} will cover {moved['after']} instead of {moved['before']}"
     if job.get("renamed_to"):
-        yield f"    this job was renamed to {job['renamed_to']}: change its file, or it runs as a second job"
+        yield f"    this job was renamed to {job['renamed_to']}: update its file, or it will run as a second job"
     if schedule := job.get("schedule"):
         for note in schedule["notes"]:  # an older agent sends none
             yield f"    {completed(plain(note))}"
@@ -402,13 +402,13 @@ def _past_ticks(job: api.PlannedJobView, revision: api.PlannedRevisionView | Non
     has_own_repair = code is not None and code["after"] is not None
     kept = job.get("ticks_with_data")
     if kept and not job.get("keeps_code") and not has_own_repair:
-        yield f"    {count(kept, 'past run')} wrote data; if that data is wrong, a new `revision` outdates it"
+        yield f"    {count(kept, 'past run')} wrote data; if that data is wrong, bump `revision` to mark it stale"
     if revision is not None:
         below = f", and {count(revision['ticks_below'], 'run')} of {count(revision['jobs_below'], 'downstream job')}"
-        own = f"    outdates {count(revision['ticks'], 'past run')} of {job['name']}"
+        own = f"    invalidates {count(revision['ticks'], 'past run')} of {job['name']}"
         yield own + below if revision["jobs_below"] else own
         if revision["command"]:
-            yield f"    after the apply: {completed(plain(revision['command']))}"
+            yield f"    after applying: {completed(plain(revision['command']))}"
 
 
 def _values(changes: Sequence[api.PlannedValueView]) -> Iterator[str]:
@@ -448,7 +448,7 @@ def _names_in(folder: Folder) -> set[str]:
         parsed = job.file.parsed
         if parsed.job is None:
             show_problems([problem_view(problem) for problem in parsed.problems], folder)
-            fail(f"{folder.shown(job.file.path)} has errors, so it is unknown which jobs the folder has", REFUSED)
+            fail(f"{folder.shown(job.file.path)} has errors, so prime cannot tell which jobs were removed", REFUSED)
         names.add(parsed.job.name)
     return names
 
@@ -460,11 +460,11 @@ def confirm_deletions(client: api.Client, selection: Selection, where: Path, *, 
     """
     _refuse_unread(selection.folder)
     if not yes and not sys.stdin.isatty():
-        fail("--prune deletes jobs: add --yes, as there is no terminal to ask on; `job plan --prune` shows them", USAGE)
+        fail("--prune requires --yes when there is no terminal; preview the deletions with `job plan --prune`", USAGE)
     missing = _not_in_folder(client, selection, where)
     _refuse_unread(selection.folder)  # that may have searched further folders
     for namespace, names in missing.items():
-        formatting.note(f"not in the folder of the namespace {namespace}: {', '.join(names)}")
+        formatting.note(f"not in the {namespace} namespace's folder: {', '.join(names)}")
     number = sum(map(len, missing.values()))
     if yes or not number:
         return missing
@@ -479,7 +479,7 @@ def confirm_deletions(client: api.Client, selection: Selection, where: Path, *, 
 
 def _refuse_unread(folder: Folder) -> None:
     if folder.unread:
-        fail(f"{folder.shown(folder.unread[0])} cannot be read, so it is unknown which jobs the folder has", REFUSED)
+        fail(f"{folder.shown(folder.unread[0])} cannot be read, so prime cannot tell which jobs were removed", REFUSED)
 
 
 def delete_jobs(

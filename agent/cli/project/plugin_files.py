@@ -79,7 +79,7 @@ def unapplied_problems(
             continue
         for key, name in plugins_named(parsed.job).items():
             if name in own:
-                remedy = "correct its file, and run" if name in folder.broken_plugins else "run"
+                remedy = "fix its file and run" if name in folder.broken_plugins else "run"
                 message = f"the project's own plugin {name} is not applied; {remedy} `prime plugin apply` first"
                 problems.append(problem_view(Problem(*parsed.positions[key], key, message)))
     return problems

@@ -69,8 +69,8 @@ def note_kept(applied: api.ProjectView | None, folder: Folder, own: Own) -> None
     assert folder.project is not None
     kept = [change["what"] for change in changes_of(applied, folder) if not change["what"].startswith("namespaces.")]
     if own is not None and kept:
-        needed = f"applying them needs the grant user@{folder.project.name}"
-        formatting.note(plain(f"note: the project keeps its settings; {needed}. These differ: {listed(kept)}"))
+        needed = f"applying them requires the grant user@{folder.project.name}"
+        formatting.note(plain(f"note: skipping the project settings; {needed}. These differ: {listed(kept)}"))
 
 
 def changes_of(applied: Mapping[str, Any] | None, folder: Folder, own: Own = None) -> list[Change]:

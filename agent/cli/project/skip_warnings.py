@@ -44,8 +44,8 @@ def skip_warnings(selection: Selection, downstreams: Mapping[str, Sequence[str]]
     for name, path in skipping_jobs(selection).items():
         if readers := _skipped_readers(selection, name, downstreams.get(name, ())):
             message = (
-                f"if its function raises prime.Skip, the whole run is skipped, and so are its readers "
-                f"({listed(readers)}); `return None` lets them run"
+                f"if its function raises prime.Skip, the whole run is skipped, and so are its downstream jobs "
+                f"({listed(readers)}); use `return None` to let them run"
             )
             yield Problem(path, 1, 1, "", message, Severity.WARNING)
 

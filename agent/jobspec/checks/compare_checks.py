@@ -50,17 +50,17 @@ def _contradictions(bundle: Bundle) -> Iterator[str]:
     """Yield what speaks against the key, each with its cure."""
     job = bundle.job
     if is_dag(job):
-        yield "a DAG cannot have this key, because its tasks report no data; remove it"
+        yield "is not supported for DAGs, because their tasks report no data; remove this key"
     if any("dbt" in (task.name, bundle.plugins[task.name].origin) for task in tasks_of(job).values()):
-        yield "a job that runs dbt cannot have this key; give it to the jobs that load its sources"
+        yield "is not supported for dbt jobs; set it on the jobs that load the dbt sources"
     if not job.schedule.text:
-        yield "only the runs of a tick are compared; write schedule.interval or schedule.after, or remove the key"
+        yield "requires a schedule; set schedule.interval or schedule.after, or remove the key"
     if job.state:
-        yield "contradicts `state`, with which each run continues the last one and none is repeated; remove this key"
+        yield "conflicts with `state`, where each run continues from the last and is never rerun; remove this key"
     if job.behavior.needs_ticks is NeedsTicks.LATEST:
         yield (
-            "contradicts `needs_ticks: latest`, under which each run replaces all data; "
-            "remove this key, or write `needs_ticks: all` if each run loads its own window"
+            "conflicts with `needs_ticks: latest`, where each run replaces all data; "
+            "remove this key, or set `needs_ticks: all` if each run loads its own window"
         )
     for task in tasks_of(job).values():
         if runs_sql(bundle, task):
@@ -72,16 +72,16 @@ def _lacks_of_sql(bundle: Bundle, task: TaskSpec) -> Iterator[str]:
     meanings = {"TABLE": "the table that it writes", "COMPARE": "a query that selects the rows of the run's window"}
     lacking = [f"{key} ({meaning})" for key, meaning in meanings.items() if not config.get(key, "").strip()]
     if lacking:
-        yield f"the task sql needs {' and '.join(lacking)} in {task_path(task)}.config"
+        yield f"the sql task requires {' and '.join(lacking)} in {task_path(task)}.config"
 
 
 @lru_cache(maxsize=1024)
 def _misfit(windows: DataWindows) -> str:
     """Return why the runs of a job with these windows cannot be compared, or ""."""
     if not windows.has_length:
-        return 'needs a window, because it compares two runs for the same data; give the job one, such as "1d"'
+        return 'needs a window, because it compares two runs over the same period; add a window, such as "1d"'
     periods = map(windows.at, windows.timeline.listed(BEGINNING_MS, END_MS, _COMPARED_WINDOWS))
     if any(start_ms < end_ms for (_, end_ms), (start_ms, _) in pairwise(periods)):
-        cure = 'make the window as long as the time between two ticks, such as "1d" for a daily job, and use `lookback`'
-        return f"the windows of successive ticks overlap, so one run can change the data of another; {cure}"
+        cure = 'match the window size to the schedule interval, such as "1d" for a daily job, and use `lookback`'
+        return f"consecutive windows overlap, so one run can change another run's data; {cure}"
     return ""

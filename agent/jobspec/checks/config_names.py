@@ -24,4 +24,4 @@ def miswritten_names(config: Collection[str], plugin: Plugin) -> Iterator[tuple[
     missing = set(READ_BY.get(plugin.origin, ())).difference(config)
     for name in config:
         if name.upper() in missing:
-            yield name, f"the plugin {plugin.name} does not read this name; write {name.upper()}"
+            yield name, f"the {plugin.name} plugin ignores this key; rename it to {name.upper()}"

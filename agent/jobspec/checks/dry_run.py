@@ -155,7 +155,7 @@ def _workspace_problems(bundle: Bundle, planned: Iterable[Planned]) -> list[Prob
     if not pods or bundle.job.behavior.workspace is not True:
         return []
     message = (
-        f"the executor kubernetes of {', '.join(pods)} cannot mount a folder of an agent; remove the key, and share "
+        f"the kubernetes executor (for {', '.join(pods)}) cannot mount an agent's folder; remove the key, and share "
         "files through a volume in a pod template (metadata.kubernetes.pod_template). For DAGs, remove "
         "airflow.workspace and airflow.shared_home from optimus.yaml"
     )
@@ -170,7 +170,7 @@ def _unreadable_assets(left_out: list[dict[str, Problem]]) -> list[Problem]:
     """
     first = left_out[0] if left_out else {}
     return [
-        replace(problem, message=f"{problem.message}; no instance comes late enough to read this asset")
+        replace(problem, message=f"{problem.message}; no task or hook runs late enough to read this asset")
         for path, problem in first.items()
         if all(path in problems for problems in left_out)
     ]

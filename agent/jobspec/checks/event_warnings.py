@@ -36,14 +36,14 @@ def event_warnings(bundle: Bundle, assets: Mapping[str, bytes], secrets: Contain
     if not job.trigger:
         return found
     if (name := job.trigger.webhook.secret) not in secrets:
-        message = f"the webhook refuses every request until this secret exists: `prime secret set {name}`"
+        message = f"the webhook will reject all requests until you set this secret: `prime secret set {name}`"
         found.append(Problem(spec_file(job), 1, 1, "trigger.webhook.secret", message, Severity.WARNING))
     if job.behavior.overlap is Overlap.SKIP:
-        message = "an event beyond the concurrency limit is accepted and never runs; use `overlap: queue` to run each"
+        message = "events over the concurrency limit are accepted but never run; use `overlap: queue` to run them all"
         found.append(Problem(spec_file(job), 1, 1, "behavior.overlap", message, Severity.WARNING))
     for key, header in _stored_headers(job.trigger.webhook):
         if _CREDENTIAL.search(header) and not _ID_KEY.search(header):
-            message = f"every viewer can read the header {header} of an event; remove it if it has a credential"
+            message = f"any viewer can read an event's {header} header; remove it if it contains credentials"
             found.append(Problem(spec_file(job), 1, 1, f"trigger.webhook.{key}", message, Severity.WARNING))
     return found
 
@@ -95,14 +95,14 @@ class _Scripts:
         for one, unquoted in both:
             has_event = _prints(one, self._carriers)
             sender = "the sender of an event" if has_event else "the caller that sets the param"
-            risk = f"{{{{ {one.action.pipeline} }}}} lets {sender} write code into this script"
+            risk = f"{{{{ {one.action.pipeline} }}}} lets {sender} inject code into this script"
             if not shell:
                 if has_event:
-                    yield one, f"{risk}; put it into a config value, and read that from the environment"
+                    yield one, f"{risk}; pass it as a config value and read it from the environment"
             elif _prints(unquoted, self._carriers):
                 yield one, f"{risk}; write {{{{ {one.action.pipeline} | {_QUOTE} }}}} without quotes around it"
             elif self._is_quoted_twice(one, unquoted):
-                yield one, f"{risk}; {_QUOTE} writes its own quotes, so remove those around it"
+                yield one, f"{risk}; {_QUOTE} adds its own quotes, so remove the surrounding ones"
 
     def _is_quoted_twice(self, one: Printed, unquoted: Printed) -> bool:
         foreign = [*self._carriers, *self._free]

@@ -84,16 +84,14 @@ def check_job(
 
     _check_for_each(job, report)
     if len(job.hooks) > HOOKS_MAX:
-        report("hooks", f"there are {len(job.hooks)} hooks; a job has at most {HOOKS_MAX}")
+        report("hooks", f"found {len(job.hooks)} hooks, but a job can have at most {HOOKS_MAX}")
     for path, instance in written_instances(job):
         _check_instance(instance, path, known, assets, report)
     seen = set(tasks_of(job))
     for index, hook in enumerate(job.hooks):
         name = instance_name(job, hook)
         if name in seen:
-            message = (
-                f"another instance is called {name}; give this hook a name of its own, such as `instance: {name}-2`"
-            )
+            message = f"the instance name {name} is taken; give this hook a unique name, such as `instance: {name}-2`"
             report(f"hooks[{index}].{'instance' if hook.instance else 'name'}", message)
         seen.add(name)
         _check_rule(hook, f"hooks[{index}]", known.get(hook.name), report)
@@ -110,11 +108,11 @@ def check_job(
         report(key, message, severity)
     if cycle := _cycle(job, known):
         remedy = "break it in `after` or in a plugin's dependson"
-        report("hooks", f"hooks wait for each other in a circle: {' -> '.join(cycle)}; {remedy}")
+        report("hooks", f"the hooks form a dependency cycle: {' -> '.join(cycle)}; {remedy}")
     _check_tasks(job, known, assets, report)
     for path, instance in written_instances(job):
         if executors is not None and instance.executor and instance.executor not in executors:
-            message = f"no executor is called {instance.executor!r} here{nearest(instance.executor, executors)}"
+            message = f"unknown executor {instance.executor!r}{nearest(instance.executor, executors)}"
             report(f"{path}.executor", message, Severity.WARNING)
     if presets is not None and job.task.window is not None:
         _check_preset("window" if job.steps else "task.window", job.task.window.preset, presets, report)
@@ -130,7 +128,7 @@ def _check_for_each(job: JobSpec, report: _Report) -> None:
         name = instance_name(job, hook)
         if item_of(job, name) is not None:
             key = "instance" if hook.instance else "name"
-            report(f"hooks[{index}].{key}", f"{name} is the name of an instance of the task's for_each; rename it")
+            report(f"hooks[{index}].{key}", f"{name} is already the name of a for_each instance; rename the hook")
 
 
 def _check_order(job: JobSpec, known: Mapping[str, Plugin], report: _Report) -> None:
@@ -142,9 +140,12 @@ def _check_order(job: JobSpec, known: Mapping[str, Plugin], report: _Report) -> 
         own = places[instance_name(job, hook)]
         for name in hook.after:
             if name not in places:
-                report(f"hooks[{index}].after", f"there is no hook {name!r}{nearest(name, places)}")
+                report(f"hooks[{index}].after", f"unknown hook {name!r}{nearest(name, places)}")
             elif None not in (own, places[name]) and own is not places[name]:
-                message = f"{name} is a {places[name]} hook, and this is a {own} hook; `after` orders hooks of one type"
+                message = (
+                    f"{name} is a {places[name]} hook, but this is a {own} hook; "
+                    "`after` only orders hooks of the same type"
+                )
                 report(f"hooks[{index}].after", message)
 
 
@@ -153,7 +154,7 @@ def _check_scheduled_params(job: JobSpec, report: _Report) -> None:
         return
     for name, declared in job.params.items():
         if declared.must_be_set:
-            message = "has no default, so runs of the schedule would have no value"
+            message = "has no default, so scheduled runs would have no value"
             report(f"params.{name}", message, Severity.WARNING)
 
 
@@ -162,7 +163,7 @@ def _check_schedule(job: JobSpec, report: _Report) -> None:
     if job.schedule.text:
         return
     if job.behavior.start_within_s is not None:
-        message = "has no effect without schedule.interval: it counts from the time of a scheduled run"
+        message = "has no effect without schedule.interval, because it is measured from a run's scheduled time"
         report("behavior.start_within", message, Severity.WARNING)
     if job.behavior.disable_after is not None:
         report("behavior.disable_after", "has no effect: the job has no schedule", Severity.WARNING)
@@ -176,8 +177,8 @@ def _check_needs_ticks(job: JobSpec, presets: Collection[str] | None, report: _R
         return
     known = {INCREMENTAL: "built in", **dict.fromkeys(presets or (), "own")}
     if find_preset(known, job.task.window.preset) == "built in":
-        message = "with the incremental window no later run covers a failed tick"
-        message += "; keep the last end in the state" if job.state else "; use all, or another window"
+        message = "with the incremental window, later runs do not cover a failed tick"
+        message += "; track the last window end in `state`" if job.state else "; use `all` or a different window"
         report("behavior.needs_ticks", message, Severity.WARNING)
 
 
@@ -198,7 +199,7 @@ def _check_assets(task: str, known: Mapping[str, Plugin], assets: Collection[str
     if plugin is None:
         return
     for asset, right in _misnamed_assets(assets, plugin):
-        report("assets", f"the plugin {task} reads {right}, not {asset}; rename the asset", Severity.WARNING)
+        report("assets", f"the {task} plugin reads {right}, not {asset}; rename the asset", Severity.WARNING)
 
 
 def _misnamed_assets(assets: Collection[str], plugin: Plugin) -> Iterator[tuple[str, str]]:
@@ -217,7 +218,7 @@ def _misnamed_assets(assets: Collection[str], plugin: Plugin) -> Iterator[tuple[
 
 def _check_limits(behavior: BehaviorSpec, report: _Report) -> None:
     if behavior.overlap is Overlap.ALLOW and behavior.max_active_runs is not None:
-        message = "has no effect with overlap allow, under which every run starts; use overlap queue, or leave it out"
+        message = "has no effect with `overlap: allow`, which starts every run; use `overlap: queue` or remove this key"
         report("behavior.max_active_runs", message, Severity.WARNING)
 
 
@@ -256,7 +257,7 @@ def _waits(
         advice = f"tasks will wait until you add `pool.{name}: SLOTS` to project.config in optimus.yaml"
         yield "pool", f"the project has no pool {name!r}{hint}; {advice}"
     elif pools is not None and name and pools[name] < scheduler.pool_slots:
-        yield "pool_slots", f"the pool {name} has {pools[name]}, so that this work cannot start until it has more"
+        yield "pool_slots", f"exceeds the size of the {name} pool ({pools[name]}); tasks will wait until you add slots"
     queue = scheduler.queue if scheduler.queue != DEFAULT_QUEUE else ""
     if queues is not None and queue and queue not in queues:
         yield (
@@ -279,7 +280,7 @@ def _check_instance(
         return
     kind = PluginKind.TASK if isinstance(instance, TaskSpec) else PluginKind.HOOK
     if plugin.kind not in (kind, PluginKind.ANY):
-        report(plugin_key(path), f"the plugin {plugin.name} is a {plugin.kind}; a {kind} plugin is required here")
+        report(plugin_key(path), f"{plugin.name} is a {plugin.kind} plugin, but a {kind} plugin is required here")
     try:
         plugin.version(instance.version)
     except PluginError as error:
@@ -289,15 +290,15 @@ def _check_instance(
         report(f"{path}.config.{name}", message, Severity.WARNING)
     config = {**plugin.default_config, **instance.config}
     if plugin is CONTAINER and not config.get(CONTAINER.image_key, "").strip():
-        report(f"{path}.config", "the plugin container needs the config IMAGE: the image to run")
+        report(f"{path}.config", "the container plugin requires IMAGE in its config; set it to the image to run")
     if plugin.programs and any(path.partition("/")[0] == PLUGIN_FOLDER for path in assets or ()):
-        report("assets", f"{PLUGIN_FOLDER} is the folder of the programs of the plugin {plugin.name}; rename the asset")
+        report("assets", f"{PLUGIN_FOLDER} is reserved for the {plugin.name} plugin's programs; rename the asset")
     if plugin.executor == "process" and not instance.executor and instance.config.get(plugin.image_key):
         message = "has no effect, because the plugin runs as a local process; set executor to docker or kubernetes"
         report(f"{path}.config.{plugin.image_key}", message, Severity.WARNING)
     has_script = bool(config.get(SHELL.script_key, "").strip()) or assets is None or script_asset(assets) is not None
     if plugin is SHELL and not has_script:
-        report(f"{path}.config", "the plugin shell needs the config SCRIPT or an asset script.sh")
+        report(f"{path}.config", "the shell plugin requires SCRIPT in its config, or a script.sh asset")
 
 
 def _warn_of_unexpanded(path: str, values: Mapping[str, str], report: _Report) -> None:
@@ -312,10 +313,13 @@ def _check_rule(hook: HookSpec, path: str, plugin: Plugin | None, report: _Repor
     if hook.trigger_rule is None:
         return
     if kind is HookType.FAIL:
-        message = "a fail hook runs when something failed; use hooktype post for a hook with another rule"
+        message = "a fail hook runs only on failure; use `hooktype: post` to set a different trigger rule"
         report(f"{path}.trigger_rule", message)
     elif kind is HookType.TEARDOWN:
-        message = f"a teardown hook has the rule {TriggerRule.ALL_DONE_SETUP_SUCCESS}; use hooktype post for another"
+        message = (
+            f"a teardown hook always uses {TriggerRule.ALL_DONE_SETUP_SUCCESS}; "
+            "use `hooktype: post` to set a different trigger rule"
+        )
         report(f"{path}.trigger_rule", message)
 
 
@@ -323,10 +327,10 @@ def _check_inputs(job: JobSpec, report: _Report) -> None:
     upstreams = {dependency.job for dependency in job.dependencies if dependency.job}
     for name in job.inputs or ():
         if "/" in name:
-            report("inputs", f"expected a job of the same namespace, without a project, got {name!r}")
+            report("inputs", f"expected a job in the same namespace, without a project prefix, got {name!r}")
         elif name not in upstreams:
-            remedy = nearest(name, upstreams) or "; name it in `dependencies` or `schedule.after` too"
-            report("inputs", f"{name!r} is no upstream of this job{remedy}")
+            remedy = nearest(name, upstreams) or "; add it to `dependencies` or `schedule.after`"
+            report("inputs", f"{name!r} is not upstream of this job{remedy}")
 
 
 def _check_store(job: JobSpec, report: _Report) -> None:
@@ -334,8 +338,9 @@ def _check_store(job: JobSpec, report: _Report) -> None:
         place = re.sub("^(file|local):(//)?", "", store)
         if store and not _LASTING_STORE.match(place):
             message = (
-                f"the store {store!r} is relative to the task's own folder, so no reader gets its large values; "
-                "write a URL, or an absolute path that all agents share"
+                f"the store {store!r} is relative to the task's own folder, "
+                "so downstream tasks cannot read large return values; "
+                "use a URL, or an absolute path that all agents share"
             )
             report(f"{path}.config.{STORE}", message, Severity.WARNING)
 
@@ -344,7 +349,7 @@ def _check_dependencies(job: JobSpec, positions: Mapping[str, Position], report:
     """Check that each dependency is named once. The name identifies an http request, and the instance of a command."""
     commands = sum(dependency.command is not None for dependency in job.dependencies)
     if commands > COMMANDS_MAX:
-        report("dependencies", f"there are {commands} commands; a job depends on at most {COMMANDS_MAX}")
+        report("dependencies", f"found {commands} command dependencies, but a job can have at most {COMMANDS_MAX}")
     seen: set[str] = set()
     instances = {*tasks_of(job), *(instance_name(job, hook) for hook in job.hooks)}
     for index, dependency in enumerate(job.dependencies):
@@ -362,13 +367,13 @@ def _check_dependencies(job: JobSpec, positions: Mapping[str, Position], report:
             key = "command.name"
             name = f"command {dependency.command.name}"
             if dependency.command.name in instances:
-                message = f"the task or a hook is called {dependency.command.name} already; choose another name"
+                message = f"the task or a hook is already named {dependency.command.name}; choose another name"
                 report(f"dependencies[{index}].{key}", message)
         if name and name in seen:
-            report(f"dependencies[{index}].{key}", f"{name} is a dependency already; name each once")
+            report(f"dependencies[{index}].{key}", f"{name} is already a dependency; remove the duplicate")
         seen.add(name)
         if dependency.job and dependency.job == job.name:
-            report(dependency_key(job, index, positions), f"the job would wait for itself: {job.name} -> {job.name}")
+            report(dependency_key(job, index, positions), f"a job cannot depend on itself: {job.name} -> {job.name}")
 
 
 def dependency_key(job: JobSpec, index: int, positions: Mapping[str, Position]) -> str:
@@ -380,7 +385,7 @@ def dependency_key(job: JobSpec, index: int, positions: Mapping[str, Position]) 
 def without_schedule(name: str) -> str:
     """Return why a job without a schedule starts none of the jobs that run after it, and what to do."""
     remedy = f"give it a schedule, or run them together with `prime job run {name} --downstream`"
-    return f"{name} has no schedule, and a manual run starts no other job; {remedy}"
+    return f"{name} has no schedule, and manual runs do not trigger downstream jobs; {remedy}"
 
 
 def _check_config(instance: TaskSpec | HookSpec, path: str, report: _Report) -> None:
@@ -396,7 +401,7 @@ def _check_config(instance: TaskSpec | HookSpec, path: str, report: _Report) -> 
 def ignored_variables(instance: TaskSpec | HookSpec) -> dict[str, str]:
     """Return the config values that do not become the environment variable of their name, each with a warning."""
     return {
-        name: f"has no effect; {name} is prime's own variable, and each attempt finds prime's value"
+        name: f"has no effect; {name} is a reserved environment variable that prime sets for each attempt"
         for name in instance.config
         if name in OWN_VARIABLES
     }

@@ -32,7 +32,10 @@ def lookback_problems(bundle: Bundle, file: str) -> list[Problem]:
     problems = [] if found is None else [Problem(file, 1, 1, KEY, *found)]
     if bundle.job.schedule.end_date:
         cure = "load them with `prime backfill --again` when their late rows have arrived"
-        message = f"only later ticks cause reloads, so the last {text} before schedule.end_date lack some; {cure}"
+        message = (
+            "reloads are triggered by later runs, "
+            f"so the last {text} before schedule.end_date will miss some reloads; {cure}"
+        )
         problems.append(Problem(file, 1, 1, KEY, message, Severity.WARNING))
     return problems
 
@@ -61,11 +64,11 @@ def _mostly_overlap(periods: Iterable[tuple[int, int]]) -> bool:
 def _misfit(windows: DataWindows, text: str) -> tuple[str, Severity] | None:
     """Return why a lookback does not fit a job with these windows, or None if it fits."""
     if not windows.has_length:
-        return 'needs a window, because it loads earlier windows again; give the job one, such as "1d"', Severity.ERROR
+        return 'needs a window, because it reloads earlier windows; add a window, such as "1d"', Severity.ERROR
     if _overlaps_partly(windows):
-        cure = 'make the window as long as the time between two ticks, such as "1d" for a daily job'
+        cure = 'match the window size to the schedule interval, such as "1d" for a daily job'
         return (
-            f"the windows of successive ticks overlap, so each run loads earlier data already; {cure}",
+            f"consecutive windows overlap, so each run already reloads earlier data; {cure}",
             Severity.ERROR,
         )
 
@@ -73,14 +76,14 @@ def _misfit(windows: DataWindows, text: str) -> tuple[str, Severity] | None:
     ticks = windows.timeline.listed(BEGINNING_MS, END_MS, _COUNTED_TICKS)
     too_far_apart = zip(ticks, ticks[lookback.TICKS_MAX :], strict=False)
     if any(later_ms - earlier_ms < length_ms for earlier_ms, later_ms in too_far_apart):
-        cure = "write a shorter lookback, or run the job less often"
-        return f"each run can repeat at most {lookback.TICKS_MAX} ticks, and {text} has more; {cure}", Severity.ERROR
+        cure = "use a shorter lookback, or run the job less often"
+        return f"each run can reload at most {lookback.TICKS_MAX} ticks, but {text} covers more; {cure}", Severity.ERROR
 
     gaps_ms = [later_ms - earlier_ms for earlier_ms, later_ms in pairwise(ticks)]
     if max(gaps_ms, default=0) >= lookback.AGE_MAX_MS:
         cure = "load the older ones with `prime repair --stale`"
         return (
-            f"only ticks of the last 31 days run again by themselves, and this job runs too rarely; {cure}",
+            f"only ticks from the last 31 days are rerun automatically, and this job runs too infrequently; {cure}",
             Severity.WARNING,
         )
     return None

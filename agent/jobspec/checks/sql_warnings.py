@@ -84,7 +84,7 @@ def sql_warnings(bundle: Bundle, assets: Mapping[str, bytes], tasks: Iterable[Co
     own = ((by_key.get(task_path(specs[task.instance])), task.left_out) for task in tasks)
     late = {path: why for one, left_out in own for path, why in left_out.items() if one and one.runs(path)}
     return [
-        *(_warning(path, f"the task does not get this file, so it does not run: {why}") for path, why in late.items()),
+        *(_warning(path, f"the task cannot see this file, so it will not run: {why}") for path, why in late.items()),
         *islice(_Quoting(job, texts).warnings(instances), _WARNINGS_MAX),
         *(_warning(path, message) for path, message in idle),
         *(_warning(path, "this check has no query, so it checks nothing") for path in islice(empty, _WARNINGS_MAX)),
@@ -101,9 +101,9 @@ def idle_checks(instances: Collection[SqlInstance], paths: Collection[str]) -> l
         if any(instance.runs(path) for instance in instances):
             continue
         if any(instance.has_in_checks(path) for instance in instances) and _can_be_query(path):
-            found.append((path, f"{path} does not run as a check; end its name with .sql"))
+            found.append((path, f"{path} does not run as a check; give it a .sql extension"))
         elif folder and path.lower().endswith(".sql") and _LIKE_CHECK.search(path):
-            found.append((path, f"{path} does not run as a check; move it into {folder}, or set the config CHECKS"))
+            found.append((path, f"{path} does not run as a check; move it into {folder}, or set CHECKS in the config"))
     return found[:_WARNINGS_MAX]
 
 
@@ -154,11 +154,11 @@ class _Quoting:
     def _message(self, one: Printed) -> str:
         pipeline = one.action.pipeline
         if str(pipeline.commands[-1].arguments[0]) == _QUOTE and _is_in_string(one):
-            return f"{_QUOTE} writes its own quotes; remove those around {{{{ {pipeline} }}}}"
+            return f"{_QUOTE} adds its own quotes; remove the quotes around {{{{ {pipeline} }}}}"
         if origin := self._origin(one):
             value = str(pipeline) if _is_operand(pipeline) else f"({pipeline})"
             return (
-                f"{origin} enters the query as it is, so a quote in it would change the query; write "
+                f"{origin} is inserted into the query unescaped, which allows SQL injection; write "
                 f"{{{{ {_QUOTE} {value} }}}} without quotes around it, or {{{{ print {value} }}}} if it is meant as SQL"
             )
         return ""

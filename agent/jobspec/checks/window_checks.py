@@ -163,7 +163,7 @@ def _other_zone(schedule: ScheduleSpec, version: int, spec: WindowSpec, tick: da
     if spec.location or zone == "UTC":
         return ""
     probe = spec
-    remedy = f"write `location: {zone}` in the window, or `location: UTC` to keep it"
+    remedy = f"set `location: {zone}` in the window, or `location: UTC` to keep UTC"
     if version < 3:  # only the truncation depends on a zone
         probe = WindowSpec(truncate_to=spec.truncate_to)
         remedy = f"with `version: 3`, a window can have `location: {zone}`"
@@ -171,7 +171,7 @@ def _other_zone(schedule: ScheduleSpec, version: int, spec: WindowSpec, tick: da
     local = _parsed(3, replace(probe, location=zone))
     if all(in_utc.interval(at) == local.interval(at) for at in (tick, tick + 26 * _WEEK)):
         return ""
-    return f"counts in UTC, although the schedule counts in {zone}; {remedy}"
+    return f"uses UTC, but the schedule uses {zone}; {remedy}"
 
 
 def _is_day_off(schedule: ScheduleSpec, seam: _Seam) -> bool:

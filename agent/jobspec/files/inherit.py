@@ -98,7 +98,8 @@ def _with_task_in_calls(job: MappingNode, problems: Problems) -> MappingNode:
                 steps = _with(steps, name, _merge(entry.value, task, "task", problems))
     if (approval := task.entries.get("approval")) and not _has_approval(steps):
         message = (
-            f"does not guard the steps of {job.position.file}, which start unasked; give `approval` to one of them"
+            f"does not apply to the steps in {job.position.file}, which will start without approval; "
+            "set `approval` on a step"
         )
         problems.add(approval.position, "task.approval", message, Severity.WARNING)
     return _with(job, "steps", steps)
@@ -144,7 +145,7 @@ def _parent(text: str, file: str) -> tuple[MappingNode | None, tuple[Problem, ..
     problems = Problems()
     node = compose(text, file, problems)
     if node is not None and not isinstance(node, MappingNode):
-        problems.add(node.position, "", "expected a mapping of keys")
+        problems.add(node.position, "", "expected a mapping")
         node = None
     if node is not None and NEVER_INHERITED in node.entries:
         position = node.entries[NEVER_INHERITED].position
@@ -170,15 +171,15 @@ def _merge(own: Node, inherited: Node, path: str, problems: Problems) -> Node:
 
 
 def _mismatch(own: Node) -> str:
-    kind = {Scalar: "a text", SequenceNode: "a list", MappingNode: "a mapping"}[type(own)]
+    kind = {Scalar: "a string", SequenceNode: "a list", MappingNode: "a mapping"}[type(own)]
     place = f"{own.position.file}:{own.position.line}"
-    return f"this cannot be merged with {kind} at {place}; both must have the same form"
+    return f"this cannot be merged with {kind} at {place}; both must be the same type"
 
 
 def _mappings(own: MappingNode, inherited: MappingNode, path: str, problems: Problems) -> MappingNode:
     inherited = _without_rivals(own, inherited, path)
     if path == "schedule" and not own.entries and _is_given(inherited, "interval"):
-        message = f'keeps the schedule of {inherited.position.file}; for a job without one, write `interval: ""` here'
+        message = f'inherits the schedule from {inherited.position.file}; to clear it, set `interval: ""` here'
         problems.add(own.position, path, message, Severity.WARNING)
     entries = dict(own.entries)
     for key, entry in inherited.entries.items():

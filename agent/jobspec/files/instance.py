@@ -30,7 +30,7 @@ from prime._contract import ITEMS_MAX
 VERSIONS: Final = (1, 2, 3)
 INSTANCE_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,99}")
 """The names of tasks, hooks and plugins. They become parts of paths and of container names."""
-INSTANCE_EXPECTED: Final = f"a plugin's name of 1 to 100 {CHARACTERS}"
+INSTANCE_EXPECTED: Final = f"a plugin name of 1 to 100 {CHARACTERS}"
 _CONFIG_KEY = re.compile(r"[A-Za-z_][A-Za-z0-9_.\-]*")
 EXECUTOR: Final = re.compile(r"[a-z][a-z0-9_\-]*")
 
@@ -96,7 +96,8 @@ def read_config(reader: Reader, key: str) -> dict[str, str]:
     for name in config:
         if not _CONFIG_KEY.fullmatch(name):
             message = (
-                f"{shorten(name)} cannot be a variable's name: letters, digits and '_', not beginning with a digit"
+                f"{shorten(name)} is not a valid variable name: use letters, "
+                "digits and '_', and do not start with a digit"
             )
             reader.child(key).problem(name, message)
     return config
@@ -107,7 +108,7 @@ def _written_values(reader: Reader) -> tuple[str, ...]:
     text = reader.texts("values")
     if not isinstance(text, str):
         if any(map(is_null, reader.nodes("values"))):
-            reader.problem("values", "a value is null or empty; remove it, or put it in quotes if it is a text")
+            reader.problem("values", "a value is null or empty; remove it, or quote it if it is meant as a string")
         return text
     if "{{" in text:
         return (text,)
@@ -128,9 +129,9 @@ def _for_each(task: Reader) -> ForEachSpec | None:
     reader = task.child("for_each")
     values = _written_values(reader)
     if not reader.has("values"):
-        reader.missing("values", "a list, or a template that gives one, is required")
+        reader.missing("values", "a list, or a template that renders to a list, is required")
     if len(values) > ITEMS_MAX:
-        reader.problem("values", f"there are {len(values)} values; a task has at most {ITEMS_MAX}")
+        reader.problem("values", f"found {len(values)} values, but a task can have at most {ITEMS_MAX}")
     for_each = ForEachSpec(values=values, at_once=reader.integer("at_once", None, minimum=1))
     reader.close()
     return for_each
@@ -141,7 +142,7 @@ def _exit_codes(reader: Reader, key: str) -> tuple[int, ...]:
     for node in reader.nodes(key):
         code = Reader.integer_of(node, 1, 255)
         if code is None:
-            reader.problem(key, "exit codes are whole numbers from 1 to 255")
+            reader.problem(key, "exit codes must be integers from 1 to 255")
         else:
             codes.append(code)
     return tuple(codes)

@@ -81,10 +81,10 @@ __all__ = ["HookType", "JobSpec", "ParsedJob", "TriggerRule", "WindowSpec", "dum
 _IN_NOTIFY: Final = "has no effect; events are sent to the channels in behavior.notify and behavior.webhook"
 # Keys that Optimus knows or its older examples have, and that prime ignores.
 _NOTES: Final = {
-    "asset": "has no effect; assets are the files in the folder `assets` beside the job",
-    "notify": "has no effect here; it belongs to behavior.notify",
+    "asset": "has no effect; assets are the files in the job's `assets` folder",
+    "notify": "has no effect here; move it to behavior.notify",
     "behavior.notify[].channel": "has no effect; the key is called channels",
-    "hooks[].type": "has no effect; the type comes from the plugin, or from the hook's key hooktype",
+    "hooks[].type": "has no effect; the type comes from the plugin, or from the hook's `hooktype` key",
     **{
         f"{instance}.alert.{key}": text
         for instance in ("task", "hooks[]", "steps.NAME")
@@ -138,7 +138,7 @@ JOB_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{2,219}")
 _JOB_EXPECTED = f"a name of 3 to 220 {CHARACTERS}"
 _JOB_REFERENCE = re.compile(rf"([a-zA-Z0-9][a-zA-Z0-9_\-.]*/)?{JOB_NAME.pattern}")
 _UPSTREAM = re.compile(rf"{_JOB_REFERENCE.pattern}|(?=.*\*)[a-zA-Z0-9_\-.*]{{1,220}}")
-_UPSTREAM_EXPECTED = "a job's name, project/name, or a pattern for jobs of this project such as ingest.*"
+_UPSTREAM_EXPECTED = "a job name, project/name, or a pattern for jobs in this project such as ingest.*"
 _EVENT = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 _URL = re.compile(r"(https?://|\{\{).*", re.DOTALL)
 _CHANNEL = re.compile(r"[a-z][a-z0-9+.\-]*://.+", re.DOTALL)
@@ -244,12 +244,12 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     for key in ("asset", "notify"):
         reader.find(key)
     if not reader.has("steps") and reader.find("window") is not None:
-        reader.problem("window", "has no effect here; it belongs to task.window", Severity.WARNING)
+        reader.problem("window", "has no effect here; move it to task.window", Severity.WARNING)
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     check_approvals(job, reader)
     check_on_stale(job, reader)
     if job.behavior.check_rows is False and is_dag(job):
-        reader.child("behavior").problem("check_rows", "the rows of a DAG are never checked; remove this key")
+        reader.child("behavior").problem("check_rows", "row counts are not checked for DAGs; remove this key")
     reader.close(_MOVED)
     return job
 
@@ -258,7 +258,7 @@ def _with_revision(job: JobSpec, reader: Reader) -> JobSpec:
     revision = reader.integer("revision", 1, minimum=1)
     since = read_day(reader, "revision_since")
     if revision != 1 and not (job.schedule.interval or job.schedule.after):
-        reader.problem("revision", "has no effect; only the ticks of a schedule can become stale", Severity.WARNING)
+        reader.problem("revision", "has no effect; only scheduled jobs can become stale", Severity.WARNING)
     elif revision != 1 and job.state:
         reader.problem("revision", f"has no effect, because {why_not_repeated(job.name)}", Severity.WARNING)
     return replace(job, revision=UNSET if revision == 1 else revision, revision_since=since or UNSET)
@@ -267,21 +267,21 @@ def _with_revision(job: JobSpec, reader: Reader) -> JobSpec:
 def _required_release(reader: Reader) -> str:
     release = reader.string("requires_prime", "", pattern=_RELEASE, expected='a release such as "0.23"')
     if release and [*map(int, release.split("."))] > [*map(int, __version__.split(".")[:2])]:
-        reader.problem("requires_prime", f"the job needs prime {release}, and this is {__version__}; upgrade prime")
+        reader.problem("requires_prime", f"the job requires prime {release}, but this is {__version__}; upgrade prime")
     return release
 
 
 def _files(reader: Reader) -> tuple[str, ...]:
     texts = reader.strings("files")
     if len(texts) > ENTRIES_MAX:
-        reader.problem("files", f"there are {len(texts)} entries; a job has at most {ENTRIES_MAX}, so name folders")
+        reader.problem("files", f"found {len(texts)} entries, but the limit is {ENTRIES_MAX}; list folders instead")
         return ()
     return tuple(dict.fromkeys(map(normal_entry, texts))) if reader.check_items("files", normal_entry) else ()
 
 
 def _version(reader: Reader) -> int:
     if not reader.has("version"):
-        reader.missing("version", "1, 2 or 3 selects the rules of the window; use 3 for new jobs")
+        reader.missing("version", "1, 2 or 3 selects how windows are calculated; use 3 for new jobs")
     return reader.integer("version", 0, minimum=VERSIONS[0], maximum=VERSIONS[-1])
 
 
@@ -294,14 +294,14 @@ def _schedule(reader: Reader) -> ScheduleSpec:
     interval = _interval(reader)
     times = read_times(reader, location or "UTC", start)
     if interval and times:
-        reader.problem("times", "replaces `interval`; use one of the two")
+        reader.problem("times", "conflicts with `interval`; remove one of them")
     key, interval = ("times", times) if times else ("interval", interval)
-    after = reader.string("after", "", pattern=_JOB_REFERENCE, expected="a job's name, or project/name")
+    after = reader.string("after", "", pattern=_JOB_REFERENCE, expected="a job name or project/name")
     if after and interval:
-        reader.problem(key, f"contradicts `after`: the job runs for each successful run of {after}; use one")
+        reader.problem(key, f"conflicts with `after`, which runs the job when {after} succeeds; remove one of them")
         interval = ""
     if interval and (not reader.has("start_date") or reader.is_blank("start_date")):
-        cure = 'write its first day as `start_date: YYYY-MM-DD`, or in Python as start="YYYY-MM-DD"'
+        cure = 'set the first day as `start_date: YYYY-MM-DD`, or in Python as start="YYYY-MM-DD"'
         reader.missing("start_date", f"a job with {'times' if times else 'an interval'} needs one; {cure}")
     if start and end and end <= start:
         reader.problem("end_date", f"the end {end} must be after the start {start}")
@@ -331,7 +331,7 @@ def _interval(reader: Reader) -> str:
     found = reader.texts("interval")
     interval = found.strip() if isinstance(found, str) else "; ".join(text.strip() for text in found)
     if time_lists.WORD in interval:
-        reader.problem("interval", f"{time_lists.WORD} is no macro; list the times in schedule.times")
+        reader.problem("interval", f"{time_lists.WORD} is not a schedule macro; list the times in schedule.times")
         return ""
     intervals, separator, days_off = interval.partition(EXCEPT)
     interval = _EVERY.sub(_normalised_every, intervals) + separator + days_off
@@ -393,10 +393,15 @@ def _behavior(reader: Reader) -> BehaviorSpec:
         compare_data=reader.boolean("compare_data", False) or UNSET,
     )
     if behavior.needs_ticks is NeedsTicks.LATEST and behavior.depends_on_past:
-        message = "latest contradicts depends_on_past: true, under which each run needs the one before; use one of them"
+        message = (
+            "`latest` conflicts with `depends_on_past: true`, where each run needs the previous one; remove one of them"
+        )
         reader.problem("needs_ticks", message)
     elif behavior.needs_ticks is NeedsTicks.LATEST and catch_up:
-        message = "latest contradicts catch_up: true, which can run an older tick after a newer one; use one of them"
+        message = (
+            "`latest` conflicts with `catch_up: true`, which can run an older tick after a newer one; "
+            "remove one of them"
+        )
         reader.problem("needs_ticks", message)
     reader.close(_MOVED)
     return behavior
@@ -405,9 +410,9 @@ def _behavior(reader: Reader) -> BehaviorSpec:
 def _start_within(behavior: Reader, *, catch_up: bool) -> float | None:
     seconds = behavior.duration("start_within", None)
     if seconds is not None and seconds < START_WITHIN_S_MIN:
-        behavior.problem("start_within", "expected at least 1m: a scheduled run starts a moment after its time")
+        behavior.problem("start_within", "expected at least 1m, because runs start slightly after their scheduled time")
     elif seconds is not None and catch_up:
-        behavior.problem("start_within", "contradicts catch_up: true, which runs late ticks too; use one of the two")
+        behavior.problem("start_within", "conflicts with `catch_up: true`, which runs late ticks; remove one of them")
     else:
         return seconds
     return None
@@ -455,7 +460,7 @@ def _dependency(reader: Reader) -> DependencySpec:
     command = _command(reader) if reader.has("command") else None
     outside = http is not None or command is not None
     if sum(reader.has(key) for key in ("job", "http", "command")) != 1:
-        reader.problem("", "a dependency is either a `job`, an `http` request or a `command`")
+        reader.problem("", "a dependency must set exactly one of `job`, `http` or `command`")
     implied = DependencyType.EXTRA if outside else DependencyType.INTER if "/" in job else DependencyType.INTRA
     kind = reader.choice("type", DependencyType, implied)
     if (kind is DependencyType.EXTRA) is not outside and reader.has("type"):
@@ -472,9 +477,9 @@ def _dependency(reader: Reader) -> DependencySpec:
         command=command if command is not None and command.name else None,  # a draft has no instance without a name
     )
     if outside and reader.has("disabled"):
-        reader.problem("disabled", "only a `job` has a schedule that could be disabled")
+        reader.problem("disabled", "only applies to `job` dependencies; remove this key")
     if command and reader.has("trigger_rule"):
-        reader.problem("trigger_rule", "a `command` is met by exit code 0")
+        reader.problem("trigger_rule", "does not apply to a `command`, which must exit with 0; remove this key")
     reader.close()
     return dependency
 
@@ -523,8 +528,8 @@ def _metadata(reader: Reader) -> MetadataSpec:
 def _quantities(resource: Reader, key: str) -> QuantitySpec:
     reader = resource.child(key)
     quantities = QuantitySpec(
-        cpu=reader.string("cpu", "", pattern=_CPU, expected="an amount of cores such as 250m or 1.5"),
-        memory=reader.size("memory", _MEMORY, "an amount of bytes such as 512Mi or 2Gi"),
+        cpu=reader.string("cpu", "", pattern=_CPU, expected="a number of cores such as 250m or 1.5"),
+        memory=reader.size("memory", _MEMORY, "a size such as 512Mi or 2Gi"),
     )
     reader.close()
     return quantities
@@ -549,7 +554,9 @@ def _aliased(reader: Reader, alias: Reader, key: str) -> str:
     value = reader.string(key, "")
     other = alias.string(key, "")
     if value and other and value != other:
-        alias.problem(key, f"{shorten(other)} contradicts {reader.path(key)}, which is {shorten(value)}; keep that one")
+        alias.problem(
+            key, f"{shorten(other)} conflicts with {reader.path(key)}, which is {shorten(value)}; remove this key"
+        )
     return value or other
 
 

@@ -79,7 +79,7 @@ class Reader:
         if node is None and not reading.problems.refused:
             reading.problems.add(start, "", "the file is empty")
         elif node is not None:
-            reading.problems.add(node.position, "", f"expected a mapping of keys, got {kind_of(node)}")
+            reading.problems.add(node.position, "", f"expected a mapping, got {kind_of(node)}")
         return cls(None, start, reading)
 
     def path(self, key: str) -> str:
@@ -131,7 +131,7 @@ class Reader:
 
         The default is always valid, even if `pattern` does not match it: Optimus' files contain `end_date: ""`.
         """
-        node = self._scalar(key, expected or "a text")
+        node = self._scalar(key, expected or "a string")
         if node is None:
             return default
         if pattern and node.text != default and not pattern.fullmatch(node.text):
@@ -219,7 +219,7 @@ class Reader:
         if node is None:
             return default
         if node.text not in words:
-            self.problem(key, f"{shorten(node.text)} is not possible here{nearest(node.text, words)}")
+            self.problem(key, f"{shorten(node.text)} is not a valid value{nearest(node.text, words)}")
             return default
         return kind(node.text)
 
@@ -231,7 +231,7 @@ class Reader:
                 self._check_text(node, key, f"{self.path(key)}[{index}]")
                 texts.append(node.text)
             else:
-                self._item_problem(key, index, node, f"expected a text, got {kind_of(node)}")
+                self._item_problem(key, index, node, f"expected a string, got {kind_of(node)}")
         return tuple(texts)
 
     def check_items(self, key: str, check: Callable[[str], object]) -> bool:
@@ -270,7 +270,7 @@ class Reader:
         for name, entry in node.entries.items():
             path = f"{self.path(key)}.{name}"
             if not isinstance(entry.value, Scalar):
-                message = f"expected a text, got {kind_of(entry.value)}"
+                message = f"expected a string, got {kind_of(entry.value)}"
                 self._reading.problems.add(entry.value.position, path, message)
                 texts[name] = ""
             elif not name.strip():
@@ -293,7 +293,7 @@ class Reader:
             absent = MappingNode({}, self._position) if self._node else None
             return Reader(absent, self._position, self._reading, path, shape)
         if not isinstance(node, MappingNode):
-            self.problem(key, f"expected a mapping of keys, got {kind_of(node)}")
+            self.problem(key, f"expected a mapping, got {kind_of(node)}")
             return Reader(None, node.position, self._reading, path, shape)
         return Reader(node, node.position, self._reading, path, shape)
 
@@ -307,7 +307,7 @@ class Reader:
                 self._reading.positions[path] = node.position
                 readers.append(Reader(node, node.position, self._reading, path, shape))
             else:
-                self._item_problem(key, index, node, f"expected a mapping of keys, got {kind_of(node)}")
+                self._item_problem(key, index, node, f"expected a mapping, got {kind_of(node)}")
         return readers
 
     def named(self, key: str) -> list[tuple[str, Reader]]:
@@ -333,7 +333,7 @@ class Reader:
         for key, entry in self._node.entries.items():
             if key in self._read_keys or (not self._shape and key.startswith("x-")):
                 continue
-            hint = f"; it belongs to {moved[key]}" if moved and key in moved else nearest(key, self._read_keys)
+            hint = f"; move it to {moved[key]}" if moved and key in moved else nearest(key, self._read_keys)
             path = self.path(shorten(key)[1:-1])
             self._reading.problems.add(entry.position, path, f"unknown key {shorten(key)}{hint}")
 
@@ -351,7 +351,7 @@ class Reader:
         node = self.find(key)
         if node is None or isinstance(node, MappingNode):
             return node
-        self.problem(key, f"expected a mapping of texts, got {kind_of(node)}")
+        self.problem(key, f"expected a mapping of strings, got {kind_of(node)}")
         return None
 
     def _items(self, key: str) -> list[Node]:

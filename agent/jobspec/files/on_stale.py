@@ -33,7 +33,7 @@ def check_on_stale(job: JobSpec, reader: Reader) -> None:
     if contradiction := next(_contradictions(job), ""):
         reader.child("behavior").problem(key, contradiction)
     if behavior.on_stale is OnStale.IGNORE and job.revision:
-        message = "outdates no tick of this job, because of `on_stale: ignore`; use `prime backfill --again`"
+        message = "does not mark this job's ticks stale, because of `on_stale: ignore`; use `prime backfill --again`"
         reader.problem("revision", message, Severity.WARNING)
 
 
@@ -41,28 +41,28 @@ def _contradictions(job: JobSpec) -> Iterator[str]:
     """Yield what speaks against the `lookback` or `on_stale` of a job, each with its cure."""
     behavior = job.behavior
     if is_dag(job):
-        yield "a DAG cannot have this key; remove it, and run stale days with `prime repair --stale`"
+        yield "is not supported for DAGs; remove this key, and rerun stale days with `prime repair --stale`"
     if behavior.when_stale is not OnStale.RUN:
         return
     if job.state:
         yield (
-            "contradicts `state`, with which each run continues the last one and none is repeated; "
-            "remove this key, or give it to a job that reads this one's table"
+            "conflicts with `state`, where each run continues from the last and is never rerun; "
+            "remove this key, or set it on a downstream job that reads this job's table"
         )
     if any(task.approval for task in tasks_of(job).values()):
-        yield "contradicts `approval`, because each automatic run would ask again; remove one of the two"
+        yield "conflicts with `approval`, because each automatic rerun would need approval; remove one of them"
     if not job.schedule.text:
-        yield "only the ticks of a schedule can run again; write schedule.interval or schedule.after, or remove the key"
+        yield "requires a schedule; set schedule.interval or schedule.after, or remove the key"
     if not behavior.lookback:
         return
     if behavior.on_stale in (OnStale.WAIT, OnStale.IGNORE):
-        yield f"runs earlier ticks again, which contradicts `on_stale: {behavior.on_stale}`; write `on_stale: run`"
+        yield f"reruns earlier ticks, which conflicts with `on_stale: {behavior.on_stale}`; set `on_stale: run`"
     if behavior.depends_on_past:
-        yield "contradicts `depends_on_past`, under which a reload outdates all later ticks; remove one of the two"
+        yield "conflicts with `depends_on_past`, where a reload makes all later ticks stale; remove one of them"
     if behavior.needs_ticks is NeedsTicks.LATEST:
         yield (
-            "contradicts `needs_ticks: latest`, under which each run replaces all data; "
-            "remove this key, or write `needs_ticks: all` if each run loads its own window"
+            "conflicts with `needs_ticks: latest`, where each run replaces all data; "
+            "remove this key, or set `needs_ticks: all` if each run loads its own window"
         )
     if all(task.latest_only for task in tasks_of(job).values()):
-        yield "contradicts `latest_only`, which would skip each reload of an earlier day; remove one of the two"
+        yield "conflicts with `latest_only`, which would skip every reload of an earlier day; remove one of them"

@@ -31,7 +31,7 @@ SCHEDULERS: Final = ("prime", EXTERNAL)
 DURATIONS: Final = (KEEP_LOGS, POKE_INTERVAL, RETRY_DELAY)
 _DOTTED_SETTINGS: Final = (*DURATIONS, RETRY_COUNT)  # no variable has such a name by chance
 _OF_PROJECT: Final = ("check_passwords", "password_exemptions", "preset_path")  # keys directly below `project`
-_NOTES: Final = {"namespaces[].datastore": "has no effect; prime runs jobs and makes no tables"}
+_NOTES: Final = {"namespaces[].datastore": "has no effect; prime runs jobs and does not create tables"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -216,10 +216,10 @@ def _warn_of_misplaced(parent: Reader, block: str, keys: Iterable[str]) -> None:
         if name in _OF_PROJECT:
             place = "directly below `project`"
         elif _is_setting(name):
-            place = "in project.config, where it holds for the whole project"
+            place = "in project.config, where it applies to the whole project"
         else:
             continue
-        parent.child(block).problem(key, f"has no effect here; write {shorten(name)} {place}", Severity.WARNING)
+        parent.child(block).problem(key, f"has no effect here; set {shorten(name)} {place}", Severity.WARNING)
 
 
 def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
@@ -227,7 +227,7 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
     for reader in project.children("namespaces"):
         name = reader.required("name", _NAME_EXPECTED, pattern=_NAME)
         if name in namespaces:
-            reader.problem("name", f"the namespace {name} is given twice")
+            reader.problem("name", f"the namespace {name} is defined twice")
         job = reader.child("job")
         airflow = _airflow(reader)
         only_dags = airflow is not None and not reader.has("job")
@@ -238,7 +238,7 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
         _warn_of_misplaced(reader, "config", config)
         _warn_of_misplaced(reader, "variables", variables)
         if SCHEDULER in config:
-            message = "has no effect; it is a setting of the whole project, in project.config"
+            message = "has no effect here; move this project-wide setting to project.config"
             reader.child("config").problem(SCHEDULER, message, Severity.WARNING)
         namespaces[name] = NamespaceConfig(
             name=name, job_path=path, airflow=airflow, config=config, variables=variables
@@ -280,9 +280,9 @@ def read_presets(root: Reader) -> dict[str, WindowPreset]:
         window = read_window(reader, VERSIONS[-1])
         description = reader.string("description", "")
         if window is None:
-            reader.missing("window", "a preset is a window, such as {size: 1d}")
+            reader.missing("window", "a preset must define a window, such as {size: 1d}")
         elif window.preset:
-            reader.problem("window", "a preset has a window of its own, not another preset")
+            reader.problem("window", "a preset cannot refer to another preset; define its window directly")
         else:
             presets[name] = WindowPreset(name=name, description=description, window=window)
         reader.close()

@@ -68,10 +68,13 @@ def read_date(reader: Reader, key: str, location: str) -> str:
         reader.problem(key, str(error))
         return ""
     except OverflowError:
-        reader.problem(key, f"{text} is not a date: the calendar has no such time")
+        reader.problem(key, f"{text} is not a valid date or time")
         return ""
     if at.fold:
-        reader.problem(key, f"{text} is in the hour that the clock of {location} repeats; choose a time outside it")
+        reader.problem(
+            key,
+            f"{text} is ambiguous in {location} because the clocks go back; choose a time outside the repeated hour",
+        )
         return ""
     return at.replace(tzinfo=None).isoformat().removesuffix("T00:00:00")
 
@@ -101,7 +104,10 @@ def read_times(schedule: Reader, location: str, start: str) -> str:
         schedule.problem("times", "has no tick: expected a time after the start_date, on a day that is not in `except`")
         return ""
     if begin in times:
-        message = f"{start} is no tick, because the first window begins then; choose an earlier start_date to run it"
+        message = (
+            f"{start} will not run, because it marks the start of the first window; "
+            "choose an earlier start_date to run it"
+        )
         schedule.problem("times", message, Severity.WARNING)
     return TimeList(tuple(times), final).interval
 

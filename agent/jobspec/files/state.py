@@ -43,7 +43,7 @@ def with_state(job: JobSpec, reader: Reader) -> JobSpec:
         ("depends_on_past", behavior.depends_on_past, "false"),
     ):
         if contradicts:
-            message = f"contradicts `state`, with which each run continues the last successful one; set it to {cure}"
+            message = f"conflicts with `state`, where each run continues from the last successful one; set it to {cure}"
             reader.child("behavior").problem(key, message)
     for name in sorted(written_names(job) & {STATE_LOAD, STATE_SAVE}):
         reader.problem("state", f"adds the instance {name}; give the job's own {name} another name")

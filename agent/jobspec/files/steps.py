@@ -71,6 +71,6 @@ def _check_graph(job: Reader, steps: Sequence[StepSpec], readers: Sequence[Reade
         TopologicalSorter({step.instance: step.after for step in steps}).prepare()
     except CycleError as error:
         circle = error.args[1][::-1]
-        by_name[circle[0]][1].problem("after", f"steps wait for each other in a circle: {' -> '.join(circle)}")
+        by_name[circle[0]][1].problem("after", f"the steps form a dependency cycle: {' -> '.join(circle)}")
     if steps and not any(step.decides for step in steps):
         job.problem("steps", "every step has `decides: false`, so no failure would show; remove it from the last one")

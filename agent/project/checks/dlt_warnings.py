@@ -20,11 +20,11 @@ from agent.project.sent_files import Packed
 SETTINGS: Final = ".dlt/config.toml"
 _IMPORTS_DLT: Final = re.compile(rb"(?m)^[ \t]*import (?:[\w. ]+,)* *dlt\b")
 _SHARED: Final = (
-    "parallel runs share the working folder of dlt, and load each other's data; "
-    'give dlt.pipeline pipelines_dir=".tmp/dlt", or give a job without for_each `max_active_runs: 1`'
+    "parallel runs share dlt's working directory and load each other's data; "
+    'pass pipelines_dir=".tmp/dlt" to dlt.pipeline, or set `max_active_runs: 1` if the job has no for_each'
 )
 _FORGETS: Final = (
-    "a custom destination of dlt keeps no state, and a relative pipelines_dir is deleted, so each run loads all rows "
+    "a custom dlt destination keeps no state, and a relative pipelines_dir is deleted, so each run loads all rows "
     "again; keep the cursor in the job's `state`, or use an absolute pipelines_dir with `max_active_runs: 1`"
 )
 
@@ -47,7 +47,7 @@ def dlt_warnings(
         return
     if not any(SETTINGS in paths for paths in (assets, *(one.listing.files for one in archives))):
         for entry in [start + SETTINGS for start, base in bases.items() if (base / SETTINGS).is_file()][:1]:
-            yield f"{SETTINGS} is not sent, so dlt uses the defaults in the code; add {entry} to `files`"
+            yield f"{SETTINGS} is not uploaded, so dlt uses the defaults in the code; add {entry} to `files`"
     is_alone = job.behavior.max_active_runs == 1 and task.for_each is None
     if not is_alone and task.executor in ("", "process") and any(map(_shares_folder, nodes)):
         yield _SHARED

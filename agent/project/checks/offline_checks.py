@@ -142,7 +142,7 @@ def duplicate_names(jobs: Iterable[tuple[str, ParsedJob]]) -> Iterator[Problem]:
         first = names.setdefault(name, path)
         if name and first != path:
             at = parsed.positions.get("name", Position(path, 1, 1))
-            message = f"the name {name} is taken by {first}; a name is unique in its project"
+            message = f"the name {name} is taken by {first}; job names must be unique within a project"
             yield Problem(*at, "name", message)
 
 
@@ -154,7 +154,7 @@ def _foreign_inputs(jobs: Collection[tuple[str, ParsedJob]], namespaces: Mapping
             continue
         for name in parsed.draft.inputs or ():
             if homes.get(name, namespaces[path]) != namespaces[path]:
-                message = f"{name} is in the namespace {homes[name]}; values pass only within a namespace"
+                message = f"{name} is in the namespace {homes[name]}; return values cannot be passed between namespaces"
                 yield Problem(*parsed.positions["inputs"], "inputs", message)
 
 
@@ -188,7 +188,7 @@ def _between(project: str, jobs: Iterable[tuple[str, ParsedJob]], unreadable: Co
         )
         if cycle is not None:
             names = [name for _project, name in cycle]
-            message = f"jobs would depend on each other in a circle: {' -> '.join(names)}"
+            message = f"the jobs would form a dependency cycle: {' -> '.join(names)}"
             yield replace(awaited[names[0]][names[1]], message=message)
 
 
@@ -197,7 +197,7 @@ def _after_manual_jobs(project: str, jobs: Collection[tuple[str, ParsedJob]]) ->
     manual = {parsed.job.name for _path, parsed in jobs if parsed.job is not None and not parsed.job.schedule.text}
     for _path, parsed in jobs:
         if parsed.draft is not None and (name := parsed.draft.schedule.after.removeprefix(f"{project}/")) in manual:
-            message = f"starts no runs: {without_schedule(name)}"
+            message = f"will not trigger any runs: {without_schedule(name)}"
             yield Problem(*parsed.positions["schedule.after"], "schedule.after", message, Severity.WARNING)
 
 
@@ -428,7 +428,7 @@ def find_job(folder: Folder, name: str) -> tuple[FolderJob, JobSpec]:
         return find_job(folder, name)
     message = f"there is no job {name!r} in {folder.root}{nearest(name, names)}"
     if unknown := [*nameless, *map(folder.shown, folder.unread)]:
-        message += f"; it may be in what cannot be read: {listed(unknown)}"
+        message += f"; it may be defined in a path that could not be read: {listed(unknown)}"
     raise NoSuchJob(message, dict.fromkeys(problem for problems in nameless.values() for problem in problems))
 
 

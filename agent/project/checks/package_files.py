@@ -48,11 +48,11 @@ def _of_uv(declaration: str, sent: Mapping[str, Path]) -> Iterator[str]:
     companions = _PROJECT_FILES if is_project else (f"{name}.lock",) if name.endswith(".py") else ()
     for path in (_beside(declaration, other) for other in (*companions, "uv.toml")):
         if path not in sent and os.path.isfile(base / path):  # noqa: PTH113  never raises
-            yield f"{path} is not sent with {declaration}, so a run can get other packages; add it to `files`"
+            yield f"{path} is not uploaded with {declaration}, so package versions may differ; add it to `files`"
     if is_project and _beside(declaration, "uv.lock") not in sent:
         for path in (_beside(declaration, other) for other in _OTHER_LOCKS):
             if os.path.isfile(base / path):  # noqa: PTH113
-                yield f"uv does not read {path}; export it to a requirements file, and name that in REQUIREMENTS"
+                yield f"uv does not read {path}; export it to a requirements file and set REQUIREMENTS to that file"
 
 
 def _of_dbt(project: str, sent: Mapping[str, Path]) -> Iterator[str]:
@@ -60,7 +60,9 @@ def _of_dbt(project: str, sent: Mapping[str, Path]) -> Iterator[str]:
     lock = _beside(project, _DBT_LOCK)
     packages = _beside(project, "dbt_packages")
     if lock not in sent and os.path.isfile(base / lock):  # noqa: PTH113
-        yield f"{lock} is not sent, so a run can get other packages; remove it from .primeignore, or add it to `files`"
+        yield (
+            f"{lock} is not uploaded, so package versions may differ; remove it from .primeignore, or add it to `files`"
+        )
     installed = _changed_s(base / packages)  # `dbt deps` makes the folder anew, after it has written the lock file
     if installed and any(path.startswith(f"{packages}/") for path in sent):
         files = (_beside(project, name) for name in _DBT_DECLARATIONS)

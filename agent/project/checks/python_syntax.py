@@ -40,10 +40,10 @@ def syntax_problems(folder: Folder, job: FolderJob, spec: JobSpec, *, elsewhere:
         is_known = is_local and instance.name not in folder.plugins  # a copy can start any Python
         if is_known and not _wants_newer(config.get("PYTHON", ""), found[1] + project):
             severity = Severity.ERROR
-            remedy = "correct it, or name a newer version in the config PYTHON"
+            remedy = "fix the syntax, or set PYTHON in the config to a newer version"
         else:
             severity = Severity.WARNING
-            remedy = "correct it, unless it is the syntax of a newer version"
+            remedy = "fix the syntax, unless it targets a newer Python version"
         yield Problem(found[0], error.lineno or 1, error.offset or 1, "", f"{message}; {remedy}", severity)
 
 

@@ -42,9 +42,9 @@ def sql_file_warnings(spec: JobSpec, plugins: Collection[str], archives: Iterabl
         yield from (("files", message) for _path, message in idle_checks(instances, near))
         for path, data in _contents(archive, {path for path in paths if any(one.runs(path) for one in instances)}):
             if action := _ACTION.search(data.decode(errors="replace")):
-                yield "files", f"{path} is no template, so {action[0]} stays as it is; move the file into {ASSETS}/"
+                yield "files", f"{path} is not a template, so {action[0]} is not rendered; move the file into {ASSETS}/"
             elif path in loads and _lacks_upstreams(spec, loads[path], path, data):
-                cure = f"move it into {ASSETS}/, or name the jobs that write its tables under `dependencies`"
+                cure = f"move it into {ASSETS}/, or list the jobs that write its tables under `dependencies`"
                 yield "files", f"no upstreams are inferred from {path}; {cure}"
 
 

@@ -29,7 +29,7 @@ TRIED: Final = 2  # ticks of each job
 SETTLED: Final = timedelta(days=400)  # after the start of a job, when its window has upstream ticks all through
 TICKS_MAX: Final = 10_000  # that a run can wait for
 _HOUR_MS: Final = 3_600_000  # by which days can differ
-_WAIT: Final = "write `behavior.wait_for_window: true`"
+_WAIT: Final = "set `behavior.wait_for_window: true`"
 _EARLIEST: Final = "2025-01-01"
 
 
@@ -112,8 +112,8 @@ def _undeclared_builds(reader: Reader) -> Iterator[str]:
     names = [key[1] for key, windows in others.items() if windows and windows.latest and not windows.bundle.job.state]
     if names:
         yield (
-            f"this job needs all its ticks, but a later success hides a failed tick of {listed(names)}; there, write "
-            "`behavior.needs_ticks: latest` if each run replaces all data, or else `all`"
+            f"this job needs all its ticks, but a later success hides a failed tick of {listed(names)}; "
+            "in those jobs, set `behavior.needs_ticks: latest` if each run replaces all data, or `all` otherwise"
         )
 
 
@@ -143,8 +143,8 @@ def _unawaited(reader: Reader, known: dict[Hashable, _Lack | None]) -> Iterator[
     for cure, lacking in by_cure.items():
         name, lack = next(iter(lacking.items()))
         yield (
-            f"runs do not wait for all ticks of {listed(lacking)} with data of this window (the run of "
-            f"{timestamp(lack.tick_ms)} lacks {name} {timestamp(lack.above_ms)}); {cure}"
+            f"runs do not wait for all ticks of {listed(lacking)} that have data in this window (the run at "
+            f"{timestamp(lack.tick_ms)} misses {name} {timestamp(lack.above_ms)}); {cure}"
         )
 
 

@@ -48,9 +48,9 @@ class BatchReaders:
             for producer in job.inputs or ():
                 if cursor := await self._cursor_in(producer):
                     text = (
-                        f"{name} can miss values of {producer}, and the state of {cursor} moves on without them; "
-                        f"run it `after` {producer} with `needs_ticks: all`, or write `needs_ticks: latest` "
-                        "if the newest value is enough"
+                        f"{name} can miss return values from {producer} while {cursor}'s state advances past them; "
+                        f"run it `after` {producer} with `needs_ticks: all`, or set `needs_ticks: latest` "
+                        "if it only needs the latest value"
                     )
                     found += placed([Problem(spec_file(job), 1, 1, "inputs", text, Severity.WARNING)], blob)
         return tuple(found)

@@ -33,9 +33,9 @@ def former_build_warnings(
         preset = timing_bundle(blob.job, project, "", table.rows.projects[project].presets).preset
         if has_built and not past_kind(blob.job, preset).closes_earlier:
             text = (
-                "the job needed only its latest tick so far, so earlier days can lack a run of their own, "
-                "and late rows of such a day reach neither it nor its readers; "
-                f"`prime backfill {name} --from DAY` gives each day a run"
+                "until now the job needed only its latest tick, so some earlier days may have no run, "
+                "and late rows for those days will not reach it or its downstream jobs; "
+                f"use `prime backfill {name} --from DAY` to run each day"
             )
             problem = Problem(spec_file(blob.job), 1, 1, "behavior.needs_ticks", text, Severity.WARNING)
             yield from placed([problem], blob)

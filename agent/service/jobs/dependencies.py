@@ -25,7 +25,7 @@ from agent.service.jobs.job_validation import invalid, placed
 from agent.service.schedules.terms import followed_key
 
 ENTANGLED: Final = (
-    "more than 1000 dependencies form circles of jobs that read from each other, and it does not wait for them"
+    "more than 1000 dependencies form cycles between jobs that read from each other, so this job does not wait for them"
 )
 BY_WILDCARD: Final = "a table that matches a wildcard"
 CROWDED: Final = (
@@ -63,7 +63,7 @@ def refuse_circle(table: Table, project: str, rows: Mapping[str, Job], blobs: Ma
         return
     at = next(index for index, key in enumerate(cycle) if key in new)  # applied jobs alone have no circle
     cycle = [*cycle[at:-1], *cycle[:at], cycle[at]]
-    text = f"jobs would depend on each other in a circle: {' -> '.join(relative_name(project, key) for key in cycle)}"
+    text = f"the jobs would form a dependency cycle: {' -> '.join(relative_name(project, key) for key in cycle)}"
     raise invalid([_problem(project, blobs[cycle[0][1]], cycle[1], text, Severity.ERROR)])
 
 
@@ -92,9 +92,9 @@ def missing_jobs(
     def text(blob: JobBlob, key: JobKey) -> str:
         meant = job_links.meant(table, (project, blob.job.name), key)
         if meant[1] in jobs.get(meant[0], {}):
-            until = "the old name stands for it only until another job takes that name"
-            return f"the job {'/'.join(key)} was renamed: write {relative_name(project, meant)}; {until}"
-        until = "until then only an imported run of another scheduler can satisfy this dependency"
+            until = "the old name works only until another job takes it"
+            return f"the job {'/'.join(key)} was renamed: use {relative_name(project, meant)}; {until}"
+        until = "until it is applied, only a run imported from another scheduler can satisfy this dependency"
         return f"the job {'/'.join(key)} is not applied{hints[key]}; {until}"
 
     return tuple(_problem(project, blob, key, text(blob, key), Severity.WARNING) for blob, key in missing)

@@ -169,13 +169,14 @@ def abandoned_warnings(
     for number, one in enumerate(tables[:ABANDONED_MAX], 1):
         names = [relative_name(project, key) for key in one.readers if may_see(key)]
         if len(names) < len(one.readers):
-            names.append("jobs of other teams")
+            names.append("other teams' jobs")
         text = (
             f"{one.writer} no longer writes {short_name(one.table, project)}, and no other job does; "
-            f"its readers will go on with its old rows: {listed(names)}. If it was renamed, give them the new name"
+            f"these jobs will keep reading its old rows: {listed(names)}. "
+            "If the table was renamed, update them to use the new name"
         )
         if number == ABANDONED_MAX and len(tables) > number:
-            text += f". The same holds for {len(tables) - number} more tables"
+            text += f". The same applies to {len(tables) - number} more tables"
         yield one, text
 
 

@@ -29,8 +29,8 @@ async def store_settings(context: Context, command: c.PutProject) -> Applied:
         if error.code != OTHER:
             raise
         theirs = environment_of(context, command.project)
-        ours = f"for {command.environment!r}" if command.environment else "for none"
-        text = f"the project {command.project} has the environment {theirs!r}, and these settings are {ours}"
+        ours = f"for {command.environment!r}" if command.environment else "for no environment"
+        text = f"project {command.project} uses the environment {theirs!r}, but these settings are {ours}"
         raise Refusal(OTHER, f"{text}; apply it with that environment, or switch the project to another", 409) from None
 
 

@@ -30,8 +30,8 @@ from agent.util.pacing import Steps
 from agent.util.text import listed
 
 _BEYOND_LIMIT: Final = (
-    f"a chain of `after` has at most {FOLLOWED_MAX} jobs, and backfills find no days of the later ones; "
-    "give one job of the chain a schedule of its own, with a dependency in place of `after`"
+    f"an `after` chain is limited to {FOLLOWED_MAX} jobs, and jobs beyond that cannot be backfilled; "
+    "give one job in the chain its own schedule, and replace its `after` with a dependency"
 )
 
 
@@ -51,7 +51,7 @@ def follower_warnings(
         together = upstream[0] == project and upstream[1] in blobs
         is_first = not (together and blobs[upstream[1]].job.schedule.after)
         if is_first and (cause := _first_cause(table, project, upstream, finder, reach)):
-            warnings += _at_after(blob, f"starts no runs: {cause}")
+            warnings += _at_after(blob, f"will not trigger any runs: {cause}")
         above = _count_above(table, (project, blob.job.name))
         if above == FOLLOWED_MAX or (is_first and above > FOLLOWED_MAX):
             warnings += _at_after(blob, f"is beyond the limit: {_BEYOND_LIMIT}")
@@ -85,7 +85,7 @@ def follower_notes(
         followers = _followers(table, (project, name), changed)
         if followers and (cause := _first_cause(table, project, (project, name), finder, reach)):
             named = listed([relative_name(project, key) for key in followers], NAMED_MAX)
-            notes.append(f"the jobs after {name} get no runs ({named}): {cause}")
+            notes.append(f"the jobs after {name} will not run ({named}): {cause}")
         if beyond := [key for key in followers if _count_above(table, key) == FOLLOWED_MAX]:
             named = listed([relative_name(project, key) for key in beyond], NAMED_MAX)
             notes.append(f"the jobs after {name} are beyond the limit from {named} on: {_BEYOND_LIMIT}")
@@ -160,7 +160,7 @@ def _stop(table: Table, project: str, job: JobKey, finder: TickFinder, reach: Re
             why = status.message if reach.has_job(table, job) else ask_owner(table, job)
             return job, f"the schedule of {name} cannot run: {why}"
         if status.reason:
-            return job, f"the schedule of {name} is disabled until `job enable` starts it again"
+            return job, f"the schedule of {name} is disabled; resume it with `job enable`"
         if not row.terms.after:
             return job, f"the schedule of {name} has no more ticks" if status.due_ms is status.next_ms is None else ""
         job = followed_key("", row.terms.after)

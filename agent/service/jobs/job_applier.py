@@ -172,7 +172,7 @@ class JobApplier:
         if dependents := [relative_name(project, key) for key in after]:
             notes.append(f"applied jobs still depend on it: {listed(dependents, NAMED_MAX)}")
         if readers := [relative_name(project, key) for key in before if key not in after]:
-            notes.append(f"jobs read what it wrote, and no longer wait for it: {listed(readers, NAMED_MAX)}")
+            notes.append(f"these jobs read its tables and will no longer wait for it: {listed(readers, NAMED_MAX)}")
         return Accepted(applied.index, names=(name,), notes=tuple(notes), unused_state=tuple(unused))
 
     async def _changes_of_code(
@@ -262,7 +262,7 @@ def _window_notes(empty: Mapping[str, JobBlob]) -> Iterator[str]:
     """Yield a note about the functions whose window has no length, and one about other such jobs."""
     functions = [name for name, blob in empty.items() if _calls_function(blob)]
     others = [name for name, blob in empty.items() if not _calls_function(blob)]
-    advice = "That is right if a run replaces all data; if a run loads only what is new, add"
+    advice = "This is fine if each run replaces all data; for incremental loads, add"
     if functions:
         jobs = listed(functions, NAMED_MAX)
         yield f'{jobs}: without a window, run.start equals run.end. {advice} `window="{INCREMENTAL}"`'

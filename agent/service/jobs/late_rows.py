@@ -137,16 +137,16 @@ class LateRows:
         texts = []
         if not (behavior.on_stale or behavior.lookback or self._is_built_for_readers(reader)):
             texts.append(
-                f"{cause} makes past days of {self._name(reader)} stale with each new run; in that job, write "
-                "`behavior.on_stale: run` to run them again, or `ignore` to keep their results. "
+                f"{cause} makes past days of {self._name(reader)} stale on every run; in that job, set "
+                "`behavior.on_stale: run` to rerun them, or `ignore` to keep their results. "
                 f"With `compare_data` in {self._name(load)}, only days with late rows stay stale"
             )
         if models := await self._late_models(reader, blob, changing):
             texts.append(
                 f"{listed(models)} in {self._name(reader)} will miss the late rows that {self._name(load)} fetches; "
-                f"give {self._name(load)} `compare_data`, so that only rows which really come late need a repair. "
-                "To take those without one, make each a microbatch model with the config `INCREMENTAL: repair`, "
-                f"give it `meta: {{{EXEMPTION_KEY}: {self._lookback_of(load)}}}` if it looks back so far itself, "
+                f"set `compare_data` in {self._name(load)} so that only rows that actually arrive late need a repair. "
+                "To pick them up without a repair, make each model microbatch with the config `INCREMENTAL: repair`, "
+                f"give it `meta: {{{EXEMPTION_KEY}: {self._lookback_of(load)}}}` if it already looks back that far, "
                 "or set `INCREMENTAL: refresh`"
             )
         if reader in self._applied:
@@ -211,18 +211,18 @@ class LateRows:
         blob = self._applied.get(build) or await self._catalog.job_blob(self._table.rows.jobs[project][name])
         if terms.on_stale is OnStale.IGNORE:
             effect = (
-                "its `on_stale: ignore` leaves its readers stale after each change above it; "
-                "remove that key, or give its readers `on_stale: wait` or `ignore`"
+                "its `on_stale: ignore` leaves its downstream jobs stale after every upstream change; "
+                "remove that key, or give its downstream jobs `on_stale: wait` or `ignore`"
             )
         elif any(task.approval for task in tasks_of(blob.job).values()):
             effect = (
-                "each automatic repair can run it and ask for its approval again; "
-                "remove the approval, or give its readers `on_stale: wait`"
+                "each automatic repair can rerun it and request approval again; "
+                "remove the approval, or give its downstream jobs `on_stale: wait`"
             )
         elif terms.on_stale is OnStale.WAIT and blob.job.behavior.on_stale:  # the user has written the default
             effect = (
-                "it can run by itself despite its `on_stale: wait`; "
-                "remove that key, or give its readers `on_stale: wait` too"
+                "it can rerun automatically despite its `on_stale: wait`; "
+                "remove that key, or give its downstream jobs `on_stale: wait` too"
             )
         else:
             return []
@@ -251,7 +251,7 @@ class LateRows:
             if own is not None and _is_shorter(own, loaded):
                 text = (
                     f"the windows of {self._name(load)} overlap, so it loads late rows for days that "
-                    f"{self._name(reader)} never reads again; give the load a window of one tick with "
+                    f"{self._name(reader)} never rereads; give the upstream job a one-tick window with "
                     "`behavior.lookback`, and this job `behavior.on_stale: run`"
                 )
                 found.append(self._warning(reader, "task.window", text))

@@ -54,6 +54,6 @@ def without_volume(job: JobSpec, executors: Iterable[str], templates: Collection
     if name in templates or not any(KEEP in task.config for task in tasks_of(job).values()):
         return ""
     which = f"the pod template {name!r}" if name else "the common pod template"
-    cure = f"add one there, name another template in {KEY}, or empty airflow.keep"
-    text = f"airflow.keep needs a volume that lasts, and no agent has one at {KEEP_DIRECTORY} in {which}; {cure}"
+    cure = f"add one there, choose another template in {KEY}, or clear airflow.keep"
+    text = f"airflow.keep requires a persistent volume, but no agent mounts one at {KEEP_DIRECTORY} in {which}; {cure}"
     return text if EXECUTOR in executors else ""

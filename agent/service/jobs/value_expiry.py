@@ -45,8 +45,8 @@ async def expiry_warnings(
                 if age_s >= keep_s:
                     age, keep = (duration.format(timedelta(seconds=one)) for one in (age_s, keep_s))
                     text = (
-                        f"{name} reads values of {producer} that are up to {age} old, but those above 1 MiB expire "
-                        f"after {keep}; raise the agents' values-keep, or give {producer} a store"
+                        f"{name} reads return values from {producer} that are up to {age} old, but values over "
+                        f"1 MiB expire after {keep}; raise the agents' values-keep, or give {producer} a store"
                     )
                     warnings += placed([Problem(spec_file(blob.job), 1, 1, "inputs", text, Severity.WARNING)], blob)
     return tuple(warnings)

@@ -127,10 +127,10 @@ def test_an_executor_of_a_third_party_decides_itself_what_it_needs() -> None:
         ("name: p\nimage: x\n", ["1:1: plugintype: plugintype is missing: task or hook is required"]),
         (
             "name: p\nplugintype: taks\nimage: x\n",
-            ["2:13: plugintype: 'taks' is not possible here; did you mean 'task'?"],
+            ["2:13: plugintype: 'taks' is not a valid value; did you mean 'task'?"],
         ),
         ("name: p\nplugintype: task\n", ["1:1: image: image is missing: the image to run is required"]),
-        ("name: ../p\nplugintype: task\nimage: x\n", ["1:7: name: expected a plugin's name of 1 to 100 letters"]),
+        ("name: ../p\nplugintype: task\nimage: x\n", ["1:7: name: expected a plugin name of 1 to 100 letters"]),
         ("name: shell\nplugintype: task\nimage: x\n", ["1:7: name: the plugin shell is built in; choose another name"]),
         (
             "name: p\nplugintype: task\nexecutor: process\n",
@@ -144,7 +144,7 @@ def test_an_executor_of_a_third_party_decides_itself_what_it_needs() -> None:
             "name: p\nplugintype: hook\nhooktype: setup\nimage: x\n",
             ["3:11: hooktype: a plugin's hooktype is pre, post or"],
         ),
-        ("name: p\nplugintype: task\nimage: x\nentrypoint: [x]\n", ["4:13: entrypoint: expected a mapping of keys"]),
+        ("name: p\nplugintype: task\nimage: x\nentrypoint: [x]\n", ["4:13: entrypoint: expected a mapping"]),
         (
             "name: p\nplugin_versions: {a: {image: x}, b: {image: y}}\n",
             ["2:18: plugin_versions: a version named 'default'"],

@@ -53,9 +53,9 @@ def test_default_pool_and_default_queue_limit_nothing() -> None:
     ("more", "pools", "told"),
     [
         ("metadata: {scheduler: {pool: dbs}}\n", {"db": 1}, "the project has no pool 'dbs'; did you mean 'db'?"),
-        ("metadata: {scheduler: {pool: db, pool_slots: 2}}\n", {"db": 1}, "the pool db has 1"),
+        ("metadata: {scheduler: {pool: db, pool_slots: 2}}\n", {"db": 1}, "db pool (1)"),
         ("metadata: {scheduler: {pool_slots: 2}}\n", {}, "has no effect without a pool"),
-        ("behavior: {overlap: allow, max_active_runs: 2}\n", {}, "has no effect with overlap allow"),
+        ("behavior: {overlap: allow, max_active_runs: 2}\n", {}, "has no effect with `overlap: allow`"),
         ("behavior: {start_within: 2h}\n", {}, "has no effect without schedule.interval"),
         ("metadata: {airflow: {queue: high}}\n", {}, "no agent has the label queue=high"),
     ],

@@ -78,13 +78,13 @@ def test_a_project_needs_no_more_than_a_name() -> None:
         ("project: {name: p, confg: {}}\n", "1:20: project.confg: unknown key 'confg'; did you mean 'config'?"),
         (
             "project: {name: p, config: {pools: {a: 1}}}\n",
-            "1:36: project.config.pools: expected a text, got a mapping",
+            "1:36: project.config.pools: expected a string, got a mapping",
         ),
         ("project: {name: p}\nnamespaces: [{name: n}]\n", "2:14: namespaces[0].job.path: path is missing"),
         ("project: {name: p}\nnamespaces: [{job: {path: x}}]\n", "2:14: namespaces[0].name: name is missing"),
         (
             "project: {name: p}\nnamespaces: [{name: n, job: {path: x}}, {name: n, job: {path: y}}]\n",
-            "2:48: namespaces[1].name: the namespace n is given twice",
+            "2:48: namespaces[1].name: the namespace n is defined twice",
         ),
         ("project: {name: p}\nnamespace: []\n", "2:1: namespace: unknown key 'namespace'; did you mean 'namespaces'?"),
         ("project: {name: p}\nlog: {levl: x}\n", "2:7: log.levl: unknown key 'levl'; did you mean 'level'?"),
@@ -114,15 +114,15 @@ def test_presets_are_windows_by_name() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("presets: {a: {description: x}}\n", "1:14: presets.a.window: window is missing: a preset is a window"),
+        ("presets: {a: {description: x}}\n", "1:14: presets.a.window: window is missing: a preset must define"),
         ("presets: {a: }\n", "1:10: presets.a.window: window is missing"),
-        ("presets: {a: {window: {preset: b}}}\n", "1:23: presets.a.window: a preset has a window of its own"),
+        ("presets: {a: {window: {preset: b}}}\n", "1:23: presets.a.window: a preset cannot refer to another"),
         ("presets: {a: {window: {size: often}}}\n", "1:30: presets.a.window.size: "),
         ("presets: {a: {window: {size: 1d, offset: 1d}}}\n", "1:42: presets.a.window.offset: "),
         ("presets: {a/b: {window: {size: 1d}}}\n", "1:16: presets.a/b: expected a name of 1 to 220"),
         ("presets: {a: {window: {size: 1d}, desc: x}}\n", "1:35: presets.a.desc: unknown key 'desc'; did you mean"),
         ("preset: {}\n", "1:1: preset: unknown key 'preset'; did you mean 'presets'? Known: presets"),
-        ("presets: []\n", "1:10: presets: expected a mapping of keys, got a list"),
+        ("presets: []\n", "1:10: presets: expected a mapping, got a list"),
     ],
 )
 def test_a_wrong_preset_is_told_with_place_and_key(text: str, message: str) -> None:

@@ -127,11 +127,11 @@ def test_a_trial_of_the_job_finds_what_is_wrong_with_its_requests() -> None:
 @pytest.mark.parametrize(
     ("dependencies", "key", "words"),
     [
-        ("[{job: other}, {job: other, type: inter}]", "dependencies[1].job", "other is a dependency already"),
+        ("[{job: other}, {job: other, type: inter}]", "dependencies[1].job", "other is already a dependency"),
         (
             "[{http: {name: a, url: 'http://x'}}, {http: {name: a, url: 'http://y'}}]",
             "dependencies[1].http.name",
-            "http a is a dependency already",
+            "http a is already a dependency",
         ),
         ("[{job: rates}]", "dependencies[0].job", "rates -> rates"),
     ],

@@ -273,7 +273,7 @@ class CodeChanges:
             notes += [f"{name}: {line}" for line in view.lines]
         if len(numbered) > NOTED_JOBS_MAX:
             others = len(numbered) - NOTED_JOBS_MAX
-            notes.append(f"the code of {others} more changes too; `prime job code` lists the jobs with old code")
+            notes.append(f"more jobs with code changes: {others}; `prime job code` lists the jobs with old code")
         keeping = sum(edit.has_new_files and edit.difference is None for edit in edits.values())
         if keeping:
             notes.append(keeping_their_code(keeping))
@@ -285,17 +285,18 @@ class CodeChanges:
         return sorted(path_of(job) for job in below if reach.has_job(table, job))
 
     def _old_line(self, old: WrittenDays, readers: Sequence[str]) -> str:
-        line = f"1 {old.unit} keeps old code" if old.ticks == 1 else f"{old.ticks} {old.unit}s keep old code"
+        days = f"1 {old.unit} was" if old.ticks == 1 else f"{old.ticks} {old.unit}s were"
+        line = f"{days} written by old code"
         if old.label:
             line += f" ({old.label})"
         names = [path.removeprefix(f"{self._project}/") for path in readers]
-        return f"{line}; readers: {listed(names, _READERS_IN_LINE)}" if names else line
+        return f"{line}; downstream: {listed(names, _READERS_IN_LINE)}" if names else line
 
 
 def _line_on_repair(job: JobSpec, old: WrittenDays, command: str) -> str:
     """Return the advice on old code. The repair of a mail would send all old mails again, so it gets a warning."""
     if job.behavior.when_stale is OnStale.IGNORE:
-        return f"it has `on_stale: ignore`; only if its runs are safe to repeat: {command}"
+        return f"the job sets `on_stale: ignore`, so restate only if it is safe to rerun: {command}"
     return f"to restate {'it' if old.ticks == 1 else 'them'}: {command}"
 
 

@@ -162,10 +162,11 @@ class ModelChanges:
         names = [model.id.split(".", 2)[-1] for model in view.models[:_NAMED_MAX]]
         more = f" and {view.count - len(names)} more" if view.count > len(names) else ""
         text = (
-            f"a macro or a parent model changes, and these incremental models keep old code: {', '.join(names)}{more}"
+            "a macro or parent model changed, "
+            f"so these incremental models contain rows built by old code: {', '.join(names)}{more}"
         )
         if view.readers:
-            text += f"; readers: {listed([path.removeprefix(f'{self._project}/') for path in view.readers])}"
+            text += f"; downstream: {listed([path.removeprefix(f'{self._project}/') for path in view.readers])}"
         if view.command:
             return f"{text}; to rebuild them: {view.command}"
         return f"{text}; prime never refreshes them, see `prime job code {key[1]}`"
