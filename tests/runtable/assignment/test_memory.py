@@ -168,7 +168,7 @@ def test_a_task_keeps_a_namespace_slot_while_an_agent_drains_for_it():
     ask(driver, "large", 4)
     ask(driver, "small", 1, 40)
     assert finish(driver, running.pop()) == []
-    assert mentions(driver.why(run_id="small0"), "set aside", "large0/bq2bq")
+    assert mentions(driver.why(run_id="small0"), "reserved", "large0/bq2bq")
     assert overtakers(driver, running, "large0") < 20
 
 
@@ -223,7 +223,7 @@ def test_a_reserved_replay_slot_hides_the_step_name_of_another_project_p8():
     ask(driver, "theirs", 4, project="other", origin=Origin.REPLAY)
     ask(driver, "ours", 0, origin=Origin.REPLAY)
     assert assigned(driver) == []
-    assert mentions(driver.why(run_id="ours0"), "set aside", "theirs0")
+    assert mentions(driver.why(run_id="ours0"), "reserved", "theirs0")
     assert not mentions(driver.why(run_id="ours0"), "bq2bq")
 
 
