@@ -142,7 +142,7 @@ def test_a_plugin_that_only_the_folder_has_is_told_with_the_command_to_apply_it(
 def test_what_the_folder_has_and_the_agent_not_yet_is_told_with_the_command_to_apply_it(
     ask: Prime, folder: Path
 ) -> None:
-    remedy = ". This folder has it: apply it with `prime job apply`\n"
+    remedy = ". It exists locally; deploy it with `prime job apply`\n"
     assert ask("job", "graph").err.endswith(remedy)
     assert ask("plugin", "apply").code == 0  # makes the project
     assert ask("job", "run", "greet").err.endswith(remedy)
