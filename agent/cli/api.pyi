@@ -1756,6 +1756,7 @@ class RiskView(TypedDict, closed=True):
     option: Including | None
     ticks: list[NamedTickView]
     tick_count: int
+    description: str
 
 Role: TypeAlias = Literal["admin", "operator", "user", "viewer"]
 

@@ -20,6 +20,7 @@ from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.days.repair.planning.model_work import ModelWork
 from agent.days.repair.planning.plan import INCLUDED_BY, Hold, Including, PlannedTick, PlanRisk, RepairPlan
+from agent.days.repair.planning.risks import DESCRIPTIONS
 from agent.days.repair.selection.request import Backfill, RepairRequest, TickRange
 from agent.jobspec.data_windows import data_of
 from agent.lineage.job_keys import path_of
@@ -148,6 +149,7 @@ def _risk(plan: RepairPlan, risk: PlanRisk) -> r.RiskView:
             r.NamedTickView(project=one.project, job=one.job, scheduled_at=moment(one.tick_ms)) for one in risk.ticks
         ],
         tick_count=risk.tick_count,
+        description=DESCRIPTIONS.get(risk.why, risk.why),
     )
 
 

@@ -234,6 +234,7 @@ class NamedTickView(View, frozen=True):
 class RiskView(View, frozen=True):
     """A way in which the runs of some jobs (`project/job`) can damage data.
 
+    - `risk`: a fixed string that scripts can match. `description` is for display, and may be reworded.
     - `option`: what the request must add for these runs, or null if the plan has them. `name` means `ticks`.
     - `needs`: the same as options of `prime repair`, or "".
     - `ticks`: for the option `name`, the first 20 of the `tick_count` ticks to name.
@@ -245,6 +246,7 @@ class RiskView(View, frozen=True):
     option: Including | None
     ticks: list[NamedTickView]
     tick_count: int
+    description: str = ""
 
 
 class RepairPlanView(View, frozen=True):

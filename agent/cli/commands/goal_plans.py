@@ -59,6 +59,11 @@ class RiskWords:
         projects = {job.partition("/")[0] for risk in plan["risks"] for job in risk["jobs"]}
         self._prefix = f"{projects.pop()}/" if len(projects) == 1 else ""
 
+    @staticmethod
+    def description(risk: api.RiskView) -> str:
+        """Return what can go wrong. Agents before 0.27.0 send no description."""
+        return risk.get("description") or risk["risk"]
+
     def jobs(self, risk: api.RiskView) -> str:
         """Return the first jobs that have a risk."""
         names = [job.removeprefix(self._prefix) for job in risk["jobs"][:RISKY_JOBS_MAX]]
@@ -143,7 +148,7 @@ def _show_risks(plan: api.RepairPlanView, *, is_first: bool) -> None:
     if not is_first:
         click.echo()
     words = RiskWords(plan)
-    rows = [(risk["risk"], words.jobs(risk), words.needs(risk) or None) for risk in plan["risks"]]
+    rows = [(words.description(risk), words.jobs(risk), words.needs(risk) or None) for risk in plan["risks"]]
     formatting.table(["RISK", "JOBS", "NEEDS"], rows)
 
 

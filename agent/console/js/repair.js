@@ -85,11 +85,17 @@ function planRisks(risks) {
   /** @param {string} path */
   const nameOf = (path) => fullName({ project: path.split("/")[0], job: path.split("/")[1] });
   /** @param {(typeof risks)[number]} one */
-  const line = ({ risk, jobs, option }) =>
+  const line = ({ risk, description, jobs, option }) =>
     el(
       "li",
       { key: `${risk} ${option}` },
-      el("span", {}, sentence(risk), " ", el("span", { class: "quiet" }, listed(jobs.map(nameOf), NAMED))),
+      el(
+        "span",
+        {},
+        sentence(description || risk),
+        " ",
+        el("span", { class: "quiet" }, listed(jobs.map(nameOf), NAMED)),
+      ),
       el("span", { class: option ? "quiet" : "is-stale" }, option ? "excluded" : "in this plan"),
     );
   return el(

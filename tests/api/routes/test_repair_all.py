@@ -22,9 +22,10 @@ from tests.api.harness import in_loop
 from tests.api.repairing import BAD, LATEST, PLANS, Warehouse, dismiss, job, settle, warehouse
 from tests.cli.terminal import Answer, prime
 
-DOUBLES = "an append-only task writes duplicate rows"
+# Released scripts match these values of `risk`.
+DOUBLES = "a task that appends doubles its rows"
 OLDER = "an old day may replace newer data"
-CANCELLED = "an operator cancelled it"
+CANCELLED = "an operator has cancelled it"
 
 
 async def typed(house: Warehouse, line: str, answers: str = "", folder: Path | None = None) -> Answer:
@@ -74,6 +75,7 @@ async def test_yes_takes_no_risk_that_needs_an_option_and_prints_the_command_for
         first = await typed(house, "repair --all --yes --wait")
         assert (first.code, taken(house)) == (1, ["load 1", "report 1"])
         assert re.search(f"{CANCELLED} +fees +--include fees@2024-01-01", first.out)
+        assert re.search("duplicate rows +load, report", first.out)
         assert command_for_rest(first) == "prime repair --all --older --include p/fees@2024-01-01"
 
         second = await typed(house, f"{command_for_rest(first)} --yes --wait -o json")
@@ -153,7 +155,7 @@ async def test_a_refresh_needs_its_option_also_for_a_model_that_lacks_a_chosen_d
         first = await typed(house, "repair --all --yes --wait")
         assert (first.code, dbt.refreshed) == (1, [])
         assert command_for_rest(first) == "prime repair --all --full-refresh"
-        refresh = ("a full refresh drops rows missing from the source", ["p/models"], "--full-refresh")
+        refresh = ("a refresh loses rows", ["p/models"], "--full-refresh")
         assert refresh in await risks_of(house, jobs=["models"], **{"from": "2024-01-02", "to": "2024-01-02"})
         assert await risks_of(house, **{"from": "2024-01-01", "to": "2024-01-01"}) == []
 

@@ -8,15 +8,15 @@ from typing import Final
 from agent.days.problems.tick_ranges import Ticks
 from agent.runtable.rows.tick_rows import TickState
 
-ONLY_NAMED: Final = {
+ONLY_NAMED: Final = {  # also values of `risk` in the JSON plan, which scripts match
     TickState.CANCELLED: "it was cancelled",
     TickState.CANCELLED_AFTER_TASK: "it was cancelled",
-    TickState.OVERLAP_CANCELLED: "a later run cancelled it (behavior.overlap), possibly midway",
+    TickState.OVERLAP_CANCELLED: "a later run has cancelled it (behavior.overlap), perhaps halfway",
     TickState.RESTORED: "it may have run before the cluster was restored",
     TickState.LATE: "its job forbids a late start (behavior.start_within)",
     TickState.STARTED_LATE: "its job forbids a late start (behavior.start_within)",
     TickState.FAILED_ELSEWHERE: "another scheduler ran it, and may run it again",
-    TickState.LOST: "its run was lost, and may have finished or may still be running",
+    TickState.LOST: "its run was lost, and may have finished or may still be at work",
 }
 """The states in which a tick runs only if the request names it, each with the reason."""
 

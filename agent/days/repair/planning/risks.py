@@ -15,9 +15,17 @@ from agent.runtable.rows.tick_rows import TickState
 
 NAMED_MAX: Final = 20  # ticks of one risk that a command names (P12)
 _DISMISSED: Final = "it was dismissed"
+
+# Scripts recognise a risk by its text in the JSON plan, so reword only the descriptions.
+_DUPLICATES: Final = "a task that appends doubles its rows"
+_REFRESH: Final = "a refresh loses rows"
 _IN_WORDS: Final = {  # the other reasons keep the words of the plan
-    "it was cancelled": "an operator cancelled it",
-    _DISMISSED: "an operator dismissed it",
+    "it was cancelled": "an operator has cancelled it",
+    _DISMISSED: "an operator has dismissed it",
+}
+DESCRIPTIONS: Final = {
+    _DUPLICATES: "an append-only task writes duplicate rows",
+    _REFRESH: "a full refresh drops rows missing from the source",
 }
 
 
@@ -57,7 +65,7 @@ def _doubled_rows(planning: Planning, running: list[PlannedTick]) -> PlanRisk:
         has_loaded_time = tick.repeats_success or (added is not None and added.repeats)
         if has_loaded_time and not planning.plan.jobs[tick.key].is_build:
             repeated.append(tick.key)
-    return PlanRisk("an append-only task writes duplicate rows", _each_once(repeated))
+    return PlanRisk(_DUPLICATES, _each_once(repeated))
 
 
 def _older_days(planning: Planning, running: list[PlannedTick], left_out: list[PlannedTick]) -> PlanRisk:
@@ -77,7 +85,6 @@ def _older_days(planning: Planning, running: list[PlannedTick], left_out: list[P
 
 def _refreshed_models(planning: Planning) -> PlanRisk:
     """Return the risk of the dbt jobs whose models `--full-refresh` would mend, or else of those that are refreshed."""
-    why = "a full refresh drops rows missing from the source"
     mendable = []
     refreshed = []
     for key, models in planning.plan.models.items():
@@ -88,8 +95,8 @@ def _refreshed_models(planning: Planning) -> PlanRisk:
         elif any(model.action is ModelAction.REFRESH for model in models):
             refreshed.append(key)
     if mendable and not planning.rules.full_refresh:
-        return PlanRisk(why, mendable + refreshed, Including.FULL_REFRESH)
-    return PlanRisk(why, refreshed)
+        return PlanRisk(_REFRESH, mendable + refreshed, Including.FULL_REFRESH)
+    return PlanRisk(_REFRESH, refreshed)
 
 
 def _named_ticks(running: list[PlannedTick], left_out: list[PlannedTick]) -> Iterator[PlanRisk]:
