@@ -177,7 +177,7 @@ def test_jobs_that_the_folder_has_no_more_are_told_when_all_of_it_is_applied(app
         assert [text in told for text in ("sales", "one, two", "`prime job apply --prune`")] == [True] * 3
     assert "--prune" not in applied("job", "apply", "jobs/greet").err
     assert applied("job", "delete", "one").code == 0
-    assert ": two; `prime job apply --prune`" in applied("job", "apply").err
+    assert ": two; use `prime job apply --prune`" in applied("job", "apply").err
 
 
 def test_of_many_applied_jobs_the_first_few_are_named(ask: Prime, folder: Path) -> None:

@@ -33,7 +33,7 @@ def test_a_pattern_follows_the_jobs_of_the_folder(applied: Prime, folder: Path) 
 
     shell_job(folder, "ingest.c", f"echo ingest.c >> {written}")
     shutil.rmtree(folder / "jobs/ingest.a")
-    assert "apply join too" in ask("job", "apply", "jobs/ingest.c").err
+    assert "reapply join" in ask("job", "apply", "jobs/ingest.c").err
     assert upstreams(ask) == ["ingest.a", "ingest.b"]
     assert edges(ask, "--prune") == [("added", "ingest.c", "ingest.*"), ("removed", "ingest.a", "ingest.*")]
     assert "+ join depends on ingest.c: ingest.*" in ask("job", "plan").out
