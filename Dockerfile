@@ -1,7 +1,7 @@
 # prime in a container, as an agent unless another command is given: docs/docker.md.
 ARG BASE=debian:bookworm-slim
 FROM ${BASE} AS base
-# Debian's Python is the fastest measured one: docs/performance.md. A base that has a Python keeps it.
+# Debian's Python is built with optimisations, which saves CPU time. A base that has a Python keeps it.
 # uv and `dbt deps` need git for packages from repositories.
 RUN command -v python3 \
  || { apt-get update \

@@ -141,5 +141,5 @@ publish: ## upload the files of `make dist` to GitHub, as the workflow of a tag 
 bench: setup ## a benchmark from the list below: NAME=runs ARGS=--help; without NAME, first figures of one agent
 	$(if $(filter runs consensus,$(NAME)),$(INSTALL) $(PEERS))
 	.venv/bin/python -m tests.bench.$(or $(NAME),runs $(FIRST_FIGURES)) $(ARGS)
-gossip: setup ## measure gossip on a simulated network (docs/performance.md#gossip): ARGS="--sizes 3 30"
+gossip: setup ## measure gossip on a simulated network: ARGS="--sizes 3 30"
 	.venv/bin/python -m tests.gossip $(ARGS)

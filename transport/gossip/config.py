@@ -81,7 +81,7 @@ LAN: Final = Config()
 """memberlist's values for a local network."""
 
 FAST: Final = replace(LAN, probe_ms=200, probe_timeout_ms=100, gossip_ms=100, sync_ms=5_000)
-"""For clusters of up to some hundred agents: five times as fast. docs/performance.md#gossip has the cost."""
+"""For clusters of up to some hundred agents: five times as fast. `make gossip` measures the cost."""
 
 QUIET: Final = replace(LAN, gossip_ms=FAST.gossip_ms, sync_ms=FAST.sync_ms)
 """Rumors as fast as in FAST, with the few probes of LAN: for members that decide nothing by a death."""

@@ -31,7 +31,7 @@ owner: bench
     {config}
 """
 JOBS: Final = path("projects", "p", "namespaces", "n", "jobs")
-TICKS_LEAD_S: Final = 15  # from the last applied job to the tick of all
+TICKS_LEAD_S: Final = 45  # before the tick, so that the leader has prepared the runs, as it would in production
 PAGE: Final = 1000
 
 
