@@ -26,6 +26,7 @@ from tests.cli.terminal import Answer, prime
 DOUBLES = "a task that appends doubles its rows"
 OLDER = "an old day may replace newer data"
 CANCELLED = "an operator has cancelled it"
+DISMISSED = "an operator has dismissed it"
 
 
 async def typed(house: Warehouse, line: str, answers: str = "", folder: Path | None = None) -> Answer:
@@ -121,6 +122,7 @@ async def test_a_dismissed_input_is_a_risk_and_a_long_command_is_cut(
         await house.begin(job("load", days=2), job("report", "load", days=2), ticks=4)
         await dismiss(house, "load")
         house.down = set()
+        assert DISMISSED in [risk for risk, _jobs, _needs in await risks_of(house)]
         for day in (1, 2):
             command = command_for_rest(await typed(house, "repair --all --yes"))
             assert command == f"prime repair --all --include p/load@2024-01-0{day}"
