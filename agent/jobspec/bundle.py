@@ -385,7 +385,7 @@ def _in_order(names: Iterable[str], depends_on: Mapping[str, tuple[str, ...]]) -
         sorter.prepare()
     except CycleError as error:
         circle = ", ".join(sorted({*error.args[1]}, key=places.__getitem__))
-        raise PluginError(f"the instances {circle} wait for each other in a circle; see `after`, dependson") from None
+        raise PluginError(f"the instances {circle} form a dependency cycle; check `after`, dependson") from None
     free: list[tuple[int, str]] = []
     ordered = []
     while sorter.is_active():

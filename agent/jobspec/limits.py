@@ -77,7 +77,7 @@ def _path_problem(path: str) -> str | None:
 def name_problem(path: str) -> str | None:
     """Return why a path is too long or cannot be shown, None if it is valid."""
     if _UNPRINTABLE.search(path):
-        return "has a character in its name that is none of a text, such as a line end; rename it"
+        return "has an unprintable character in its name, such as a newline; rename it"
     if len(path.encode()) > PATH_BYTES_MAX:
         return f"has a path of {len(path.encode())} bytes; the limit is {PATH_BYTES_MAX}"
     longest = max(map(len, path.encode().split(b"/")))

@@ -404,7 +404,7 @@ class _Composer:
         for key, value in zip(closed.children[::2], closed.children[1::2], strict=True):
             if not isinstance(key, Scalar):
                 hint = "; put a template such as {{ .X }} in quotes" if isinstance(key, MappingNode) else ""
-                self._problems.add(key.position, "", f"a key must be a text, not a list or a mapping{hint}")
+                self._problems.add(key.position, "", f"a key must be a string, not a list or a mapping{hint}")
             elif key.plain and key.text == "<<":
                 merged.append(value)
             elif key.text in entries:

@@ -29,17 +29,17 @@ def check_text(node: Node, key: str, problems: Problems) -> None:
     if isinstance(node, Scalar):
         return
     if isinstance(node, Sequence):
-        problems.add(node.position, key, "expected a text, or a mapping such as {has: TEXT}, got a list")
+        problems.add(node.position, key, "expected a string, or a mapping such as {has: TEXT}, got a list")
         return
     if not node.entries:
-        problems.add(node.position, key, "compares nothing; write a text, or null if there must be none")
+        problems.add(node.position, key, "compares nothing; write a string, or null if there must be none")
     for name, entry in node.entries.items():
         path = f"{key}.{name}"
         if name not in OPERATORS:
             problems.add(entry.position, path, f"unknown key {shorten(name)}{nearest(name, OPERATORS)}")
         values = entry.value.items if isinstance(entry.value, Sequence) and name != "text" else [entry.value]
         if not values or not all(isinstance(value, Scalar) and not is_null(value) for value in values):
-            problems.add(entry.value.position, path, f"expected a text, got {kind_of(entry.value)}")
+            problems.add(entry.value.position, path, f"expected a string, got {kind_of(entry.value)}")
 
 
 def _one_of(words: Collection[str]) -> Check:

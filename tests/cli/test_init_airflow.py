@@ -329,7 +329,7 @@ def test_a_project_of_composer(init: Init) -> None:
     assert made.requirements == ["apache-airflow==2.10.5", "tiny==1.0", "apache-airflow-providers-google==19.0.0"]
     expected = {"AIRFLOW__CORE__DEFAULT_TASK_RETRIES": "2", "STAGE": "live"}
     assert made.airflow.env == {**expected, "PYTHONPATH": "/home/airflow/gcs"}
-    assert "no known value, so tasks lack them" in made.notes
+    assert "no value was found" in made.notes
 
 
 @pytest.mark.parametrize("locked", ["3.3.2", "3.1.0"])

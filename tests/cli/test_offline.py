@@ -72,7 +72,7 @@ def test_compile_takes_params_and_says_which_are_wrong(tmp_path: Path) -> None:
     words = ("job", "compile", "asked", "--at", AT, "-o", "json")
     assert prime(*words, "--param", "day=monday", folder=shop).json()["envs"]["SCRIPT"] == "monday"
     wrong = prime(*words, "--param", "dya=monday", folder=shop)
-    assert (wrong.code, "did you mean 'day'" in wrong.err, "params.day: a text is required" in wrong.err) == (
+    assert (wrong.code, "did you mean 'day'" in wrong.err, "params.day: a string is required" in wrong.err) == (
         2,
         True,
         True,

@@ -436,7 +436,7 @@ def test_params_are_given_one_by_one_and_a_run_with_nothing_to_do_went_well(
     for words in (
         "did you mean 'word'?",
         "expected a whole number, got 'no'",
-        "error: params.word: a text is required",
+        "error: params.word: a string is required",
     ):
         assert words in refused.err
     for wrong, words in (

@@ -189,7 +189,7 @@ def test_a_name_with_a_dash_is_read_by_index() -> None:
 
 def test_hooks_in_a_circle_are_told_where_their_order_is_asked_for() -> None:
     of = bundle(task="{{ .tasks.check.outputs.k }}", depends_on="[make, check, tell, alarm, drop]")
-    with pytest.raises(SpecError, match="wait for each other in a circle"):
+    with pytest.raises(SpecError, match="dependency cycle"):
         found(of, "load", run())
 
 

@@ -346,11 +346,11 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     context = _add_context(urls, client.token)
     applier.option = _option(urls, context, root)
     subject = f"agent {agents[0]['id']} is ready at {urls[0]}" if len(urls) == 1 else f"{len(urls)} agents are ready"
-    then = "running tasks end too" if config.plain else "runs continue"
+    then = "running tasks stop too" if config.plain else "runs continue"
     click.echo(f"{subject}; Ctrl-C stops {'it; its' if len(urls) == 1 else 'them; their'} {then}")
     if applier.option:
         variable = f"PRIME_CONTEXT={context}" if context else f"PRIME_HOST={urls[0]}"
-        click.echo(f"to send your commands here, type this in their terminal: export {variable}")
+        click.echo(f"to connect from another terminal, run: export {variable}")
     if len(urls) > 1:
         for agent in sorted(agents, key=lambda agent: agent["http"]):
             click.echo(f"  {agent['http']}  {agent['id']}  {agent['role']}")
@@ -358,19 +358,19 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
         click.echo(f"watch them: prime {option} cluster status --watch")
     if "docker" in config.executors and not any("docker" in agent["executors"] for agent in agents):
         click.echo(
-            "Docker is not available: jobs for docker run as local processes. Their images are not used, so the "
-            "programs of their plugins must be installed on this machine"
+            "Docker is not available: Docker jobs run as local processes instead of in their images, so the "
+            "programs they use must be installed on this machine"
         )
     if client.token:
-        click.echo(f"the console, and commands from other hosts, need a token: export PRIME_TOKEN={client.token}")
+        click.echo(f"the web UI and remote commands need a token: export PRIME_TOKEN={client.token}")
     if not (root / PROJECT_FILE).exists():
-        then = "and it is applied" if watch else "then run `prime job apply`"
+        then = "and it will be applied automatically" if watch else "then run `prime job apply`"
         click.echo(f"this is not a project folder: create one here with `prime init`, {then}")
     else:
         formatting.note("reading the project; this takes longer if its packages must be installed first")
     loop.apply()
     if watch:
-        click.echo("saved files are applied, and their errors appear here")
+        click.echo("saved files are applied, and any errors appear here")
     if name := _job_to_try(applier):
         click.echo(f"try: prime{applier.option} job run {name} --follow")
     if watch:
@@ -390,7 +390,7 @@ def _add_context(urls: list[str], token: str) -> str:
             name = "dev" if "dev" not in contexts.by_name else f"dev-{urls[0].rpartition(':')[2]}"
             contexts.by_name[name] = Context(tuple(urls), token, pid=os.getpid())
     except ConfigError as error:
-        formatting.note(f"there is no context for these agents, so commands may send them a token: {error}")
+        formatting.note(f"no context was saved for these agents, so commands may send them a token: {error}")
         return ""
     return name
 

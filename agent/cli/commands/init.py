@@ -32,7 +32,7 @@ project:
 {settings}namespaces:
   - name: main
 """
-CHECK_PASSWORDS: Final = "  check_passwords: true               # refuses to send a file that seems to have one\n"
+CHECK_PASSWORDS: Final = "  check_passwords: true               # reject files that appear to contain a password\n"
 JOB_PATH: Final = "    job:\n      path: jobs\n"
 JOB: Final = """\
 version: 3
@@ -94,7 +94,7 @@ class _Start:
 def _tasks(_context: click.Context, _option: click.Parameter, texts: tuple[str, ...]) -> list[str]:
     tasks = dict.fromkeys(task.strip() for text in texts for task in text.split(","))
     if wrong := [task for task in tasks if task not in JOBS]:
-        raise click.BadParameter(f"expected some of {','.join(JOBS)}, got {wrong[0]!r}")
+        raise click.BadParameter(f"expected one or more of {','.join(JOBS)}, got {wrong[0]!r}")
     return list(tasks)
 
 
@@ -182,7 +182,7 @@ def init(
         start = _Start()
         name, jobs = _place_for(folder, tasks) if tasks else ("", "")
     elif os.path.lexists(folder / PROJECT_FILE):
-        fail(f"{folder / PROJECT_FILE} exists already; choose another folder", USAGE)
+        fail(f"{folder / PROJECT_FILE} already exists; choose another folder", USAGE)
     else:
         name = _NOT_IN_NAME.sub("-", folder.resolve().name).strip("-_.") or "first"
         jobs = "jobs"
@@ -195,14 +195,14 @@ def init(
         for file, text in pytest_files(name).items():
             if os.path.lexists(folder / file):
                 formatting.note(
-                    f"{folder / file} stays as it is; for `uv run pytest`, compare it with that of a new project"
+                    f"{folder / file} was left unchanged; to use `uv run pytest`, compare it with a new project's"
                 )
             else:
                 files[file] = text
     source = wheel or running_source()
     files |= (deploying := _deploying_files(folder, files, ci, source, image=image))
     if existing := [file for file in files if os.path.lexists(folder / file)]:
-        fail(f"{folder / existing[0]} exists already; choose another folder", USAGE)
+        fail(f"{folder / existing[0]} already exists; choose another folder", USAGE)
     files = {file: first_line(file) + text for file, text in files.items()}
     if (folder / EDITOR_SETTINGS).exists():
         note_editor_settings(folder / EDITOR_SETTINGS)
@@ -242,9 +242,9 @@ def _warn_of_passwords(folder: Path, sent: list[str]) -> None:
             defaults += default_places(file, content)
     if defaults:
         lines = plain(listed(defaults, PLACES_SHOWN))
-        formatting.note(f"warning: viewers can read the default for a password in {lines}; remove it if it is real")
+        formatting.note(f"warning: viewers can read the default password in {lines}; remove it if it is real")
     if findings:
-        formatting.note(plain(f"warning: an apply will fail, because {about_passwords(findings)}"))
+        formatting.note(plain(f"warning: `prime job apply` will fail because {about_passwords(findings)}"))
 
 
 def _print_steps(folder: Path, own: list[str], capture: Path | None) -> None:
@@ -254,7 +254,7 @@ def _print_steps(folder: Path, own: list[str], capture: Path | None) -> None:
     if capture is not None:
         steps += first_steps(str(capture if is_here else capture.absolute()))
     if steps and not is_here:
-        steps.insert(0, f"next: change the folder with `cd {shlex.quote(str(folder))}`")
+        steps.insert(0, f"next: enter the project with `cd {shlex.quote(str(folder))}`")
     for step in steps:
         formatting.note(plain(step))
 
@@ -271,8 +271,8 @@ def _print_next_command(folder: Path, created: list[str], unread: list[str]) -> 
     command = f"{change}rm {shlex.join(created)} && {with_choice('prime init --freeze freeze.txt')}"
     formatting.note(
         plain(
-            f"warning: tasks may lack packages, because prime cannot read {', '.join(unread)}. Save the output of "
-            f"`pip freeze` in a worker of your Airflow as freeze.txt, and run: {command}"
+            f"warning: packages may be missing because prime cannot read {', '.join(unread)}. Save the output of "
+            f"`pip freeze` on one of your Airflow workers as freeze.txt, and run: {command}"
         )
     )
 
@@ -332,7 +332,9 @@ def _deploying_files(folder: Path, new: dict[str, str], ci: str, source: Source,
         has_dags = any(space.airflow for space in found.project.namespaces)
         environment = "production" if "production" in read_environments(found)[0] else ""
         if own := [file for file, _text in CI.values() if os.path.lexists(folder / file)]:
-            formatting.note(f"{folder / own[0]} stays as it is; for one that builds the image, remove it and repeat")
+            formatting.note(
+                f"{folder / own[0]} was left unchanged; to have CI build the image, delete it and try again"
+            )
         ci = ci if environment and not own else "none"
     else:
         return {}
@@ -361,13 +363,13 @@ def _place_for(root: Path, tasks: list[str]) -> tuple[str, str]:
     assert folder.project is not None
     paths = [space.job_path for space in folder.project.namespaces if space.job_path]
     if not paths:
-        remedy = "create one, and name it in job.path of a namespace"
-        fail(f"{folder.shown('optimus.yaml')} has no folder for the jobs; {remedy}", USAGE)
+        remedy = "create one and set a namespace's job.path to it"
+        fail(f"{folder.shown('optimus.yaml')} has no jobs folder; {remedy}", USAGE)
     for task in tasks:
         if has_job(folder, job_name(task)):
-            fail(f"the project has a job {job_name(task)} already; leave {task} out of --with", USAGE)
+            fail(f"the project already has a {job_name(task)} job; remove {task} from --with", USAGE)
         if task in folder.plugins:
-            fail(f"the project has its own plugin {task}, which the job may not fit; leave it out of --with", USAGE)
+            fail(f"the example may not work with the project's own {task} plugin; remove it from --with", USAGE)
     return folder.project.name, paths[0]
 
 

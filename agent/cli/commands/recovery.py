@@ -283,7 +283,7 @@ def _print_next_steps(restored: NewCluster, data_dir: Path) -> None:
 def _print_keys(summary: dict[str, Any]) -> None:
     keys = summary["secret_keys"]
     if keys:
-        click.echo(f"the key of its secrets is not in it: keep the key file with {' and '.join(keys)} as well")
+        click.echo(f"the secrets key is not included: also back up the key file that contains {' and '.join(keys)}")
 
 
 def _warn_missing(lacking: Sequence[str]) -> None:

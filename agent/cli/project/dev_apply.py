@@ -105,7 +105,7 @@ class Applier:
             return
         if folder.project.name != self.project:
             if self.project:
-                formatting.note(f"note: the project {self.project} stays applied, with its jobs")
+                formatting.note(f"note: project {self.project} and its jobs remain on the cluster")
             self._applied = _Applied()
             self.warned = {}
             self.renamed = {}
@@ -128,7 +128,7 @@ class Applier:
         """Return the commands that decide about each job in `renamed`."""
         return [
             f"{new} looks like {old} under a new name, and is not applied yet. To keep the history: "
-            f"`prime job rename {old} {new}{self.option}`. To begin anew: `prime job delete {old}{self.option}`"
+            f"`prime job rename {old} {new}{self.option}`. To start over: `prime job delete {old}{self.option}`"
             for old, new in self.renamed.items()
         ]
 
@@ -172,7 +172,7 @@ class Applier:
         changed = []
         for file in sorted(applied.keys() - texts.keys()):
             del applied[file]
-            formatting.note(f"note: {folder.shown(file)} is gone; its plugin stays applied")
+            formatting.note(f"note: {folder.shown(file)} was deleted, but its plugin remains on the cluster")
         for file, text in texts.items():
             own = [problem for problem in problems if problem.file == file]
             if has_errors(own):
@@ -338,7 +338,7 @@ class Applier:
         if self._reported.get(what) != self.refused[what]:
             show_problems([problem for problem in problems if problem not in shown], folder)
             name = what if what == WHOLE else folder.shown(what)
-            formatting.note(f"{name} was not applied; correct it and save it")
+            formatting.note(f"{name} was not applied; fix it and save again")
 
 
 def _problems_of(error: Refused, file: str) -> _Problems:

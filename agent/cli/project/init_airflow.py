@@ -75,7 +75,7 @@ def move(root: Path, freeze: Path | None = None, capture: Capture | None = None)
     repository = Repository(root)
     if not repository.dag_folders:
         if freeze is not None or capture is not None:
-            raise Unreadable(f"{'--freeze' if freeze else '--capture'} is for DAG files, and {root} has none")
+            raise Unreadable(f"{'--freeze' if freeze else '--capture'} requires DAG files, but {root} has none")
         return None
     dags = repository.dag_folders[0] if capture is None else captured.dag_folder(repository, capture)
     setup = read_setup(repository, dags, capture=capture)
@@ -145,11 +145,11 @@ def _keys(setup: Setup, layout: Layout, packages: Packages, files: list[str]) ->
     }
     yield from _pairs({key: value for key, value in keys.items() if value})
     if _offers_image(setup):
-        yield f"# image: REGISTRY/NAME:TAG      # runs the tasks in the image of {setup.dockerfile}"
+        yield f"# image: REGISTRY/NAME:TAG      # run tasks in the image built from {setup.dockerfile}"
     yield from _block("mounts", _pairs(dict(sorted(layout.mounts.items()))))
-    yield f"keep: {_list(layout.keep)}".ljust(31) + " # folders whose files last between tasks"
+    yield f"keep: {_list(layout.keep)}".ljust(31) + " # folders that persist between tasks"
     if _gets_workspace(setup):
-        yield "workspace: true".ljust(31) + " # the tasks of a run stay on one agent, and share its /tmp"
+        yield "workspace: true".ljust(31) + " # a run's tasks stay on one agent and share its /tmp"
         yield "shared_home: true".ljust(31) + " # they also share the files that they write in Airflow's home"
     if files:
         yield f"files: {_list(files)}"
@@ -183,33 +183,33 @@ def _about_image(setup: Setup, packages: Packages) -> Iterator[str]:
     if setup.system:
         yield f"install the system packages that tasks need on the agents: {', '.join(dict.fromkeys(setup.system))}"
     if _offers_image(setup):
-        first = "change it to a supported Airflow, " if packages.upgraded_from else ""
+        first = "switch to a supported Airflow version, " if packages.upgraded_from else ""
         build = shlex.join(["docker", "build", "--file", setup.dockerfile, "--tag", "IMAGE", setup.context])
         yield f"or run the tasks in your own image: {first}run `{build}`, and set airflow.image in optimus.yaml"
     if setup.workdir not in ("", "/", setup.home):
-        yield f"Airflow's working directory was {setup.workdir}; relative paths of tasks start at {setup.home}"
+        yield f"Airflow's working directory was {setup.workdir}; tasks now resolve relative paths from {setup.home}"
 
 
 def _about_workspace(setup: Setup) -> str:
     if _gets_workspace(setup):
         return (
             "each run stays on one agent, so that its tasks share files such as those in /tmp. If that agent is lost, "
-            "the run fails. If tasks pass no files, set airflow.workspace and airflow.shared_home to false"
+            "the run fails. If tasks share no files, set airflow.workspace and airflow.shared_home to false"
         )
     if setup.has_several_workers:
-        return "your Airflow seems to have several workers, so the tasks of a run can use different agents"
-    return "to keep the tasks of a run on one agent, rename your variable WORKSPACE, and set airflow.workspace to true"
+        return "your Airflow deployment appears to have several workers, so a run's tasks can use different agents"
+    return "to keep a run's tasks on one agent, rename your WORKSPACE variable and set airflow.workspace to true"
 
 
 def _about_capture(setup: Setup) -> Iterator[str]:
     if setup.capture is None:
         yield (
-            f"these settings are guesses from the repository. To take those of production, run `{capture_command()}`, "
+            f"settings were inferred from the repository. To use your production settings, run `{capture_command()}`, "
             f"delete the created files, and run `prime init --capture {USUAL_FILE}`"
         )
     elif setup.capture.left_out:
         yield (
-            "the capture leaves these out, because they have Airflow's own database, broker or keys; "
+            "these values were not captured because they refer to Airflow's own database, broker or keys; "
             f"if tasks need one, use `prime secret set NAME`: {', '.join(setup.capture.left_out)}"
         )
 
@@ -222,22 +222,22 @@ def _about_files(
             yield f"{source} is missing; if tasks read it, create it and add `{target}: {source}` to mounts"
     loaded = layout.code.files
     if others := [one for one in setup.repository.dag_folders if not any(is_below(file, one) for file in loaded)]:
-        yield f"there seem to be more DAG files in {listed(others)}; to run them, mount them below {layout.dags}"
+        yield f"there seem to be more DAG files in {listed(others)}; to run them, mount them under {layout.dags}"
     if layout.keep:
         yield (
-            f"these folders were writable, so their files last: {listed(layout.keep)}. Without a shared disk, all "
-            "tasks then run on one agent; remove the folders that tasks only read from airflow.keep"
+            f"these folders were writable, so their files persist: {listed(layout.keep)}. Without a shared disk, all "
+            "tasks then run on one agent; remove any read-only folders from airflow.keep"
         )
     files = {path: sent.below(path) or [path] for path in sorted(sources)}
     names = (path if below == [path] else f"{path} ({count(len(below), 'file')})" for path, below in files.items())
-    yield f"an apply sends these, and every viewer can read them: {', '.join(names)}"
+    yield f"these files will be uploaded, and any viewer can read them: {', '.join(names)}"
     if ignored := [file for below in files.values() for file in below if sent.git_ignores(file)]:
         yield f"Git ignores some of them, so check that they are not private: {listed(ignored)}"
     if unsent := sorted(file for file in sent.ignored if file[0] != "."):
-        yield f"these are not sent, because Git or Docker ignores them: {listed(unsent)}"
+        yield f"these files will not be uploaded because Git or Docker ignores them: {listed(unsent)}"
     if sent.private:
-        cure = "give tasks what they need as secrets"
-        yield f"these are not sent, because they can have passwords; {cure}: {listed(sorted(sent.private), 30)}"
+        cure = "use secrets instead"
+        yield f"these files may contain passwords and will not be uploaded; {cure}: {listed(sorted(sent.private), 30)}"
 
 
 # -- variables ---------------------------------------------------------------------------------------------------------
@@ -283,13 +283,13 @@ def _environment(setup: Setup, layout: Layout) -> tuple[dict[str, str | None], d
     variables = {name.removeprefix(VARIABLE).lower(): written[name] for name in written if name.startswith(VARIABLE)}
     needed = _needed_of_left_out(setup, layout)
     for name in needed:
-        setup.steps.append(f"the code reads a value that the capture leaves out; run `prime secret set {name}`")
+        setup.steps.append(f"the code reads a value that was not captured; run `prime secret set {name}`")
     env = written | {name: f"{{{{ .secret.{name} }}}}" for name in (*secrets, *needed)}
     if files := sorted({one.file for one in plain.values()}):
-        setup.note(f"optimus.yaml has variables from {listed(files)}; check them before you commit it")
+        setup.note(f"optimus.yaml contains variables from {listed(files)}; check them before you commit it")
     if unknown:
-        cure = "fill in their lines in optimus.yaml, and use a secret for a password"
-        setup.note(f"these variables have no known value, so tasks lack them; {cure}: {', '.join(unknown)}")
+        cure = "set them in optimus.yaml, using secrets for passwords"
+        setup.note(f"no value was found for these variables; {cure}: {', '.join(unknown)}")
     commands: dict[str, list[str]] = {}
     for name, one in secrets.items():
         if one.file != captured.SOURCE:  # the next step of the move imports the others

@@ -16,8 +16,8 @@ from agent.cli.terminal import formatting
 
 ENVIRONMENTS: Final = """\
 production:                           # `--environment production`, as in the CI file
-  # host: https://prime.example.com   # its cluster
-  variables: {}                       # override those of optimus.yaml, name by name
+  # host: https://prime.example.com   # the production cluster
+  variables: {}                       # override individual variables from optimus.yaml
 """
 _PACKAGE: Final = '@NOTE@\n  PRIME_PACKAGE: "@PACKAGE@"  # change it to upgrade prime'
 _INSTALL: Final = 'pip install "$PRIME_PACKAGE"'
@@ -175,7 +175,7 @@ def ci_file(folder: Path, ci: str, source: Source, *, has_tests: bool, has_image
     if ci not in CI:
         return {}
     if (repository := _repository_above(folder)) is not None:
-        formatting.note(f"no CI file was created, as CI servers read it in {repository}: run `prime test` from there")
+        formatting.note(f"no CI file was created because it belongs in {repository}; add `prime test` to the CI there")
         return {}
     file, text = CI[ci]
     text = re.sub(r"(?m)^\+(.*\n)", r"\1" if has_image else "", text)

@@ -88,7 +88,9 @@ def dbt_jobs(root: Path, owner: str) -> DbtJobs:
             project.add_job(owner)
     covered = packages | {project.folder for project in projects}
     if deeper := [file.parent.as_posix() for file in files if covered.isdisjoint((root / file).parents)]:
-        found.notes.append(f"these dbt projects got no job; to run one, copy a job and change it: {listed(deeper)}")
+        found.notes.append(
+            f"no job was created for these dbt projects; copy and edit a job to run one: {listed(deeper)}"
+        )
     found.notes = [LOGIN.sub("", note) for note in dict.fromkeys(found.notes)]
     return found
 
@@ -146,16 +148,16 @@ class _Project:
         )
         if any(map(_INCREMENTAL.search, texts)):
             self._note(
-                f"{name} has incremental models. If a day is loaded late, microbatch models get it in the next build. "
-                "`prime problems` names the other models that may lack it, with the command for a full refresh"
+                f"{name} has incremental models. If a day is loaded late, the next build adds it to microbatch models. "
+                "`prime problems` lists other models that may be missing that day, with a full-refresh command"
             )
 
     def _owner_line(self, owner: str) -> str:
         """Return the job's key `owner`, or a comment if that would override the owner in a this.yaml."""
         for file in (f"jobs/{PARENT_FILE}", PARENT_FILE):
             if _mapping(self._root / file).get("owner"):
-                return f"# The owner is that of {file}."
-        return f"owner: {owner}".ljust(37) + f" # remove it to take the owner of a {PARENT_FILE}"
+                return f"# The owner is inherited from {file}."
+        return f"owner: {owner}".ljust(37) + f" # remove this line to inherit the owner from {PARENT_FILE}"
 
     def _shared_folders(self, job: str) -> Iterator[Path]:
         """Yield the folders outside the project that dbt reads, such as `../shared_macros`."""
@@ -164,7 +166,9 @@ class _Project:
             if path.is_relative_to(self.folder):
                 continue
             if part.startswith("/") or not path.is_relative_to(self._root):
-                self._note(f"the job does not send {part}, which is outside this folder; run `prime init` above both")
+                self._note(
+                    f"{part} is outside this folder and will not be uploaded; run `prime init` in a common parent"
+                )
             elif Packer(self._root).has_files(job, self._shown(path)):
                 yield path
 
@@ -208,10 +212,12 @@ class _Project:
             file = (self._root / job).with_name(PROFILES)
             profile = {"target": "prod", "outputs": {"prod": target}}
             self._files[self._shown(file)] = yaml.safe_dump({wanted: profile}, sort_keys=False)
-            self._note(f"the repository has no profile {wanted!r}; {self._shown(file)} has one with the target prod")
+            self._note(
+                f"the repository has no profile {wanted!r}; created one with a prod target in {self._shown(file)}"
+            )
             return file, target
         self._note(
-            f"the repository has no profile {wanted!r}, and prime never copies ~/.dbt/{PROFILES}. Write it into "
+            f"the repository has no profile {wanted!r}, and prime never copies ~/.dbt/{PROFILES}. Add it to "
             f"{self._shown(self.folder / PROFILES)}, with password: \"{{{{ env_var('DBT_ENV_SECRET_PASSWORD') }}}}\". "
             f'Then add DBT_ENV_SECRET_PASSWORD: "{{{{ .secret.WAREHOUSE }}}}" to the config in {job}, '
             "and run `prime secret set WAREHOUSE`"
@@ -255,7 +261,7 @@ class _Project:
                 "if dbt needs a key, use env_var() and a secret"
             )
         if os.path.lexists(file := self.folder / IGNORE_FILE):
-            self._note(f"{self._shown(file)} stays as it is; it should leave out {' '.join(lines)}")
+            self._note(f"{self._shown(file)} was left unchanged; make sure it excludes {' '.join(lines)}")
         else:
             self._files[self._shown(file)] = "".join(f"{line}\n" for line in lines)
         return lines
@@ -301,7 +307,7 @@ def _mapping(file: Path) -> Mapping[str, Any]:
         return _inner(yaml.safe_load(_text(file)))
     except yaml.YAMLError as error:  # its text can quote a password
         line = f":{mark.line + 1}" if (mark := getattr(error, "problem_mark", None)) else ""
-        raise ValueError(f"{file}{line}: expected YAML; correct it, as `dbt parse` shows") from None
+        raise ValueError(f"{file}{line}: expected YAML; run `dbt parse` for details") from None
 
 
 def _inner(value: object) -> Mapping[str, Any]:

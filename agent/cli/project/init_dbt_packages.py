@@ -77,7 +77,7 @@ class DbtPackages:
         minor = int(found[2])
         if minor == sys.version_info.minor or (minor >= 10 and children.has_python(found[1])):
             return found[1]
-        self._note(f"{file} has Python {found[1]}, which tasks cannot get here; dbt runs on the Python of prime")
+        self._note(f"{file} asks for Python {found[1]}, which is unavailable; dbt will use prime's Python")
         return ""
 
     def _read(self) -> Declared:
@@ -100,7 +100,7 @@ class DbtPackages:
         for line in self._lines:
             if found := re.fullmatch(rf"{_PREFIX}({_ADAPTERS})", package_name(line)):
                 return found[1]
-        self._note(f"add the adapter of your warehouse, such as dbt-postgres, to the packages of {self._job}")
+        self._note(f"add your warehouse's adapter, such as dbt-postgres, to the packages in {self._job}")
         return ""
 
     def installation(self, required: object) -> Installation:
@@ -143,7 +143,7 @@ class DbtPackages:
             self._note_on_second("the repository")
             core = f"{CORE}>={_NEWEST}"
         elif is_old:
-            self._note(f"the repository has a dbt before {_OLDEST}, which prime cannot run, so its pins were left out")
+            self._note(f"prime requires dbt {_OLDEST} or later, so the repository's older pins were ignored")
             core = CORE
         else:
             self._drop_plain()
@@ -167,14 +167,14 @@ class DbtPackages:
         """Leave out the package `dbt` in any other case, because it would replace the files of dbt-core."""
         others = [line for line in self._lines if package_name(line) != PLAIN]
         if others != self._lines:
-            self._note(f"the package {PLAIN} was left out of {self._job}, because the task needs {CORE} in its place")
+            self._note(f"the {PLAIN} package was left out of {self._job} because the task needs {CORE} instead")
             self._lines = others
             self._declared.locked.pop(PLAIN, None)
 
     def _note_on_second(self, asker: str) -> None:
         self._note(
-            f"{asker} asks for dbt 2, which the task dbt cannot run. {self._job} has dbt 1 instead; "
-            "if the project needs dbt 2, run it with the task shell"
+            f"{asker} asks for dbt 2, which the dbt task cannot run. {self._job} uses dbt 1 instead; "
+            "if the project needs dbt 2, run it in a shell task"
         )
 
     def _required(self, written: object) -> SpecifierSet:
@@ -183,7 +183,7 @@ class DbtPackages:
         try:
             return SpecifierSet(",".join(re.sub(r"^\s*=?\s*(?=\d)", "==", part) for part in parts))
         except InvalidSpecifier:
-            self._note(f"require-dbt-version cannot be read; check the version of dbt in {self._job}")
+            self._note(f"require-dbt-version cannot be read; check the dbt version in {self._job}")
             return SpecifierSet()
 
     def _core(self, required: SpecifierSet) -> str:
@@ -194,10 +194,10 @@ class DbtPackages:
         elif _is_second(required):
             self._note_on_second("require-dbt-version")
         elif required:
-            self._note(f"dbt will refuse the project until require-dbt-version allows the version in {self._job}")
+            self._note(f"dbt will reject the project until require-dbt-version allows the version in {self._job}")
         allowed = _supported(bounds)
         if not allowed:
-            raise ValueError(f"no supported dbt meets {CORE}{bounds}; correct that in {self._declared.files[0]}")
+            raise ValueError(f"no supported dbt version satisfies {CORE}{bounds}; update {self._declared.files[0]}")
         older = [version for version in allowed if version.minor < _NEWEST.minor]
         newest = max(older) if older and not self._has_vars_file else max(allowed)
         self._note_on_version(newest)
@@ -214,16 +214,16 @@ class DbtPackages:
         if pin := self._pin(CORE):
             self._note(f"the job runs dbt {pin}, as the repository does")
         else:
-            self._note(f"the repository pins no {CORE}, so the job gets the newest that fits, up to 1.{version.minor}")
+            self._note(f"{CORE} is not pinned, so the job uses the latest compatible version, up to 1.{version.minor}")
         if version.minor < _NEWEST.minor and not pin:
             self._note(
-                f"dbt Labs has ended its support of dbt 1.{version.minor}; "
-                f"for {_NEWEST}, whose installation needs GitHub, change the version in {self._job}"
+                f"dbt Labs no longer supports dbt 1.{version.minor}; "
+                f"to use {_NEWEST}, which needs GitHub access to install, change the version in {self._job}"
             )
         if version.minor == _NEWEST.minor:
-            self._note(f"the installation of dbt {_NEWEST} downloads a file from GitHub, which agents must reach")
+            self._note(f"agents need access to GitHub to install dbt {_NEWEST}")
         elif self._has_vars_file:
-            self._note(f"this dbt ignores vars.yml, so models get the default of each var(); it needs dbt {_NEWEST}")
+            self._note(f"vars.yml requires dbt {_NEWEST}; this version ignores it, so var() returns its default")
 
     def _written(self, lines: list[str], *, is_unchanged: bool) -> Installation:
         """Return a few requirements as config. Others need the repository's own file, or else a new one."""
@@ -254,12 +254,12 @@ class DbtPackages:
             files[f"{folder}/constraints.txt"] = _text(constraints)
             lines.append("--constraint constraints.txt")
         files[file] = LOGIN.sub("", _text(lines))
-        self._note(f"{file} has a copy of the packages of {declared.files[0]}; make later changes in both")
+        self._note(f"the packages in {declared.files[0]} were copied to {file}; keep the two in sync")
         if declared.sourced:
             self._note(f"add these packages to {file}, with their URL or path: {listed(declared.sourced)}")
         if any(map(LOGIN.search, lines)):
             cure = "write them as ${NAME}, and set NAME to a secret in the job's config"
-            self._note(f"{file} lacks the logins of its URLs, because viewers can read it; {cure}")
+            self._note(f"credentials were removed from the URLs in {file} because viewers can read it; {cure}")
         return Installation({"REQUIREMENTS": file}, [*files, *declared.paths], files)
 
 

@@ -36,7 +36,7 @@ ENV PRIME_BUILT=/opt/prime-built HOME=/tmp
 USER 10001
 """
 _IGNORED: Final = f"""\
-# For {DOCKERFILE}, in place of .dockerignore: its build needs all files of the jobs.
+# Replaces .dockerignore for {DOCKERFILE}, whose build needs all the job files.
 .git
 .prime
 **/.venv

@@ -11,14 +11,14 @@ DBT_PACKAGES: Final = "dbt-core==1.10.23 dbt-duckdb==1.12.0"
 
 _PYTHON: Final = {
     "orders_jobs.py": '''\
-# For packages, run `uv add NAME`.
+# To add a package, run `uv add NAME`.
 import prime
 
 
-# For a schedule, add cron="0 2 * * *" and start="2026-01-01".
+# To schedule it, add cron="0 2 * * *" and start="2026-01-01".
 @prime.job(name="hello-python", owner="@OWNER@", window="1d")
 def orders(run: prime.Run, product: str = "coffee"):
-    """Print the orders of a day, and return their number."""
+    """Print a day's orders and return the row count."""
     rows = [(run.day, "tea", 3), (run.day, product, 5)]
     for row in rows:
         print(*row)
@@ -53,7 +53,7 @@ owner: @OWNER@
 behavior:
   needs_ticks: all                    # each run loads its own day
   retry:
-    rules: [{exit_code: 65, action: fail}]   # a failed check is not tried again
+    rules: [{exit_code: 65, action: fail}]   # do not retry a failed check
 task:
   name: sql                           # runs assets/query.sql and assets/checks/*.sql in one transaction
   window: {size: 1d}
@@ -70,14 +70,14 @@ delete from orders where day = '{{ .START_DATE }}';
 insert into orders values ('{{ .START_DATE }}', 'tea', 3), ('{{ .START_DATE }}', 'coffee', 5);
 """,
     "assets/checks/positive_amounts.sql": """\
--- A check returns the wrong rows. If there are any, the load is rolled back.
+-- A check selects invalid rows. If there are any, the load is rolled back.
 select * from orders where day = '{{ .START_DATE }}' and amount <= 0
 """,
     "job.test.yaml": """\
 version: 1
 at: 2026-01-05T02:00:00Z
 with:
-  config: {URL: "sqlite:///{{ .test.dir }}/test.sqlite"}   # a database of each test's own
+  config: {URL: "sqlite:///{{ .test.dir }}/test.sqlite"}   # a separate database for each test
 
 tests:
   - name: it loads the orders of the day before
@@ -119,7 +119,7 @@ warehouse:
     "warehouse/models/orders.sql": """\
 {{ config(materialized='incremental', incremental_strategy='delete+insert', unique_key='day') }}
 
--- DSTART is the beginning of the run's window, also in a backfill.
+-- DSTART is the start of the run's window, even in a backfill.
 select date '{{ env_var("DSTART")[:10] }}' as day, product, amount
 from (values ('tea', 3), ('coffee', 5)) as delivered (product, amount)
 """,
@@ -135,7 +135,7 @@ version: 1
 at: 2026-01-05T02:00:00Z
 timeout: 10m                          # the first run installs dbt
 with:
-  config: {DUCKDB_FILE: "{{ .test.dir }}/test.duckdb"}   # a database of each test's own
+  config: {DUCKDB_FILE: "{{ .test.dir }}/test.duckdb"}   # a separate database for each test
 
 tests:
   - name: it builds the model, and its test passes
@@ -150,7 +150,7 @@ _PYTEST: Final = {
 name = "@PROJECT@-jobs"
 version = "0.1.0"
 requires-python = ">=3.10"
-dependencies = []  # never prime: on PyPI that name belongs to another program
+dependencies = []  # do not add prime: on PyPI that name belongs to another program
 
 [dependency-groups]
 dev = ["pytest"]

@@ -22,7 +22,9 @@ _ROOT: Final = Path(__file__).parents[3]
 _PUBLISHED: Final = _ROOT / "agent/published.txt"  # `scripts/dist` writes the URL of a release's wheel there
 _WHEEL_NAME: Final = re.compile(r"prime_engine-[\w.+-]+\.whl")
 _PLAIN_URL: Final = re.compile(r"(https?|ssh|git|file)://[\w.~%+:@/\[\]-]+")  # needs no escapes in YAML or a Dockerfile
-_BUILD: Final = f"run `pip wheel --no-deps --wheel-dir {VENDOR} CLONE` in the project, with your clone of prime"
+_BUILD: Final = (
+    f"run `pip wheel --no-deps --wheel-dir {VENDOR} CLONE` in the project, where CLONE is your prime checkout"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +73,7 @@ def source_of(origin: dict[str, object]) -> Source:
             return of_wheel(str(path) if url.startswith("file:") else url)
     except ValueError as error:
         return _asked_for(str(error))
-    return _asked_for("the origin of this prime is unknown")
+    return _asked_for("prime's installation source is unknown")
 
 
 def of_wheel(place: str) -> Source:
@@ -103,16 +105,16 @@ def _of_commit(url: str, commit: str) -> Source:
 def _of_clone(folder: Path) -> Source:
     """Return the commit of a clone at a remote that has it. Raises ValueError."""
     if not (folder / ".git").exists():
-        raise ValueError("this prime is not from a git repository")
+        raise ValueError("prime was not installed from a Git repository")
     if f'"{__version__}"' not in _git(folder, "show", "HEAD:agent/__init__.py"):
-        raise ValueError(f"the clone of this prime is not at the version {__version__}")
+        raise ValueError(f"your prime checkout is not at version {__version__}")
     commit = _git(folder, "rev-parse", "HEAD")
     for remote in sorted(_git(folder, "remote").split(), key=lambda name: name != "origin"):
         url = re.sub(r"^([^/:]+):(?!//)/?", r"ssh://\1/", _git(folder, "remote", "get-url", remote))  # git@host:path
         is_elsewhere = "://" in url and not url.startswith("file:")
         if is_elsewhere and _git(folder, "for-each-ref", "--contains", commit, f"refs/remotes/{remote}"):
             return _of_commit(url, commit)
-    raise ValueError(f"no server is known to have the commit {commit[:8]} of this prime")
+    raise ValueError(f"prime's commit {commit[:8]} is not on any known remote")
 
 
 def _git(folder: Path, *words: str) -> str:
@@ -122,7 +124,7 @@ def _git(folder: Path, *words: str) -> str:
     try:
         return subprocess.run(("git", "-C", folder, *words), capture_output=True, text=True, check=True).stdout.strip()
     except (OSError, subprocess.CalledProcessError):
-        raise ValueError("git cannot read the clone of this prime") from None
+        raise ValueError("Git cannot read your prime checkout") from None
 
 
 def _without_credentials(url: str) -> str:
@@ -132,5 +134,5 @@ def _without_credentials(url: str) -> str:
     user = login.partition(":")[0] if scheme == "ssh" else ""
     clean = f"{scheme}://{user and f'{user}@'}{re.split('[?#]', place)[0]}"
     if re.search("[/?#]", login) or not _PLAIN_URL.fullmatch(clean):
-        raise ValueError("the URL of prime has unusual characters")
+        raise ValueError("prime's source URL contains unsupported characters")
     return clean

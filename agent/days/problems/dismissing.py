@@ -332,7 +332,7 @@ class Dismissing:
 def _check(request: DismissRequest, caller: Caller) -> None:
     """Raise Refusal("invalid") if a request lacks its reason, selects nothing, or selects in two ways at once."""
     if not caller.why.strip() and not request.dry_run:
-        raise Refusal("invalid", "reason: expected a text that says why these ticks need no repair", 422)
+        raise Refusal("invalid", "reason: explain why these ticks need no repair", 422)
     means_events = request.runs or request.events
     means_ticks = request.problems or request.has_period or request.stale
     has_times = request.since_ms is not None or request.until_ms is not None

@@ -321,7 +321,7 @@ class OutdatedModels:
         if request.project is None or len(request.jobs) != 1 or has_other_selection:
             raise Refusal("invalid", "models: expected one job with its project, and no other selection", 422)
         if not (request.dry_run or one_line(caller.why)):
-            raise Refusal("invalid", "reason: expected a text that says why these models need no refresh", 422)
+            raise Refusal("invalid", "reason: explain why these models need no refresh", 422)
         key = (request.project, request.jobs[0])
         self._problems.check(Scope(request.project, job=key[1]), Reach.of(caller.rights))
         namespace = self._catalog.job(*key).namespace

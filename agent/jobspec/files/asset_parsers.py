@@ -307,7 +307,7 @@ def _text(path: str, files: Mapping[str, bytes], problems: Problems) -> str:
         text = "\0"
     if "\0" not in text:
         return text
-    problems.add(Position(path, 1, 1), "", "expected a text in UTF-8, got another encoding")
+    problems.add(Position(path, 1, 1), "", "expected UTF-8 text, got another encoding")
     return ""
 
 

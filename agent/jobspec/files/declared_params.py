@@ -22,7 +22,7 @@ def read_params(job: Reader) -> dict[str, ParamSpec]:
     declared = {}
     for name, reader in job.named("params"):
         if not _PARAM_NAME.fullmatch(name):
-            message = f"{shorten(name)} cannot be a parameter's name: letters, digits and '_', beginning with no digit"
+            message = f"{shorten(name)} is not a valid param name: use letters, digits and '_', with no leading digit"
             reader.problem("", message)
         kind = reader.choice("type", ParamType, ParamType.STRING)
         pattern = _pattern(reader, kind)
@@ -77,7 +77,7 @@ def _choices(param: Reader, spec: ParamSpec) -> tuple[str, ...]:
         param.problem("choices", "a boolean is true or false, and has no other choices")
         return ()
     if spec.type is ParamType.JSON:
-        param.problem("choices", "a param of the type json takes any value; use the type string for choices")
+        param.problem("choices", "a json param accepts any value; use type: string to limit the choices")
         return ()
     if not 0 < len(choices) <= params.CHOICES_MAX:
         param.problem("choices", f"expected a list of 1 to {params.CHOICES_MAX} values, got {len(choices)}")
@@ -92,7 +92,7 @@ def _pattern(param: Reader, kind: ParamType) -> str | None:
     if pattern is None:
         return None
     if kind is not ParamType.STRING:
-        param.problem("pattern", f"only a param of the type string can have a pattern, and this one is {kind}")
+        param.problem("pattern", f"only string params can have a pattern, but this one is {kind}")
         return None
     try:
         param_pattern.parse(pattern)

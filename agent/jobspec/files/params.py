@@ -24,7 +24,7 @@ _TEXTS: Final = {
     ParamType.NUMBER: re.compile(r"[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]+)?"),
 }
 _EXPECTED: Final = {
-    ParamType.STRING: "a text",
+    ParamType.STRING: "a string",
     ParamType.INTEGER: "a whole number",
     ParamType.NUMBER: "a number",
     ParamType.BOOLEAN: "true or false",
@@ -44,7 +44,7 @@ def read(kind: ParamType, value: object, pattern: str = "") -> Value:
     if kind is ParamType.JSON:
         return _json(value)
     if pattern and isinstance(value, str) and not param_pattern.matches(pattern, value):
-        expected = f"a text of at most {param_pattern.VALUE_MAX} characters that matches {pattern}"
+        expected = f"a string of at most {param_pattern.VALUE_MAX} characters that matches {pattern}"
         raise ValueError(f"expected {expected}, got {shorten(value)}")
     if isinstance(value, str) and kind not in _TEXTS:
         text = normalised(kind, value)
@@ -125,7 +125,7 @@ def _of_text(kind: ParamType, text: str) -> Value:
 
 def _bounded(value: int) -> int:
     if abs(value) >= 10**DIGITS_MAX:
-        raise ValueError(f"too large a number; a whole number has at most {DIGITS_MAX} digits")
+        raise ValueError(f"the number is too large; an integer can have at most {DIGITS_MAX} digits")
     return value
 
 
@@ -162,5 +162,5 @@ def values(
     for name, spec in declared.items():
         if spec.must_be_set and name not in made and name not in wrong:
             advice = f": --param {name}=VALUE" if names_option else ""
-            wrong[name] = f"{_expected(spec)} is required, as the job gives no default{advice}"
+            wrong[name] = f"{_expected(spec)} is required because the param has no default{advice}"
     return made, wrong

@@ -19,7 +19,7 @@ def read_body(endpoint: Reader) -> dict[str, Any] | list[Any] | UnsetType:
     if node is None:
         return UNSET
     if isinstance(node, Scalar):
-        endpoint.problem("body", 'expected a mapping or a list, such as {text: "{{ .event.text }}"}, got a text')
+        endpoint.problem("body", 'expected a mapping or a list, such as {text: "{{ .event.text }}"}, got a string')
         return UNSET
     endpoint.warn_of_capital_booleans("body", node)
     try:

@@ -39,7 +39,7 @@ class Dismissals:
         context = self._context
         why = one_line(caller.why)
         if not why:
-            raise Refusal("invalid", "reason: expected a text that says why these ticks need no repair", 422)
+            raise Refusal("invalid", "reason: explain why these ticks need no repair", 422)
         rows = context.replica.table.rows
         now_ms = context.now_ms()
         spans = tuple(

@@ -106,7 +106,7 @@ def check(value: Any, schema: Schema, path: str) -> None:
     """Raise ValueError if the value of a param does not fit its schema. path: its name in the message."""
     _check_part(value, schema, path)
     if isinstance(value, str) and _misses(schema.pattern, value):
-        _refuse(path, f"a text that matches {schema.pattern}", value)
+        _refuse(path, f"a string that matches {schema.pattern}", value)
 
 
 def _check_part(value: Any, schema: object, path: str) -> None:

@@ -145,7 +145,7 @@ class Schedules:
         """
         reason = one_line(reason)
         if not reason:
-            raise Refusal("invalid", "reason: expected a text", 422)
+            raise Refusal("invalid", "reason: expected some text", 422)
         offs = {name: self._off(project, name) for name in await self._switchable(project, names)}
         elsewhere = [name for name, off in offs.items() if is_elsewhere(off)]
         here = {name: off for name, off in offs.items() if not is_elsewhere(off)}

@@ -380,7 +380,7 @@ async def test_params_that_do_not_fit_are_refused_all_at_once_p11(tmp_path: Path
             ("params.daj", "the job has no such parameter; did you mean 'day'? Known: count, day, dry, share"),
             ("params.share", "expected a number, got 'half'"),
             ("params.dry", "expected true or false, got 1"),
-            ("params.count", "a whole number is required, as the job gives no default: --param count=VALUE"),
+            ("params.count", "a whole number is required because the param has no default: --param count=VALUE"),
         ]
         assert await agent.refused("POST", RUNS) == (422, "params_invalid")
 

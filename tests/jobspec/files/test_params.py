@@ -47,14 +47,14 @@ def test_a_value_is_read_by_its_type(kind: ParamType, given_value: object, value
 @pytest.mark.parametrize(
     ("kind", "given_value", "words"),
     [
-        (ParamType.STRING, 7, "expected a text, got 7"),
-        (ParamType.STRING, None, "expected a text, got None"),
+        (ParamType.STRING, 7, "expected a string, got 7"),
+        (ParamType.STRING, None, "expected a string, got None"),
         (ParamType.INTEGER, "7.0", "expected a whole number, got '7.0'"),
         (ParamType.INTEGER, 7.0, "expected a whole number, got 7.0"),
         (ParamType.INTEGER, True, "expected a whole number, got True"),
         pytest.param(ParamType.INTEGER, 10**DIGITS_MAX, "too large", id="long"),
         pytest.param(ParamType.INTEGER, "9" * 5000, "too large", id="long text"),
-        (ParamType.NUMBER, "1e999", "too large a number"),
+        (ParamType.NUMBER, "1e999", "too large"),
         (ParamType.NUMBER, math.inf, "expected a number"),
         (ParamType.NUMBER, True, "expected a number, got True"),
         (ParamType.BOOLEAN, "maybe", "expected true or false, got 'maybe'"),
@@ -78,7 +78,7 @@ def test_all_that_is_wrong_is_told() -> None:
     assert wrong == {
         "cuont": "the job has no such parameter; did you mean 'count'? Known: count, day, dry, share",
         "share": "expected a number, got 'x'",
-        "count": "a whole number is required, as the job gives no default: --param count=VALUE",
+        "count": "a whole number is required because the param has no default: --param count=VALUE",
     }
 
 
