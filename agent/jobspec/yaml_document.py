@@ -254,7 +254,7 @@ def compose(text: str, file: str, problems: Problems) -> Node | None:
 def _broken(error: yaml.MarkedYAMLError) -> str:
     if error.problem and "nesting depth" in error.problem:  # newer parsers look ahead and have their own limit
         return f"the document is deeper than {DEPTH_MAX} levels"
-    return f"this is not YAML: {error.problem}" + (f" ({error.context})" if error.context else "")
+    return f"invalid YAML: {error.problem}" + (f" ({error.context})" if error.context else "")
 
 
 def _unquoted(error: yaml.MarkedYAMLError, text: str) -> str:

@@ -92,7 +92,7 @@ def test_yaml_that_is_none_is_told_with_the_line_where_reading_ended(shop: Path)
     change(shop, JOB, "name: daily", "name: [daily")
     (error,) = errors(shop)
     assert (error["file"], error["line"]) == (JOB, 3)
-    assert error["message"].startswith("this is not YAML")
+    assert error["message"].startswith("invalid YAML")
 
 
 def test_an_unknown_key_is_answered_with_the_nearest_one(shop: Path) -> None:
@@ -158,6 +158,13 @@ def test_a_dependency_that_the_folder_has_not_is_a_warning_with_the_nearest_job(
     (warning,) = done.json()["warnings"]
     assert (done.code, places([warning])) == (0, [("jobs/report/job.yaml", 6, 8, "dependencies[0].job")])
     assert "there is no job 'dayly' in this folder; did you mean 'daily'?" in warning["message"]
+
+
+def test_a_job_with_an_invalid_name_is_not_suggested(shop: Path) -> None:
+    another(shop, "report", "dayly")
+    another(shop, "b", "daily")
+    (warning,) = prime("job", "validate", "-o", "json", folder=shop).json()["warnings"]
+    assert warning["message"].endswith(": daily, report")
 
 
 def test_a_job_whose_file_has_the_wrong_ending_is_a_warning(shop: Path) -> None:

@@ -42,7 +42,7 @@ def _state(client: api.Client) -> api.ClockView:
 
 def _confirm(state: api.ClockView) -> None:
     if not sys.stdin.isatty():
-        fail("--accept can set the cluster's time back: add --yes, as there is no terminal to ask on", USAGE)
+        fail("--accept can set the cluster's time back: add --yes to confirm without a terminal", USAGE)
     if not click.confirm(f"By the hosts' clocks it is {state['hosts_time']}. Is that right?", err=True):
         fail("nothing was changed; correct the clocks first", RUN_FAILED)
 

@@ -347,7 +347,7 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     applier.option = _option(urls, context, root)
     subject = f"agent {agents[0]['id']} is ready at {urls[0]}" if len(urls) == 1 else f"{len(urls)} agents are ready"
     then = "running tasks stop too" if config.plain else "runs continue"
-    click.echo(f"{subject}; Ctrl-C stops {'it; its' if len(urls) == 1 else 'them; their'} {then}")
+    click.echo(f"{subject}; press Ctrl-C to stop ({then})")
     if applier.option:
         variable = f"PRIME_CONTEXT={context}" if context else f"PRIME_HOST={urls[0]}"
         click.echo(f"to connect from another terminal, run: export {variable}")

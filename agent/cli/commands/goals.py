@@ -198,7 +198,7 @@ def _confirmed(plan: api.RepairPlanView, kind: str) -> api.RepairPlanView:
         fail("the plan cannot be shown in this format before the question; add --yes or --dry-run", USAGE)
     show_plan(plan, kind)
     if not sys.stdin.isatty():
-        fail("nothing was started: add --yes, as there is no terminal to ask on", USAGE)
+        fail("nothing was started: add --yes to confirm without a terminal", USAGE)
     if not click.confirm(f"Start {count(plan['total'], 'run')}?", err=True):
         fail("nothing was started", RUN_FAILED)
     return plan

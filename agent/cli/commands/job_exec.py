@@ -209,9 +209,9 @@ def _show(blob: bytes) -> None:
 
 
 def _confirm(environment: Environment) -> None:
-    text = plain(f"the environment {environment.name} is that of the cluster {environment.host}")
+    text = plain(f"the environment {environment.name} belongs to the cluster {environment.host}")
     if not sys.stdin.isatty():
-        fail(f"{text}: add --yes to use its values, as there is no terminal to ask on", USAGE)
+        fail(f"{text}: add --yes to use its values without a prompt", USAGE)
     if not click.confirm(f"{text}. Run with its values?", err=True):
         fail("nothing was run", RUN_FAILED)
 

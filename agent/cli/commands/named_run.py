@@ -76,7 +76,7 @@ def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:
         of_day = client.get(("projects", project, "jobs", name, "ticks"), day=str(day), limit=1, next=0)["of_day"]
         runs = [client.get(("runs", tick["run"]))["run"] for tick in of_day[:SEARCHED] if tick["run"]]
     if not runs:
-        none = f"the job {name} has no run with the data of {day}, or none is kept; see `prime job ticks {name}`"
+        none = f"the job {name} has no run on record for {day}; see `prime job ticks {name}`"
         fail("; ".join(response["notes"]) or none, REFUSED)
     latest = {run["scheduled_at"]: run for run in reversed(runs)}
     ticks = {run["scheduled_at"] for run in runs if run["origin"] in _OF_TICKS}
@@ -85,14 +85,14 @@ def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:
             f"  {run['id']}  {formatting.tick(at, run['data'])}  {run['state']}" for at, run in sorted(latest.items())
         ]
         more = [f"  ...; see `prime run list {text} --day {day}`"] if response["next_cursor"] else []
-        fail("\n".join([f"{name} has runs of several ticks with the data of {day}; use one id:", *shown, *more]), USAGE)
+        fail("\n".join([f"{name} ran for several ticks that cover {day}; choose a run ID:", *shown, *more]), USAGE)
     job = f"{runs[0]['project']}/{name}"
     own = next((run for run in runs if run["origin"] in _OF_TICKS), runs[0]) if of_tick else runs[0]
     if own is not runs[0]:
-        passed = f"the later manual run {runs[0]['id']} does not count for the tick, and stays as it is"
-        formatting.note(f"run {own['id']} is that of the tick of {job}, for {formatting.day(own) or day}; {passed}")
+        passed = f"the later manual run {runs[0]['id']} does not count for the tick and is left unchanged"
+        formatting.note(f"run {own['id']} belongs to the tick of {job}, for {formatting.day(own) or day}; {passed}")
         return own["id"]
-    formatting.note(f"run {runs[0]['id']} is the latest of {job}, for {formatting.day(runs[0]) or day}")
+    formatting.note(f"run {runs[0]['id']} is the latest run of {job}, for {formatting.day(runs[0]) or day}")
     return runs[0]["id"]
 
 
@@ -114,11 +114,9 @@ def find(client: api.Client, text: str) -> str:
         return text.lower()
     job = f"{latest['project']}/{latest['job']}"
     if _PREFIX.fullmatch(text) and (other := _begins_so(client, text)):
-        fail(
-            f"{text!r} is a job, and the run {other} begins so: use {other}, or {job} for the job's latest run", REFUSED
-        )
+        fail(f"{text!r} matches both a job and a run ID: use {other}, or {job} for the job's latest run", REFUSED)
     formatting.note(
-        f"run {latest['id']} is the latest of {job}" + (f", for {day}" if (day := formatting.day(latest)) else "")
+        f"run {latest['id']} is the latest run of {job}" + (f", for {day}" if (day := formatting.day(latest)) else "")
     )
     return latest["id"]
 
@@ -130,7 +128,7 @@ def _latest(client: api.Client, text: str) -> api.RunView | None:
     runs = response["runs"]
     _refuse_several_projects(runs, name)
     if not runs and not _PREFIX.fullmatch(text) and "notes" in response:  # older agents send no notes
-        none = f"the job {name} has no runs yet, or none is kept; `prime job run {name}` starts one"
+        none = f"the job {name} has no runs on record; `prime job run {name}` starts one"
         fail("; ".join(response["notes"]) or none, REFUSED)
     return runs[0] if runs else None
 

@@ -69,7 +69,7 @@ def note_difference(client: api.Client, project: str, name: str) -> None:
         [plan] = plan_jobs(client, project, [replace(job, folder=None)], {})  # runs no dbt
     except Refused as error:
         if error.problems:
-            formatting.note(f"note: the applied job runs, not {file}: `prime job validate` shows its errors")
+            formatting.note(f"note: ignoring {file} because it has errors; see `prime job validate`")
         return  # other refusals are reported for the run itself
     if plan["name"] != name or plan["effect"] != "changed":
         return
@@ -80,8 +80,8 @@ def note_difference(client: api.Client, project: str, name: str) -> None:
     if own or not names:
         what = listed([*dict.fromkeys(own)])
         formatting.note(
-            f"note: the applied job runs, and {file} differs from it{what and f' in {what}'}: "
-            "`prime job apply` applies the folder"
+            f"note: {file} differs from the applied job{what and f' in {what}'}; "
+            "your changes take effect only after `prime job apply`"
         )
 
 

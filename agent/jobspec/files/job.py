@@ -138,7 +138,7 @@ JOB_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{2,219}")
 _JOB_EXPECTED = f"a name of 3 to 220 {CHARACTERS}"
 _JOB_REFERENCE = re.compile(rf"([a-zA-Z0-9][a-zA-Z0-9_\-.]*/)?{JOB_NAME.pattern}")
 _UPSTREAM = re.compile(rf"{_JOB_REFERENCE.pattern}|(?=.*\*)[a-zA-Z0-9_\-.*]{{1,220}}")
-_UPSTREAM_EXPECTED = "a job name, project/name, or a pattern for jobs in this project such as ingest.*"
+_UPSTREAM_EXPECTED = "a job name (3 to 220 characters), project/name, or a pattern within this project such as ingest.*"
 _EVENT = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 _URL = re.compile(r"(https?://|\{\{).*", re.DOTALL)
 _CHANNEL = re.compile(r"[a-z][a-z0-9+.\-]*://.+", re.DOTALL)

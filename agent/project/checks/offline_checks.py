@@ -173,7 +173,7 @@ def _between(project: str, jobs: Iterable[tuple[str, ParsedJob]], unreadable: Co
             key = dependency_key(parsed.draft, index, parsed.positions)
             if name and "/" not in name and name != parsed.draft.name:  # a dependency on itself is already reported
                 found.setdefault(name, Problem(*parsed.positions.get(key, Position(path, 1, 1)), key, ""))
-    known = {*awaited, *unreadable}
+    known = {*awaited, *unreadable} - {""}  # a draft's name is empty if it is invalid
     hints = nearest_to_few({name for dependencies in awaited.values() for name in dependencies} - known, known)
     for dependencies in awaited.values():
         for name, hint in ((name, hints[name]) for name in dependencies if name in hints):

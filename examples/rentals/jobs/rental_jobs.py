@@ -36,7 +36,7 @@ def extract(run: prime.Run):
             if datetime.strptime(line["started"] + "Z", "%d.%m.%Y %H:%M%z").date() != run.day:
                 continue
             if "," not in line["price"]:
-                raise prime.Fail(f"the price {line['price']} of the rental {line['id']} has no comma")
+                raise prime.Fail(f"rental {line['id']}: price {line['price']} has no decimal comma")
             cents = int(Decimal(line["price"].replace(",", ".")) * 100)
             rows.append((int(line["id"]), run.day, line["station"], int(line["minutes"]), cents))
 

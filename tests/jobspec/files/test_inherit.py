@@ -257,7 +257,7 @@ def test_a_shared_this_yaml_is_not_changed_by_the_jobs_below_it() -> None:
 
 def test_a_broken_job_below_a_good_this_yaml_tells_of_the_job_alone() -> None:
     assert errors("a: [\n", "owner: me\n") == [
-        "a/b/job.yaml:2:1: this is not YAML: did not find expected node content (while parsing a flow node)"
+        "a/b/job.yaml:2:1: invalid YAML: did not find expected node content (while parsing a flow node)"
     ]
 
 
