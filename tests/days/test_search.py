@@ -166,6 +166,22 @@ FOUND = {
         (Action(72, "slow", "build"), Action(72, "fail", "build", hours=8)),
         alerts=True,
     ),
+    "another team's report stays blocked after the next rebuild while its load is missing": Story(
+        (LOAD, BUILD, Job("report", "report", 3, ("build",), after=True, namespace="team")),
+        (Action(74.5, "mark", "load", day=2),),
+        nights=2,
+        alerts=True,
+    ),
+    "another team's report stays blocked after the next rebuild if its load was dismissed": Story(
+        (
+            LOAD,
+            Job("build", "build", 2, ("load",), after=True),
+            Job("report", "report", 2, ("build",), after=True, namespace="team"),
+        ),
+        (Action(72, "fail", "load", hours=8), Action(85, "dismiss", "load")),
+        nights=3,
+        alerts=True,
+    ),
     "a repair that waits for the rebuild of a slow load sends no alert": Story(
         (
             Job("load", "load", 2, shape="steps", lookback=2),
