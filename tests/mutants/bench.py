@@ -18,8 +18,8 @@ import msgspec
 from tests.mutants.mutant import ROOT, Mutant, path_of
 from tests.mutants.stem import Result, Trial
 
-COPIED: Final = ("consensus", "tests/consensus", "tests/simulator", "tests/mutants")
-COPIED_FILES: Final = ("tests/__init__.py", "tests/framework/linearizability.py")
+COPIED: Final = ("consensus", "tests/consensus", "tests/framework", "tests/simulator", "tests/mutants")
+COPIED_FILES: Final = ("tests/__init__.py",)
 # The tests of each module, the fastest first.
 CORE: Final = (
     *("test_configuration", "test_progress", "test_log", "test_raft_paper_safety", "test_raft_paper"),

@@ -15,6 +15,7 @@ from tests.mutants.mutant import Mutant, Patch, PatchError, source_of
 from tests.mutants.runner import BaselineError, Field, field, sample
 
 pytestmark = pytest.mark.system
+long_only = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` runs it")
 
 
 SOURCE = '''\
@@ -35,8 +36,6 @@ class Thing:
 
 @pytest.fixture(scope="module")
 def benches() -> Iterator[Field]:
-    if effort(short=True, long=False):
-        pytest.skip("`make long` runs it")
     with field(1) as made:
         yield made
 
@@ -121,6 +120,7 @@ def test_a_sample_is_the_same_for_the_same_seed() -> None:
 # -- the check ---------------------------------------------------------------------------------------------------------
 
 
+@long_only
 def test_bugs_are_caught_by_the_tests_and_the_original_is_not(benches: Field) -> None:
     names = (
         "two votes in a term",
@@ -133,6 +133,7 @@ def test_bugs_are_caught_by_the_tests_and_the_original_is_not(benches: Field) ->
     assert [verdict.result.how for verdict in verdicts] == ["test"] * len(names)
 
 
+@long_only
 def test_an_original_that_fails_a_test_or_a_seed_is_an_error(benches: Field) -> None:
     (bug,) = benches.listed(["a vote is not recorded"])
     broken = benches.root.parent / "0" / bug.path
@@ -147,6 +148,7 @@ def test_an_original_that_fails_a_test_or_a_seed_is_an_error(benches: Field) -> 
         broken.write_text(original)
 
 
+@long_only
 def test_the_simulator_alone_catches_what_no_node_can_see(benches: Field) -> None:
     (verdict,) = benches.judge(
         benches.listed(["a follower's messages do not wait for the disk"]), tuple(range(20)), tested=False
@@ -161,6 +163,7 @@ def test_a_mutant_that_changes_nothing_survives_also_after_others(benches: Field
 
 
 @pytest.mark.slow
+@long_only
 def test_what_never_ends_is_caught_as_a_hang(benches: Field, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tests.mutants.bench.HANG_CORE_S", 2)
     source = source_of("raft", benches.root)
@@ -170,6 +173,7 @@ def test_what_never_ends_is_caught_as_a_hang(benches: Field, monkeypatch: pytest
     assert (verdict.result.how, verdict.survived) == ("hang", False)
 
 
+@long_only
 def test_what_cannot_be_imported_is_caught(benches: Field) -> None:
     (verdict,) = benches.judge([Mutant("no name", "log", "none", 0, 0, "nowhere\n")], ())
     assert "import" in verdict.what
