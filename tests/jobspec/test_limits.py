@@ -60,7 +60,7 @@ LONG = "/".join(["x" * 200] * 6)
         ([".env"], "'.env' has the name of a file that every attempt finds (.env, .secret)"),
         (["./.secret"], "'./.secret' has the name of a file"),
         ([".secret/x"], "has the name of a file"),
-        (["a\nb"], r"'a\nb' has a character"),
+        (["a\nb"], r"'a\nb' has an unprintable"),
         (["a\u2028b"], "unprintable"),
         (["\udc80"], "unprintable"),
         (["x" * (NAME_BYTES_MAX + 1)], "has a name of 256 bytes"),

@@ -570,7 +570,7 @@ def test_the_executor_is_the_jobs_then_the_plugins_then_the_projects_then_docker
 
 def test_hooks_that_wait_for_each_other_are_refused() -> None:
     circle = {"transporter": plugin(HOOK), "predator": plugin(PREDATOR + "dependson: [transporter]\n")}
-    with pytest.raises(PluginError, match="circle"):
+    with pytest.raises(PluginError, match="cycle"):
         plan(bundle(plugins={**bundle().plugins, **circle}))
 
 
