@@ -26,6 +26,8 @@ from tests.runtable.builders import START_MS, task
 from tests.runtable.replaying import template
 from transport.gossip import Metadata
 
+pytestmark = pytest.mark.system
+
 MOMENT_S = 0.03  # enough for a few round trips, and much less than a turn
 
 

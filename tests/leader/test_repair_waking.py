@@ -73,6 +73,7 @@ def test_the_guard_finds_no_job_in_stories_with_every_kind_of_change():
     assert [seed for seed in SEEDS if Story(seed).play()] == []
 
 
+@pytest.mark.system
 @pytest.mark.usefixtures("always_guarded")
 @pytest.mark.parametrize("change", DEAF)
 def test_the_guard_finds_a_job_if_one_kind_of_change_wakes_nobody(change, monkeypatch):

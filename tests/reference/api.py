@@ -159,7 +159,10 @@ def codes(_now: str) -> str:
         found[code].add(STATUS.get(code, 409))
     for path in sorted(AGENT.rglob("*.py")):
         if path.parent.name not in BETWEEN_AGENTS:
-            for code, status, text in _refusals(ast.parse(path.read_text())):
+            source = path.read_text()
+            if "Refusal(" not in source and "unknown(" not in source:  # parsing every file takes seconds
+                continue
+            for code, status, text in _refusals(ast.parse(source)):
                 found[code].add(status)
                 told[code] = max(told.get(code, ""), text, key=lambda one: len(one.replace(_HOLE, "")))
     told |= REFUSALS

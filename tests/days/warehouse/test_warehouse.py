@@ -68,6 +68,7 @@ def test_repairs_after_a_burst_of_actions_are_safe_and_end(first: int) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.system
 def test_a_run_that_waits_behind_a_repair_keeps_a_deadline_p1() -> None:
     assert " 0 failures" in warehouse("--seeds", 41, "--days", 2, "--burst", 3, "--busy")
 
