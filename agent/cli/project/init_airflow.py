@@ -226,7 +226,7 @@ def _about_files(
     if layout.keep:
         yield (
             f"these folders were writable, so their files persist: {listed(layout.keep)}. Without a shared disk, all "
-            "tasks then run on one agent; remove any read-only folders from airflow.keep"
+            "tasks then run on one agent; if tasks never write to a folder, remove it from airflow.keep"
         )
     files = {path: sent.below(path) or [path] for path in sorted(sources)}
     names = (path if below == [path] else f"{path} ({count(len(below), 'file')})" for path, below in files.items())
