@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-PREVIOUS: Final = 22  # 0.26.0, from which a cluster can be upgraded agent by agent
-NEWEST: Final = 23  # this release
+PREVIOUS: Final = 23  # 0.27.0, from which a cluster can be upgraded agent by agent
+NEWEST: Final = 24  # this release
 
 # The level from which all agents have a feature. A guard uses these names, because `NEWEST` rises with each release.
 VALUES: Final = 19  # agents keep large values
@@ -27,6 +27,5 @@ CATCH_UP: Final = 23  # a delayed learner catches up before it answers a request
 MEMORY: Final = 23  # agents declare their memory, and instances reserve it
 EXCLUDED_TICKS: Final = 23  # tick records say which ticks `backfill --except` left out
 STALE_ALERTS: Final = 23  # the notification event `stale`
-DISCARDED_STEPS: Final = 23  # a mark can discard the finished steps of a run that has not succeeded
 EXCEPTIONS: Final = 23  # problems are grouped by their exception, and their announcements store it
 MIRROR_OWNER: Final = 23  # the mirror database records which cluster and restore it belongs to

@@ -13,7 +13,7 @@ from types import ModuleType
 from typing import Final
 
 # The archives' levels, lowest first. Each archive also serves the levels since the previous one.
-LEVELS: Final = (17, 18, 19, 20, 21, 22)
+LEVELS: Final = (17, 18, 19, 20, 21, 22, 23)
 
 
 @cache

@@ -15,7 +15,6 @@ from functools import cache
 import msgspec
 
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.render.notifications import targets_of
 from agent.jobspec.template.functions import FUNCTIONS
 from agent.runtable import levels
 from agent.service.context import Context
@@ -60,11 +59,7 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
 
 def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
-    if any(target.on == "stale" for target in targets_of(blob.job)):
-        yield "`on: stale`"
     texts = (msgspec.json.encode(blob.job), *assets)
-    if b".event.exception" in texts[0]:
-        yield "`.event.exception`"
     for function in FUNCTIONS:
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"

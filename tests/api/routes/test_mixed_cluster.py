@@ -22,7 +22,6 @@ REFUSED = (409, "feature_level")
         ("ParamType.DATE", "params: {x: {type: date}}", "params.x.type: date"),
         ("DependencySpec.job", "dependencies: [{job: hello}]", "the key dependencies.job"),
         ("function.sqlQuote", "description: '{{ sqlQuote 1 }}'", "the template function sqlQuote"),
-        ("JobSpec.api", "description: '{{ .event.exception }}'", "`.event.exception`"),
     ],
 )
 @in_loop
