@@ -9,7 +9,7 @@ from typing import Any, Generic, Literal, NotRequired, TypeAlias, TypeVar, Unpac
 
 from typing_extensions import TypedDict
 
-from agent import client
+from agent.client import client
 
 _Name = TypeVar("_Name")
 _Data = TypeVar("_Data")

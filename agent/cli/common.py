@@ -16,7 +16,7 @@ import click
 from agent.cli.lazy import ENVIRONMENT, IMAGE, SHARED, shared_options
 from agent.cli.terminal import formatting
 from agent.cli.terminal.suggestions import REPEATED
-from agent.client_errors import Refused, Unreachable
+from agent.client.errors import Refused, Unreachable
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -202,7 +202,7 @@ def client_of(text: str) -> api.Client:
 def _client(find: Callable[[Mapping[str, str]], Target]) -> api.Client:
     """Return a client for the agents that `find` returns for the command's options. Exits with code 2 on errors."""
     from agent.cli.connection.known_agents import KnownAgents
-    from agent.client import Client
+    from agent.client.client import Client
     from agent.errors import ConfigError
     from agent.util.proxies import from_environment
 

@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Callable, MutableMapping
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from agent.client_errors import ClientError
+from agent.client.errors import ClientError
 
 if TYPE_CHECKING:
     import click

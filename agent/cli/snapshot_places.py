@@ -16,7 +16,7 @@ from agent.backup.snapshot_file import SnapshotError
 from agent.backup.snapshot_store import SnapshotStore, StoredFile
 from agent.cli.common import USAGE, fail
 from agent.cli.terminal import formatting
-from agent.client_errors import Unreachable
+from agent.client.errors import Unreachable
 from agent.util.files import sync_directory
 from agent.util.timestamps import timestamp
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from agent.project.folder import entries_of
 from agent.project.job_digests import job_digest
 

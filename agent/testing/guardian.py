@@ -18,7 +18,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Final
 
-from agent.client import Client, ClientError
+from agent.client.client import Client, ClientError
 from agent.util.files import remove_tree
 
 AGENT_FILE: Final = "agent/agent.json"  # below the folder: where the agent responds

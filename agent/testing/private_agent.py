@@ -13,7 +13,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final
 
-from agent.client import Client, ClientError, Unreachable
+from agent.client.client import Client, ClientError, Unreachable
 from agent.config.settings import SHORT_LEASE_S
 from agent.config.task_environment import for_development, shared_python_cache
 from agent.testing.guardian import AGENT_FILE, DONE, KEEP, LOG_FILE, PLAIN

@@ -8,7 +8,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from agent.client import Client, Refused
+from agent.client.client import Client, Refused
 from agent.testing.case import FILE, Address, Expectation, address_of
 from agent.testing.comparison import time_of
 from agent.testing.expected_values import OF_RUN

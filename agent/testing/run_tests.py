@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from threading import Event
 from typing import Any, Final
 
-from agent.client import Client, Refused
+from agent.client.client import Client, Refused
 from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.yaml_document import Node, Scalar, Sequence
 from agent.project.environments import EnvironmentVariable

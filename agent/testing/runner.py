@@ -9,7 +9,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from typing import Final
 
-from agent.client import Client
+from agent.client.client import Client
 from agent.jobspec.bundle import DEFAULT_EXECUTOR
 from agent.jobspec.errors import PluginError, SpecError
 from agent.project.environments import Environment

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
-from agent.client import Client, Refused
+from agent.client.client import Client, Refused
 from agent.errors import PrimeError
 from agent.jobspec.bundle import approvals_of
 from agent.jobspec.given import INPUT

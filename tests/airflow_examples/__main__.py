@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
-from agent.client import Client, path
+from agent.client.client import Client, path
 from prime._dag_contract import EXPAND, SETS, job_name, step_name
 from tests.e2e.airflow_home import AirflowHome
 from tests.e2e.dags import systems

@@ -16,7 +16,7 @@ from agent.backup import catalog
 from agent.backup.scheduled import Backups, Cause
 from agent.backup.snapshot import read
 from agent.backup.snapshot_store import SnapshotStore, Tally
-from agent.client import Client
+from agent.client.client import Client
 from agent.config.settings import AgentConfig, SettingsError
 from agent.config.task_environment import passed
 from agent.daemon.components import Components

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from agent.cli.project.apply import post_jobs
-from agent.client import Client
+from agent.client.client import Client
 from tests.cli.project import Prime
 from tests.cli.server import says, serving
 

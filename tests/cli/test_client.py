@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.client import Client, Event, Refused, Unreachable, parse_events
+from agent.client.client import Client, Event, Refused, Unreachable, parse_events
 from tests.cli.server import Answer, Request, drops, problem, says, serving, stream
 from tests.cli.terminal import UNUSED_URL
 
@@ -75,7 +75,7 @@ def test_what_breaks_off_at_the_only_host_is_asked_again_where_that_is_safe() ->
 
 
 def test_what_breaks_off_again_and_again_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.client.AGAIN_S", 0.001)
+    monkeypatch.setattr("agent.client.client.AGAIN_S", 0.001)
     with serving(*[drops] * 3) as server:
         with pytest.raises(Unreachable, match=r"certificate.*https://"):
             Client([server.url]).get("/x")
@@ -91,7 +91,7 @@ def test_an_agent_that_is_not_ready_is_passed_over_where_that_is_safe() -> None:
 
 def test_a_problem_becomes_an_exception_with_its_code(monkeypatch: pytest.MonkeyPatch) -> None:
     wrong = [{"file": "a", "line": 1, "column": 1, "key": "", "message": "m", "severity": "error"}]
-    monkeypatch.setattr("agent.client.PATIENCE_S", 0.0)
+    monkeypatch.setattr("agent.client.client.PATIENCE_S", 0.0)
     with serving(problem(422, "spec_invalid", problems=wrong), lambda request: request.send(b"<h1>", 502)) as server:
         client = Client([server.url])
         with pytest.raises(Refused) as refused:
@@ -172,7 +172,7 @@ def stale(value: object, age_ms: int | str = 12_300) -> Answer:
 
 def test_agents_that_are_not_ready_are_asked_again_when_they_say(monkeypatch: pytest.MonkeyPatch) -> None:
     slept: list[float] = []
-    monkeypatch.setattr("agent.client.time.sleep", slept.append)
+    monkeypatch.setattr("agent.client.client.time.sleep", slept.append)
     told: list[str] = []
     with serving(later, problem(503, "joining"), says({"n": 1})) as server:
         assert Client([server.url], notify=told.append).get("/x") == {"n": 1}
@@ -181,7 +181,7 @@ def test_agents_that_are_not_ready_are_asked_again_when_they_say(monkeypatch: py
 
 
 def test_a_host_that_cannot_reach_another_agent_is_not_called_unreachable(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.client.time.sleep", lambda _seconds: None)
+    monkeypatch.setattr("agent.client.client.time.sleep", lambda _seconds: None)
     notes: list[str] = []
     with serving(problem(503, "unreachable", detail="agent b is silent; try later"), says({})) as server:
         Client([server.url], notify=notes.append).get("/x")
@@ -191,7 +191,7 @@ def test_a_host_that_cannot_reach_another_agent_is_not_called_unreachable(monkey
 def test_p12_who_asked_too_often_asks_another_agent_and_is_refused_where_there_is_no_room(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("agent.client.PATIENCE_S", 0.0)
+    monkeypatch.setattr("agent.client.client.PATIENCE_S", 0.0)
     with serving(problem(429, "too_many_requests"), problem(429, "table_full")) as one, serving(says({})) as other:
         assert Client([one.url, other.url]).post("/x", {}) == {}
         with pytest.raises(Refused, match="because of table_full"):
@@ -199,7 +199,7 @@ def test_p12_who_asked_too_often_asks_another_agent_and_is_refused_where_there_i
 
 
 def test_who_is_not_ready_for_long_is_not_waited_for_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.client.PATIENCE_S", 0.01)
+    monkeypatch.setattr("agent.client.client.PATIENCE_S", 0.01)
     with serving(*[problem(503, "no_leader")] * 2) as one, serving(*[problem(503, "no_leader")] * 2) as other:
         with pytest.raises(Refused, match="because of no_leader"):
             Client([one.url, other.url]).get("/x")
@@ -227,7 +227,7 @@ def test_who_has_answered_late_that_an_outcome_is_unknown_is_asked_once_more(mon
         time.sleep(0.2)
         problem(504, "outcome_unknown")(request)
 
-    monkeypatch.setattr("agent.client.PATIENCE_S", 0.6)
+    monkeypatch.setattr("agent.client.client.PATIENCE_S", 0.6)
     with serving(late, says({"n": 1})) as server:
         assert Client([server.url]).post("/x", {}, key="k") == {"n": 1}
 
@@ -252,7 +252,7 @@ def test_p6_an_agent_that_hears_a_leader_is_believed_before_one_that_hears_none(
 
 
 def test_an_agent_that_is_silent_is_passed_over(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.client.PASS_OVER_S", 0.1)
+    monkeypatch.setattr("agent.client.client.PASS_OVER_S", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent, serving(says({"n": 1}), says({"n": 2})) as other:
         host = f"http://127.0.0.1:{silent.getsockname()[1]}"
         assert Client([host, other.url]).get("/x") == {"n": 1}
@@ -298,8 +298,8 @@ def test_a_stream_that_was_never_there_is_refused_at_once() -> None:
 
 
 def test_a_stream_that_never_comes_back_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.client.RESUME_S", (0.001, 0.001))
-    monkeypatch.setattr("agent.client.AGAIN_S", 0.001)
+    monkeypatch.setattr("agent.client.client.RESUME_S", (0.001, 0.001))
+    monkeypatch.setattr("agent.client.client.AGAIN_S", 0.001)
     with serving(*[stream("event: run\ndata: 1", whole=False), *[drops] * 9]) as server:
         events = Client([server.url]).events("/x")
         assert next(events).data == 1
@@ -310,7 +310,7 @@ def test_a_stream_that_never_comes_back_is_given_up(monkeypatch: pytest.MonkeyPa
 
 
 def test_who_waits_is_patient_with_an_agent_that_starts_anew(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.client.RESUME_S", (0.001, 0.001))
+    monkeypatch.setattr("agent.client.client.RESUME_S", (0.001, 0.001))
     with serving(drops, problem(503, "agent_stopped"), says({"n": 1}), problem(404, "unknown_run")) as server:
         client = Client([server.url])
         assert client.patient(lambda: client.get("/x")) == {"n": 1}
@@ -331,7 +331,7 @@ def test_events_are_the_same_wherever_the_bytes_are_cut(cuts: list[int]) -> None
 
 
 def test_a_user_who_waits_for_a_response_is_told_once_but_not_in_a_long_poll(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.client.SLOW_S", 0.01)
+    monkeypatch.setattr("agent.client.client.SLOW_S", 0.01)
     told: list[str] = []
     noted = threading.Event()
 

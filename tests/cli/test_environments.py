@@ -12,7 +12,7 @@ import pytest
 
 from agent.cli.main import cli
 from agent.cli.terminal.suggestions import REPEATED, completed
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from tests.cli.project import Prime, shell_job
 from tests.cli.terminal import UNUSED_URL, prime
 from tests.e2e.agents import AgentProcess

@@ -15,7 +15,7 @@ import pytest
 from agent.cli.commands.follow import follow_instance, follow_logs, follow_run, wait_for_run
 from agent.cli.commands.log_events import LINE_MAX
 from agent.cli.commands.replay import until_ended
-from agent.client import Client, Refused
+from agent.client.client import Client, Refused
 from tests.cli.server import Request, problem, says, serving, stream
 
 TIME = "2026-03-08T07:30:00Z"
@@ -129,7 +129,8 @@ def test_who_reads_no_further_hears_that_the_run_goes_on_only_if_it_does(ended: 
     lines = [a_line("x" * 1000)] * 200  # more than a pipe holds of what nobody reads
     log = stream(*lines, END)
     program = (
-        "import sys; from agent.cli.commands.follow import follow_{0} as f; from agent.client import Client; f({1})"
+        "import sys; from agent.cli.commands.follow import follow_{0} as f; "
+        "from agent.client.client import Client; f({1})"
     )
     run = 'Client([sys.argv[1]]), "r"'
     instance = f'{run}, "sql", {{}}, times=False, ended={ended}'

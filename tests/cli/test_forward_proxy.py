@@ -14,8 +14,8 @@ import pytest
 
 from agent.cli.connection import context_file
 from agent.cli.connection.known_agents import KnownAgents
-from agent.client import Client, Refused, Unreachable
-from agent.client_connections import Connections
+from agent.client.client import Client, Refused, Unreachable
+from agent.client.connections import Connections
 from agent.util.proxies import from_environment
 from tests.api.harness import in_loop
 from tests.cli.server import Request, drops, says, serving

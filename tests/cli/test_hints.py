@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from agent.cli.commands import catalog, dev
-from agent.client import Client
+from agent.client.client import Client
 from tests.cli.project import SHELL, Prime, shell_job
 from tests.cli.server import problem, says, serving
 from tests.cli.terminal import SHOP, UNUSED_URL, prime

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.cli.connection.known_agents import KnownAgents
-from agent.client import Client, Unreachable
+from agent.client.client import Client, Unreachable
 from tests.cli.server import Answer, Request, Server, drops, says, serving
 
 

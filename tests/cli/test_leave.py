@@ -15,7 +15,7 @@ from agent.cli.commands.drain_warnings import (
     warn_of_unknown_work,
     warn_of_votes,
 )
-from agent.client import Client, Refused
+from agent.client.client import Client, Refused
 
 
 class Told:

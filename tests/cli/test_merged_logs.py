@@ -10,7 +10,7 @@ import pytest
 
 from agent.cli.commands import merged_logs
 from agent.cli.commands.follow import GAP
-from agent.client import Client, Event, Refused
+from agent.client.client import Client, Event, Refused
 
 
 class Streams:

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from agent.cli.commands.follow import wait_for_run
-from agent.client import ApiPath, Client
+from agent.client.client import ApiPath, Client
 from tests.cli.project import SHELL, Prime, shell_job
 from tests.cli.terminal import SHOP, UNUSED_URL, Answer, prime
 from tests.e2e.agents import PROGRAM, AgentProcess

@@ -10,7 +10,7 @@ import pytest
 from agent.cli.commands import goals, replay
 from agent.cli.commands.goal_plans import show_plan
 from agent.cli.commands.problems import show_outlook
-from agent.client import Client
+from agent.client.client import Client
 from tests.cli.project import Prime, shell_job
 
 pytestmark = pytest.mark.e2e

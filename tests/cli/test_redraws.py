@@ -3,7 +3,7 @@
 import pytest
 
 from agent.cli.commands.log_events import LINE_MAX, without_redraws
-from agent.client import Event
+from agent.client.client import Event
 
 END = Event("end", {}, "")
 

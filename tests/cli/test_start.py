@@ -24,7 +24,7 @@ AGENTS = {
     "agent.jobspec.template",
     "executors",
 }
-CLIENTS = {"agent.client", "http.client", "importlib.metadata", "json", "logging", "ssl", "urllib3", "yaml"}
+CLIENTS = {"agent.client.client", "http.client", "importlib.metadata", "json", "logging", "ssl", "urllib3", "yaml"}
 OTHER_COMMANDS = {"agent.cli.commands.job_exec", "agent.cli.commands.problems", "agent.cli.project.apply"}
 
 PROGRAM = """

@@ -16,7 +16,7 @@ import pytest
 
 from agent.cli.project import apply as apply_command
 from agent.cli.project.job_selection import read_jobs
-from agent.client import Client
+from agent.client.client import Client
 from agent.jobspec.files import job as job_file
 from agent.project.folder import load_folder
 from agent.project.requests import project_body

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from agent.client import Client, Unreachable, path
+from agent.client.client import Client, Unreachable, path
 from executors import procfs
 from executors.local.process_records import Record, load
 from executors.process_state import EXIT, RECORD

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import urllib3
 
-from agent.client import Client, Refused, path
+from agent.client.client import Client, Refused, path
 from agent.security.cluster_keys import Keys, create, new_key
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess

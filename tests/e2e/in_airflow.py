@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from agent.client import Client, path
+from agent.client.client import Client, path
 from agent.security import token_file
 from agent.service.auth.tokens import new_token
 from tests.e2e.agents import JOB

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from agent.client import path
+from agent.client.client import path
 from prime._contract import OUTPUTS_BYTES_MAX
 from tests.e2e.agents import AgentProcess
 from tests.framework.docker_engine import IMAGE

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from agent.api.app import ROUTES
 from agent.api.schemas.schema import ReadQuery
-from agent.client import ApiPath, Client
-from agent.client import path as api_path
+from agent.client.client import ApiPath, Client
+from agent.client.client import path as api_path
 
 _READS: Final = [route.path for route in ROUTES if route.method == "GET" and issubclass(route.query, ReadQuery)]
 _TAKES_MIN_INDEX: Final = re.compile("|".join(re.sub(r"\{[^}]+\}", "[^/?]+", path) for path in _READS))

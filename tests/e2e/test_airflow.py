@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from agent.client import Client, path
+from agent.client.client import Client, path
 from tests.e2e.agents import JOB, AgentProcess
 from tests.e2e.ports import free_ports
 from tests.framework.times import time_at

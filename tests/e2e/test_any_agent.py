@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import urllib3
 
-from agent.client import Client, Refused, path
+from agent.client.client import Client, Refused, path
 from agent.security import token_file
 from agent.service.auth.tokens import new_token
 from tests.e2e.agents import JOB, PROGRAM

@@ -20,7 +20,7 @@ import pytest
 
 from agent.backup import catalog
 from agent.backup.snapshot_store import BLOCK_BYTES, SnapshotStore
-from agent.client import path
+from agent.client.client import path
 from agent.store.errors import BackupStoreAway
 from tests.backup.gateway import Gateway, gateway
 from tests.cli.terminal import prime

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import urllib3
 
-from agent.client import Refused, path
+from agent.client.client import Refused, path
 from consensus.disk import vote_file
 from tests.e2e.agents import JOB, AgentProcess
 from tests.e2e.conftest import Start

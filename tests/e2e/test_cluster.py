@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.client import ClientError, path
+from agent.client.client import ClientError, path
 from tests.e2e.cluster import Cluster, Member, ask, cluster, run_list, submit, view, wait_final
 from tests.framework.waiting import until
 

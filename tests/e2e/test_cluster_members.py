@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.cli.common import REFUSED
-from agent.client import Refused, path
+from agent.client.client import Refused, path
 from agent.security.cluster_keys import Keys, create, new_key
 from tests.e2e.cluster import Cluster, Member, cluster, submit, view, wait_final
 from tests.e2e.ports import free_ports

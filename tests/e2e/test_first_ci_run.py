@@ -21,7 +21,7 @@ import pytest
 import yaml
 
 from agent.cli.project.init_jobs import job_files
-from agent.client import path
+from agent.client.client import path
 from agent.plugins.programs.uv_settings import with_pip_settings
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import wait_final

@@ -13,7 +13,7 @@ from datetime import date, timedelta
 import pytest
 import urllib3
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.cluster import roles, run_list
 from tests.e2e.fleet import running
 from tests.framework.effort import effort

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.client import Refused
+from agent.client.client import Refused
 from tests.e2e.agents import AgentProcess
 from tests.framework.small_disk import fill, small_disk
 from tests.framework.waiting import until

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.conftest import Start
 from tests.framework.small_disk import fill, small_disk

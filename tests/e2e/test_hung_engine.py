@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.cluster import SHORTER_TERMS, Cluster, carry_out, submit, wait_final
 from tests.framework.docker_engine import IMAGE, OwnEngine
 from tests.framework.waiting import until

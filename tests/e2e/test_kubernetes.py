@@ -19,7 +19,7 @@ import yaml
 from kubernetes import client, config, watch
 from kubernetes.stream import stream
 
-from agent.client import path
+from agent.client.client import path
 from executors import kubernetes
 from executors.base import AttemptSpec, Resources, Stream
 from executors.errors import NoRoom, StartRefused

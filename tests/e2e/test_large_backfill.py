@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.cluster import Cluster
 from tests.framework.effort import effort
 from tests.framework.waiting import until

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.agents import JOB, PROGRAM
 from tests.e2e.cluster import Cluster, Member, wait_final
 from tests.e2e.ports import free_ports

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster, submit, wait_final
 from tests.framework.waiting import until

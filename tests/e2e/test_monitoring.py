@@ -16,7 +16,7 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from agent.api.metric_definitions import MEASURES
-from agent.client import Client, path
+from agent.client.client import Client, path
 from tests.e2e.cluster import Cluster, Member, submit, wait_final
 from tests.e2e.prometheus import CONFIGS, ROOT, Prometheus, programs, prometheus
 from tests.framework import certificates

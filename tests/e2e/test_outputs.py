@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.agents import AgentProcess, submit_file
 from tests.e2e.cluster import carry_out, cluster, submit, wait_final
 from tests.e2e.conftest import Start

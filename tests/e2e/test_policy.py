@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.documents.reader import Shell, chapter, document, follow

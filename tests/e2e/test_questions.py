@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agent.client import Client, path
+from agent.client.client import Client, path
 from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import JOB
 from tests.e2e.cluster import Cluster, Member

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.client import Refused, path
+from agent.client.client import Refused, path
 from agent.security.cluster_keys import Keys, create, new_key
 from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import AgentProcess

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.client import Refused, path
+from agent.client.client import Refused, path
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import Cluster

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from agent.cluster.autopilot import READY_S, SILENT_S
 from tests.e2e.cluster import Cluster, Member, ask, carry_out, roles, wait_final
 from tests.framework.waiting import until

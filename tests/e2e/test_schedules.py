@@ -19,7 +19,7 @@ from typing import Any
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster, Member, carry_out
 from tests.e2e.resource_usage import quarterly_reports

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from agent.client import Client, Refused, path
+from agent.client.client import Client, Refused, path
 from agent.security import token_file
 from agent.service.auth.tokens import new_token
 from executors import procfs

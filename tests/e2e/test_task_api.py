@@ -6,7 +6,7 @@ import shlex
 import sys
 from pathlib import Path
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.conftest import Start
 from tests.framework.waiting import until
 

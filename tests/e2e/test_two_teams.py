@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from urllib3.exceptions import HTTPError
 
-from agent.client import Client, path
+from agent.client.client import Client, path
 from agent.security import token_file
 from agent.service.auth.tokens import new_token
 from tests.cli import terminal

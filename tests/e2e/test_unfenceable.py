@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.client import Refused, path
+from agent.client.client import Refused, path
 from tests.e2e.cluster import SHORTER_TERMS, ask, carry_out, cluster, submit, wait_final
 from tests.framework.waiting import until
 

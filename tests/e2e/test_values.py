@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 import prime as package
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from agent.util.value_file import gone_value, header_of
 from tests.cli.terminal import prime
 from tests.e2e.cluster import cluster

@@ -7,7 +7,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Final, TypeVar
 
-from agent.client import ClientError
+from agent.client.client import ClientError
 
 T = TypeVar("T")
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from agent import __version__
-from agent.client import Client
+from agent.client.client import Client
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.framework.waiting import until

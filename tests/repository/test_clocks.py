@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 AGENT = Path(__file__).parents[2] / "agent"
-WITHOUT_A_LOOP = ("cli/", "client.py", "plugins/", "project/", "store/", "testing/")  # programs, and work in threads
+WITHOUT_A_LOOP = ("cli/", "client/", "plugins/", "project/", "store/", "testing/")  # programs, and work in threads
 OF_THE_LOOP_ITSELF = ("util/clock.py", "util/collector.py", "util/timed_loop.py")
 
 

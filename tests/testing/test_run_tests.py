@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from agent.client import Client
+from agent.client.client import Client
 from agent.project.folder import load_folder
 from agent.testing.case_files import read_tests
 from agent.testing.comparison import OPERATORS

@@ -26,8 +26,8 @@ from agent.service.context import JobFile
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependency_plans import DependencyPlanView
 from agent.service.jobs.environments import environment_of, refuse_first
+from agent.service.jobs.notes.warning_plans import WarningPlan
 from agent.service.jobs.unchanged_jobs import unchanged_jobs
-from agent.service.jobs.warning_plans import WarningPlan
 from agent.service.tests import owns
 from agent.util.pacing import in_slices
 from agent.util.timestamps import moment

@@ -16,7 +16,7 @@ from agent.cli.common import REFUSED, RUN_FAILED, UNREACHABLE, USAGE, fail
 from agent.cli.lazy import LazyGroup
 from agent.cli.systems import is_linux, refuse_agent
 from agent.cli.terminal import formatting
-from agent.client_errors import Refused, Unreachable
+from agent.client.errors import Refused, Unreachable
 from agent.util import logging as log_lines
 from agent.util.collector import short_collections, uncollected
 
@@ -86,7 +86,7 @@ def _unready(file: Path | None) -> tuple[str, int] | None:
 
     file: the one that the agent writes at its start. None: ask the agents in PRIME_HOST.
     """
-    from agent.client import Client
+    from agent.client.client import Client
 
     try:
         hosts = _named_hosts() if file is None else [json.loads(file.read_text())["http"]]

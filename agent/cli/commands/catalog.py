@@ -30,7 +30,7 @@ from agent.cli.project.apply import apply_project
 from agent.cli.project.environment import applying_options, switches
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
-from agent.client_errors import ClientError, Refused
+from agent.client.errors import ClientError, Refused
 from agent.util.text import file_text
 
 if TYPE_CHECKING:

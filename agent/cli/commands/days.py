@@ -12,7 +12,7 @@ import click
 from agent.cli.common import REFUSED, USAGE, F, fail
 from agent.cli.option_types import DAY, Day, Time, Zones, moment, now, read_moment, resolved
 from agent.cli.terminal import formatting
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from agent.jobspec.job_patterns import matches
 
 if TYPE_CHECKING:

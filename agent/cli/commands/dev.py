@@ -23,7 +23,7 @@ from agent.cli.common import RUN_FAILED, USAGE, environment_name, environment_of
 from agent.cli.project.environment import environment_option
 from agent.cli.systems import DATA, PUBLISHED, refuse_windows, suggest_container
 from agent.cli.terminal import formatting
-from agent.client_errors import ClientError, Refused
+from agent.client.errors import ClientError, Refused
 from agent.util import logging
 
 if TYPE_CHECKING:
@@ -250,7 +250,7 @@ def _free_ports(host: str, count: int) -> list[tuple[int, int]]:
 
 def _wait_until_ready(agents: list[AgentProcess], urls: list[str]) -> None:
     """Wait until all agents take work, however long that takes. An agent that cannot continue exits by itself."""
-    from agent.client import Client
+    from agent.client.client import Client
 
     noted_s = time.monotonic()
     waiting = list(urls)
@@ -316,7 +316,7 @@ def _create_token(file: Path) -> None:
 
 def _token(urls: list[str], config: AgentConfig) -> str:
     """Return the token of this cluster, "" if it needs none. The bootstrap token would end with any admin token."""
-    from agent.client import Client
+    from agent.client.client import Client
     from agent.util.files import write_whole
 
     if not config.bootstrap_token:
@@ -332,7 +332,7 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     """Apply the current project, print what to do next, and begin to apply saved files."""
     from agent.cli.project.dev_apply import Applier
     from agent.cli.project.dev_loop import EditLoop
-    from agent.client import Client
+    from agent.client.client import Client
     from agent.project.layout import PROJECT_FILE
 
     try:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from agent.cli.common import LISTED_MAX, REFUSED, count, fail, listed
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import INTERRUPTED
-from agent.client_errors import ClientError, Refused
+from agent.client.errors import ClientError, Refused
 from agent.util.kept_names import keys_in
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from agent.cli.commands import local_job, named_run
 from agent.cli.commands.submission import params_of
 from agent.cli.common import REFUSED, USAGE, client_errors, fail, listed, make_client
 from agent.cli.terminal.streams import plain
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from prime._contract import INPUTS_FILE, STATE_LOAD
 
 if TYPE_CHECKING:

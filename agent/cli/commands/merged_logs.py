@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from agent.cli.commands.follow import GAP
 from agent.cli.commands.log_events import LINE_MAX, line_bytes, log_events
 from agent.cli.terminal import formatting
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 
 if TYPE_CHECKING:
     from agent.cli import api

@@ -13,7 +13,7 @@ from agent.cli.common import REFUSED, USAGE, F, fail, job_of, online
 from agent.cli.completion import runs_and_jobs
 from agent.cli.option_types import Day, resolved
 from agent.cli.terminal import formatting
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from agent.util.ids import ALPHABET, CHARACTERS, PIPELINE
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ import click
 from agent import __version__
 from agent.cli.common import USAGE, fail, online
 from agent.cli.terminal import formatting
-from agent.client_errors import Refused, Unreachable
+from agent.client.errors import Refused, Unreachable
 from agent.util.timestamps import timestamp
 
 if TYPE_CHECKING:

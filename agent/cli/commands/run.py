@@ -44,7 +44,7 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import TICK_TIME, TIME, Time, moment, resolved
 from agent.cli.terminal import formatting
 from agent.cli.terminal.values import show_values
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from prime._contract import STATE_LOAD, STATE_SAVE
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from agent.cli.commands.days import local_zones, zones_of_job
 from agent.cli.common import USAGE, F, fail, show_applied
 from agent.cli.option_types import TIME, RelativeDay, Time, Zones, resolved
 from agent.cli.terminal import formatting
-from agent.client_errors import Unreachable
+from agent.client.errors import Unreachable
 from agent.util import dates
 
 if TYPE_CHECKING:

@@ -12,8 +12,8 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from agent.cli.connection.context_file import user_folder
-from agent.client import Client
-from agent.client_errors import ClientError
+from agent.client.client import Client
+from agent.client.errors import ClientError
 from agent.util.files import write_whole
 from agent.util.proxies import Proxy
 

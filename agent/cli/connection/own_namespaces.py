@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 
 if TYPE_CHECKING:
     from agent.cli import api

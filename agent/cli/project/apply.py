@@ -12,7 +12,7 @@ from agent.cli.project.environment import refuse_other, show_unexpanded
 from agent.cli.project.project_settings import Change, applied_settings, changes_of, lines_of, note_kept, own_settings
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from agent.project.requests import APPLY_S, EXECUTABLE, JOBS_MAX, archives_of, job_body, send_jobs
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from agent.cli.terminal import formatting
-from agent.client_errors import ClientError, Refused
+from agent.client.errors import ClientError, Refused
 from agent.project.airflow.imports import DagImport, Imported
 from agent.project.children import ChildFailed
 from agent.project.folder import FolderJob, JobOnDisk

@@ -16,7 +16,7 @@ from agent.cli.project.dev_renames import renames
 from agent.cli.project.job_selection import Selection, import_with
 from agent.cli.project.plan import delete_jobs
 from agent.cli.terminal import formatting
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.project.checks.offline_checks import duplicate_names, folder_problems
 from agent.project.environments import DEV, enter, read_environments

@@ -15,7 +15,7 @@ from typing import Final, NoReturn
 from agent.cli.project.dev_apply import Applier
 from agent.cli.project.unapplied import dev_address
 from agent.cli.terminal import formatting
-from agent.client_errors import ClientError
+from agent.client.errors import ClientError
 from agent.project.watch import Watch
 from agent.util.files import remove_tree
 

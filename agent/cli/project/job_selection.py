@@ -14,7 +14,7 @@ from agent.cli.project.environment import show_unused
 from agent.cli.project.project_settings import applied_settings, changes_of
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
-from agent.client_errors import ClientError, Refused
+from agent.client.errors import ClientError, Refused
 from agent.project.job_digests import text_digest
 from agent.project.requests import APPLY_S, JOBS_MAX, digest_of
 

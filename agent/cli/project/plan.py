@@ -47,7 +47,7 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.cli.terminal.streams import plain
 from agent.cli.terminal.suggestions import completed
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from agent.jobspec.job_patterns import is_pattern
 from agent.project.requests import APPLY_S
 from agent.util.collector import rare_collections

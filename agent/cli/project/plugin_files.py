@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.cli.common import REFUSED, USAGE, fail, listed, problem_view
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from agent.jobspec.errors import Problem
 from agent.jobspec.files.instance import INSTANCE_EXPECTED, INSTANCE_NAME
 from agent.jobspec.files.plugin import BUILTIN

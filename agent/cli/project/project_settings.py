@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict
 from agent.cli.common import count, listed
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from agent.project.requests import project_body
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ import click
 from agent.cli.common import AWAITS_RENAME, folder_here, listed
 from agent.cli.project.apply import plan_jobs
 from agent.cli.terminal import formatting
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 
 if TYPE_CHECKING:
     from agent.cli import api

@@ -10,7 +10,7 @@ from agent.cli.project.project_settings import own_settings
 from agent.cli.project.skip_warnings import skip_warnings, skipping_jobs
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
-from agent.client_errors import Refused
+from agent.client.errors import Refused
 from agent.project.requests import APPLY_S
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from agent.days.problems.scopes import Scope
 from agent.lineage.job_keys import applied_job, path_of
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
-from agent.service.jobs.followed_jobs import all_stranded
+from agent.service.jobs.notes.followed_jobs import all_stranded
 from agent.util.pacing import Steps
 from agent.util.text import listed
 

@@ -18,7 +18,7 @@ from agent.runtable.ticks import revisions
 from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependency_plans import DependencyPlanView, PlannedRevisionView, RestatedView, terms_in
-from agent.service.jobs.schedule_notes import NO_EFFECT
+from agent.service.jobs.notes.schedule_notes import NO_EFFECT
 
 
 async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes], reach: Reach) -> DependencyPlanView:

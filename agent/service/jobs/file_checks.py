@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import Final
 
 import msgspec
 
@@ -17,9 +18,10 @@ from agent.jobspec.yaml_document import shorten
 from agent.service.context import JobFile
 from agent.service.file_archives import FileArchives
 from agent.service.file_changes import Comparison
-from agent.service.jobs.schedule_notes import NAMED_MAX
 from agent.store.errors import BlobError
 from agent.util.text import listed
+
+NAMED_MAX: Final = 10  # changed files that a note lists
 
 
 def sent_files_problems(

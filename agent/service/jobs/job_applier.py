@@ -26,24 +26,24 @@ from agent.service import unused_state
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Accepted, Context, JobFile, not_found
-from agent.service.jobs.batch_readers import BatchReaders
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dag_datings import ending_datings
 from agent.service.jobs.dependencies import (
     relative_name,
 )
 from agent.service.jobs.file_checks import keep_unchanged
-from agent.service.jobs.followed_jobs import follower_notes
 from agent.service.jobs.job_checker import CheckedJobs, JobChecker
 from agent.service.jobs.job_commands import JobRows, job_row, store_jobs
 from agent.service.jobs.job_validation import scope_of
-from agent.service.jobs.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
-from agent.service.jobs.memory_notes import memory_notes
 from agent.service.jobs.models.changes import ModelChanges
 from agent.service.jobs.name_owners import refuse_foreign_names
-from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
+from agent.service.jobs.notes.batch_readers import BatchReaders
+from agent.service.jobs.notes.followed_jobs import follower_notes
+from agent.service.jobs.notes.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
+from agent.service.jobs.notes.memory_notes import memory_notes
+from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
+from agent.service.jobs.notes.waiting_runs import waiting_notes
 from agent.service.jobs.unchanged_jobs import kept_warnings
-from agent.service.jobs.waiting_runs import waiting_notes
 from agent.service.schedules.changes import schedule_changes
 from agent.service.schedules.status import TickFinder
 from agent.service.schedules.terms import terms_of

@@ -42,15 +42,15 @@ from agent.service.jobs.dependency_plans import (
     plan_dependencies,
     terms_in,
 )
-from agent.service.jobs.followed_jobs import all_stranded
 from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, JobChecker, check_assets, unstored_blobs
 from agent.service.jobs.job_parser import parser_of
 from agent.service.jobs.job_validation import Scope, scope_of
 from agent.service.jobs.models.applied import OldModelsView
 from agent.service.jobs.models.changes import ChangedModelView, ModelChanges
-from agent.service.jobs.moved_windows import MovedWindowView, moved_window
 from agent.service.jobs.name_owners import refuse_foreign_names
-from agent.service.jobs.warning_plans import preview_of
+from agent.service.jobs.notes.followed_jobs import all_stranded
+from agent.service.jobs.notes.moved_windows import MovedWindowView, moved_window
+from agent.service.jobs.notes.warning_plans import preview_of
 from agent.service.run_diff import NO_TEXT, unified
 from agent.service.schedules.changes import ScheduleChangeView, planned_windows, schedule_changes, ticks_with_data
 from agent.service.schedules.status import TickFinder

@@ -32,9 +32,9 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Accepted, Context, one_line
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import refuse_circle, relative_name
-from agent.service.jobs.followed_jobs import follower_notes, stranded
 from agent.service.jobs.name_owners import refuse_foreign_names
-from agent.service.jobs.schedule_notes import NAMED_MAX, first_ticks
+from agent.service.jobs.notes.followed_jobs import follower_notes, stranded
+from agent.service.jobs.notes.schedule_notes import NAMED_MAX, first_ticks
 from agent.service.queries import Queries
 from agent.service.schedules.recorded_ticks import TickRange, newest_ranges
 from agent.service.schedules.statistics import ScheduleStatistics

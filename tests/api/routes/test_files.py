@@ -16,7 +16,7 @@ import pytest
 from agent.api.routes.runs import body_hash
 from agent.api.schemas.run_schema import FileRunBody
 from agent.cli.project import apply
-from agent.client import Client
+from agent.client.client import Client
 from agent.jobspec.file_archive import pack
 from agent.jobspec.limits import FILES_BYTES_MAX
 from agent.project.folder import load_folder

@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass
 from typing import Final
 
-from agent.client import path
+from agent.client.client import path
 from tests.bench.runs.system import memory_mib
 from tests.e2e.agents import AgentProcess
 from tests.e2e.dags import systems

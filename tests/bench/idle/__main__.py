@@ -16,7 +16,7 @@ from pathlib import Path
 
 import urllib3
 
-from agent.client import Client
+from agent.client.client import Client
 from tests.framework.waiting import until
 
 SCRAPE_S = 15

@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import wait_final
 from tests.e2e.dags.dag_project import PATIENCE_S, VERSIONS

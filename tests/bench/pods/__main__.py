@@ -21,7 +21,7 @@ from typing import Final
 
 from kubernetes import client, config, watch
 
-from agent.client import path
+from agent.client.client import path
 from tests.bench.runs.system import cpu_s
 from tests.e2e.agents import AgentProcess
 from tests.framework.kubernetes_cluster import real_cluster

@@ -17,7 +17,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from agent.client import path
+from agent.client.client import path
 from executors import procfs
 from tests.bench.python import planning, validation
 from tests.e2e.agents import AgentProcess

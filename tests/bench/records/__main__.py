@@ -17,7 +17,7 @@ from itertools import count, islice
 from pathlib import Path
 from typing import Final
 
-from agent.client import path
+from agent.client.client import path
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.apply import apply as apply_command

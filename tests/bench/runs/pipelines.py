@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from agent.client import path
+from agent.client.client import path
 from tests.bench.runs.drivers.order import PARALLEL, ROW, WARM_UP, Order, seconds
 from tests.bench.runs.orchestrators import ORCHESTRATORS
 from tests.bench.runs.prime import Prime, apply

@@ -13,8 +13,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
 
-from agent.client import Client as ApiClient
-from agent.client import path
+from agent.client.client import Client as ApiClient
+from agent.client.client import path
 from tests.bench.runs.system import SHORT, STAMP, System
 from tests.e2e.cluster import Cluster, Member
 from tests.framework.times import time_at

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from agent.client import Client, Refused, Unreachable, path
+from agent.client.client import Client, Refused, Unreachable, path
 from tests.e2e.chaos.history import FINAL, Call, Kind, Seen, seen_of
 from tests.e2e.chaos.site import Site, uptime_s
 

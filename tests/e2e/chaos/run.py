@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from agent.client import Client
+from agent.client.client import Client
 from agent.security.cluster_keys import Keys, create, new_key
 from tests.e2e.chaos import load as loads
 from tests.e2e.chaos import mirror

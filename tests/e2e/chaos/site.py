@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from agent.client import Client
+from agent.client.client import Client
 from tests.e2e.agents import AgentProcess
 from tests.e2e.chaos import lan
 from tests.framework.small_disk import BALLAST, fill

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from agent.client import Client, Refused
+from agent.client.client import Client, Refused
 from tests.api.periods import encoded
 from tests.cli.terminal import prime
 from tests.e2e.agents import JOB, AgentProcess

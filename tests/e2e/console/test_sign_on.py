@@ -15,7 +15,7 @@ import pytest
 import urllib3
 from playwright.sync_api import Browser, Page, expect
 
-from agent.client import Client, Refused
+from agent.client.client import Client, Refused
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.cluster import Member, cluster

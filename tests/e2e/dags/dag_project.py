@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from agent.config.task_environment import DEVELOPMENT
 from agent.project.children import interpreter
 from tests.e2e.agents import AgentProcess

@@ -7,7 +7,7 @@ import json
 import zlib
 from typing import Any, Final
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.dags.dag_project import DagProject
 from tests.e2e.dags.mounted_project import HEAD
 

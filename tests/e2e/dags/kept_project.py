@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.dags.dag_project import DagProject
 
 

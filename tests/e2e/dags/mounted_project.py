@@ -6,7 +6,7 @@ import json
 import re
 from typing import Any, Final
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.dags.dag_project import DagProject
 
 MOUNTS: Final = {

@@ -11,7 +11,7 @@ from typing import Final
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e import python_jobs
 from tests.e2e.agents import AgentProcess
 from tests.e2e.conftest import Start

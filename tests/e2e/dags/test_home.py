@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject
 from tests.e2e.dags.home_project import SECRET_FILES, check_shared_home, returned, share_home

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.dags import systems
 from tests.e2e.dags.dag_project import AT, VERSIONS, DagProject, long
 from tests.framework.waiting import until

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject, long
 from tests.e2e.dags.mounted_project import HEAD, check_mounted_runs, mount_files

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.cluster import Cluster
 from tests.e2e.dags.dag_project import OPTIONS, PATIENCE_S, VERSIONS, DagProject
 from tests.framework.effort import effort

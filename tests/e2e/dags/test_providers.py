@@ -17,7 +17,7 @@ from typing import Any, Final
 import psycopg
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject, long
 from tests.e2e.ports import free_ports

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.conftest import Start
 from tests.e2e.dags.dag_project import AT, OPTIONS, PATIENCE_S, VERSIONS, DagProject, long

@@ -15,7 +15,7 @@ from typing import Final
 
 import pytest
 
-from agent.client import Client
+from agent.client.client import Client
 from tests.e2e.agents import EQUAL_TASKS, PROGRAM, SLOW_ELECTIONS
 from tests.e2e.documents.machine import Machine, impossible, without_machines
 from tests.e2e.documents.reader import Shell

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import pytest
 
-from agent.client import Client, path
+from agent.client.client import Client, path
 from tests.e2e.documents import kubernetes
 from tests.e2e.documents.machine import Machine
 from tests.e2e.documents.metrics_adapter import QUERY, metrics_adapter

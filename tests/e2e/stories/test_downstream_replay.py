@@ -9,7 +9,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.cluster import Cluster
 from tests.e2e.stories.pipeline import Asked, copied, serving
 from tests.framework.waiting import until

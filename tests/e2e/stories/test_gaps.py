@@ -11,7 +11,7 @@ import time
 from datetime import UTC, datetime
 from pathlib import Path
 
-from agent.client import path
+from agent.client.client import path
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster
 from tests.framework.waiting import until

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from agent.client import path
+from agent.client.client import path
 from tests.e2e.cluster import Cluster, submit, wait_final
 from tests.e2e.endpoint import Endpoint, taking
 from tests.framework.waiting import until

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from pathlib import Path
 
-from agent.client import path
+from agent.client.client import path
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster
 from tests.framework.waiting import until

@@ -11,7 +11,7 @@ from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.files.job import parse_job
 from agent.service.auth.caller import Caller
 from agent.service.context import JobFile, RunRequest
-from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes
+from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes
 from agent.service.schedules.changes import FirstWindowView, ScheduleChangeView, schedule_changes
 from agent.service.schedules.status import TickFinder
 from tests.api.harness import in_loop, job_yaml, prime

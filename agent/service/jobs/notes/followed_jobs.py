@@ -23,7 +23,7 @@ from agent.runtable.ticks.schedules import key_of
 from agent.service.auth.reach import UNLIMITED, Reach, ask_owner, namespace_of
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import placed
-from agent.service.jobs.schedule_notes import NAMED_MAX
+from agent.service.jobs.notes.schedule_notes import NAMED_MAX
 from agent.service.schedules.status import INVALID, TickFinder
 from agent.service.schedules.terms import followed_key
 from agent.util.pacing import Steps

@@ -13,7 +13,7 @@ from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import Run
 from agent.runtable.table import Table
 from agent.service.day_options import day_words
-from agent.service.jobs.schedule_notes import WindowsOf
+from agent.service.jobs.notes.schedule_notes import WindowsOf
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError
 from agent.util.text import listed

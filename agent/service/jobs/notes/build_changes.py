@@ -13,7 +13,7 @@ from agent.jobspec.render.compile import spec_file
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.table import Table
 from agent.service.jobs.job_validation import placed
-from agent.service.jobs.schedule_notes import Before
+from agent.service.jobs.notes.schedule_notes import Before
 
 _NO_RECORD: Final = TickRecord()
 

@@ -11,7 +11,7 @@ from urllib.parse import unquote_to_bytes, urlsplit
 import urllib3
 from urllib3 import exceptions
 
-from agent.client_errors import Unreachable
+from agent.client.errors import Unreachable
 from agent.util.proxies import Proxy
 
 CONNECT_S: Final = 3.0

@@ -13,8 +13,8 @@ from urllib.parse import quote, urlencode
 
 import urllib3
 
-from agent.client_connections import Connections, never_sent, pieces, short
-from agent.client_errors import ClientError, Refused, Unreachable
+from agent.client.connections import Connections, never_sent, pieces, short
+from agent.client.errors import ClientError, Refused, Unreachable
 from agent.util.proxies import Proxy
 
 __all__ = ["Client", "ClientError", "Event", "Refused", "Unreachable", "parse_events", "path"]

@@ -32,9 +32,9 @@ from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, unstored
 from agent.service.jobs.job_commands import JobRows, job_row, put_command
 from agent.service.jobs.job_parser import parser_of
 from agent.service.jobs.job_validation import scope_of
-from agent.service.jobs.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
-from agent.service.jobs.memory_notes import memory_notes
 from agent.service.jobs.name_owners import refuse_foreign_names
+from agent.service.jobs.notes.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
+from agent.service.jobs.notes.memory_notes import memory_notes
 from agent.service.jobs.unchanged_jobs import stored_warnings
 from agent.service.schedules.terms import terms_of
 from agent.store.blobs import name_of

@@ -22,16 +22,16 @@ from agent.runtable.rows.window_rows import WindowUntil
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
-from agent.service.jobs.batch_readers import BatchReaders
-from agent.service.jobs.build_changes import former_build_warnings
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import broken_circles, may_be_warned_of, missing_jobs
 from agent.service.jobs.dependency_plans import abandoned_warnings
-from agent.service.jobs.followed_jobs import follower_warnings
 from agent.service.jobs.job_validation import placed
 from agent.service.jobs.late_rows import LateRows, follower_window_problems
-from agent.service.jobs.schedule_notes import Before, revision_warnings, schedules_before
-from agent.service.jobs.value_expiry import expiry_warnings
+from agent.service.jobs.notes.batch_readers import BatchReaders
+from agent.service.jobs.notes.build_changes import former_build_warnings
+from agent.service.jobs.notes.followed_jobs import follower_warnings
+from agent.service.jobs.notes.schedule_notes import Before, revision_warnings, schedules_before
+from agent.service.jobs.notes.value_expiry import expiry_warnings
 from agent.service.schedules.status import TickFinder
 from agent.store.errors import BlobError
 from agent.util.pacing import paced

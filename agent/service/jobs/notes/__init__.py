@@ -1,0 +1,1 @@
+"""The warnings and notes that `job plan` and `job apply` print."""
