@@ -24,12 +24,16 @@ if TYPE_CHECKING:
     _Value = TypeVar("_Value")
     _Upstream: TypeAlias = "str | Job | Callable[..., Any]"
     Secret: TypeAlias = str
+    PartitionSecret: TypeAlias = str
     State: TypeAlias = dict[str, Any]
     Ticks: TypeAlias = list[_Value]
 else:
 
     class Secret(str):
         """Annotates an argument that receives the secret of the same name, in uppercase."""
+
+    class PartitionSecret(str):
+        """Annotates an argument that receives its partition's secret: `token` reads TOKEN__ACME for the key acme."""
 
     class State(dict):
         """Annotates an argument that receives the job's state. Changes are saved if the run succeeds."""
@@ -43,6 +47,7 @@ __all__ = [
     "Fail",
     "File",
     "Job",
+    "PartitionSecret",
     "RequestFailed",
     "Run",
     "RunFailed",
@@ -144,6 +149,7 @@ if TYPE_CHECKING:
         lookback: str | float | timedelta = ...,
         on_stale: str = ...,
         compare_data: bool = ...,
+        partitions: str | Sequence[str | int] = ...,
         steps: Sequence[Callable[..., Any]] = ...,
         for_each: Iterable[Any] | _Upstream = ...,
         args: Mapping[str, Any] = ...,
@@ -200,6 +206,8 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         on_stale: what to do when a finished tick's input changes: "wait" for a repair, "run" again, or "ignore" it.
         compare_data: declares that the job's only outputs are its return value and the tables passed to `wrote`.
             If a rerun produces the same data, downstream jobs do not need to rerun.
+        partitions: run and track the job separately for each key, passed as `partition`. Either the name of a set
+            (see `Client.add_partitions`) or a fixed list of keys.
         steps: functions that run before this one. An argument named after a step receives its return value.
         for_each: call the function once per value, passed as `item`. Also accepts a step or an upstream job that
             returns the values.

@@ -23,7 +23,9 @@ import prime
 Source = dict[str, Any]
 _TYPES: Final = {str: "string", int: "integer", float: "number", bool: "boolean", date: "date"}
 _VARIABLE: Final = re.compile(r"\{\{\s*(\.proj\.\w+|\.GLOBAL__\w+)\s*\}\}")
-_OTHER_TEMPLATE: Final = re.compile(r"\{\{[^{}]*?\.(proj\b|secret\.|params\.|DSTART|DEND|START_DATE|END_DATE).*?\}\}")
+_OTHER_TEMPLATE: Final = re.compile(
+    r"\{\{[^{}]*?\.(proj\b|partition|secret\.|params\.|DSTART|DEND|START_DATE|END_DATE).*?\}\}"
+)
 _COMPUTED: Final = object()  # a default that is no literal
 
 
@@ -67,6 +69,8 @@ def _own_source(argument: inspect.Parameter, hint: Any, given: Collection[str], 
     """Return the source of an argument that is a secret or can be a param."""
     if hint is prime.Secret:
         return {"secret": argument.name.upper()}
+    if hint is prime.PartitionSecret:
+        return {"partition_secret": argument.name.upper()}
     kind = _declaration(argument, hint).get("type")
     if kind is None and argument.default is argument.empty and argument.name not in declared:
         known = f"it could be {', '.join(given)}" if given else "the job has no upstream and no steps"
@@ -79,6 +83,8 @@ def _remedy(name: str) -> str:
     """Return how an argument can get a value. Its name alone creates no dependency, unlike in Dagster."""
     if any(job.name == name for job in prime.DEFINED):
         return f'to pass it the result of the job {name}, add after="{name}" or needs=["{name}"]'
+    if name == "partition":
+        return 'to run the job once per key, add partitions="SET" or a list of keys'
     upstream = f'for the result of another job, add after="{name}" or needs={{"{name}": "JOB"}}'
     return f"{upstream}; otherwise give it a default, a type such as str, dict or prime.Secret, or a value in `args`"
 

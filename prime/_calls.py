@@ -17,6 +17,7 @@ Spec = dict[str, Any]
 Upstreams = Mapping[str, "str | list[str]"]  # the names of upstream jobs, by the argument that would get their values
 _Function = Callable[..., Any]
 RETRY: Final = {"retries": "count", "retry_delay": "delay"}
+_PARTITION: Final = {"partition": True}
 _OF_STEP: Final = {*RETRY, "for_each", "args", "after", "approval"}  # the other keywords of a step are keys of its YAML
 
 
@@ -142,6 +143,8 @@ class Calls:
         others = [other for other in [*self._functions][:-1] if other != name]
         given: dict[str, Source] = {argument: {"job": jobs} for argument, jobs in self._upstreams.items()}
         given |= {other: {"step": other} for other in others}
+        if self._keys.get("partitions") and given.setdefault("partition", _PARTITION) is not _PARTITION:
+            raise ValueError("partitions: the argument `partition` receives the key; rename the step or upstream job")
         step: Spec = {"after": [self._step_named(one, "after") for one in listed(keys.get("after", []))]}
         reads: Spec = {}
         if "for_each" in keys:
@@ -152,6 +155,8 @@ class Calls:
         sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared)
         if any("state" in source for source in sources.values()) and not self._keys.get("state"):
             raise ValueError('prime.State needs the keyword `state` with the first values, such as state={"last": ""}')
+        if any("partition_secret" in source for source in sources.values()) and not self._keys.get("partitions"):
+            raise ValueError("prime.PartitionSecret requires the keyword `partitions`; add it, or use prime.Secret")
         merge(step, self._task(function, sources, reads))
         merge(step, retry_of(keys) | approval_of(keys))
         self._steps[name] = merge(step, {key: value for key, value in keys.items() if key not in _OF_STEP})
@@ -169,9 +174,10 @@ class Calls:
             VALUES: json.dumps({key: value for key, value in reads.items() if value}),
             **({STORE: self._keys["store"]} if "store" in self._keys else {}),
             **{
-                SECRET + name: f"{{{{ toJson .secret.{one['secret']} }}}}"
+                SECRET + name: f"{{{{ toJson .{kind}.{one[kind]} }}}}"
                 for name, one in sources.items()
-                if "secret" in one
+                for kind in ("secret", "partition_secret")
+                if kind in one
             },
         }
         return {"skip_exit_code": [SKIPPED], "config": config, "after": [*steps, *filter(None, [reads.get("item")])]}

@@ -23,7 +23,7 @@ _OF_ATTEMPTS: Final = ("timeout", "pool", "memory")
 _OTHERS: Final = ("after", "needs", "window", "timezone", "args", "assets", "store")
 _SHORT: Final = {*_SCHEDULE, *RETRY, *_OF_TASK, *_OF_BEHAVIOR, *_OF_ATTEMPTS, *_OTHERS}
 _KEYS: Final = {
-    *("revision", "revision_since", "requires_prime", "state"),
+    *("revision", "revision_since", "requires_prime", "state", "partitions"),
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
     *("metadata", "params", "files", "inputs", "trigger", "api", "steps", "reads", "writes"),
 }

@@ -148,6 +148,13 @@ class Inputs:
         """Return the entries for the ticks of an upstream job."""
         return list(self._json(INPUTS_FILE)[job])
 
+    def partitions(self, job: str) -> list[str] | None:
+        """Return the sorted keys that a fan-in reads from an upstream family, or None if the input is a single job."""
+        names = self._json(INPUTS_FILE)
+        if job in names:
+            return None
+        return sorted(name.removeprefix(f"{job}.") for name in names if name.startswith(f"{job}."))
+
     def step(self, name: str) -> Any:
         """Return the value of a step of this run."""
         return self.value(self._json(RUN_FILE)["steps"][name], f"the step {name}")

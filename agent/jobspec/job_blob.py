@@ -8,6 +8,7 @@ import msgspec
 
 from agent.jobspec.errors import Position
 from agent.jobspec.files.job import JobSpec
+from agent.jobspec.partitions import member_spec
 
 
 class JobBlob(msgspec.Struct, frozen=True):
@@ -48,3 +49,8 @@ class JobBlob(msgspec.Struct, frozen=True):
 def param_order(job: JobSpec) -> tuple[str, ...] | msgspec.UnsetType:
     """Return the `JobBlob.param_order` of a job that was read from its file."""
     return tuple(job.params) if list(job.params) != sorted(job.params) else msgspec.UNSET
+
+
+def member_blob(family: JobBlob, key: str) -> JobBlob:
+    """Return one member's view of the blob that its family shares."""
+    return msgspec.structs.replace(family, job=member_spec(family.job, key))

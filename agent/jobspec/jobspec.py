@@ -562,3 +562,5 @@ class JobSpec:
     writes: tuple[str, ...] | UnsetType = UNSET
     requires_prime: str | UnsetType = UNSET  # the oldest release that can run it. Those before 0.23 refuse the key
     state: dict[str, Any] | UnsetType = UNSET  # the keys that last between runs, with their first values as in JSON
+    partitions: str | tuple[str, ...] | UnsetType = UNSET  # the name of a set, or a fixed list of keys
+    partition: str | UnsetType = UNSET  # a member's key, which comes from `partitions.member_spec` and never a file

@@ -10,6 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from agent.jobspec.jobspec import JobSpec, ParamType, RetryAction, RetryRule, RetrySpec, TaskSpec
+from agent.jobspec.partitions import rendered_key
 from prime._contract import CALL, DAG_ROLE, IDLE, NO_RETRY, VALUES, call_head, call_tick_inputs
 
 
@@ -119,6 +120,10 @@ def _arguments(call: _Call, job: JobSpec, params: Mapping[str, object], item: ob
                 yield name, {str(kind) if kind in (ParamType.DATE, ParamType.NUMBER) else "value": params[name]}
             case {"param": _}:
                 pass
+            case {"partition": _}:
+                yield name, {"value": rendered_key(job)}
+            case {"partition_secret": secret}:
+                yield name, {"secret": secret}
             case {"item": "split"} if isinstance(item, dict) and item.keys() == IDLE.keys():
                 yield name, {"element": item["position"]}
             case {"item": form}:  # `job exec --item` gives the element of a split list itself

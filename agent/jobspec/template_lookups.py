@@ -14,6 +14,7 @@ from agent.jobspec.errors import Code
 from agent.jobspec.yaml_document import nearest
 
 MASK: Final = "***"
+SECRET_ROOTS: Final = ("secret", "partition_secret")  # the template variables that contain secrets
 
 
 class Masked(Mapping[str, str]):
@@ -80,6 +81,26 @@ class Secrets(Mapping[str, str]):
 
     def __len__(self) -> int:
         return len(self._given)
+
+
+class PartitionSecrets(Mapping[str, str]):
+    """One key's secrets, without their suffix. TOKEN reads TOKEN__ACME, and never falls back to the shared TOKEN."""
+
+    def __init__(self, secrets: Mapping[str, str], suffix: str) -> None:
+        self._secrets = secrets
+        self._suffix = suffix
+
+    def __getitem__(self, name: str) -> str:
+        return self._secrets[name + self._suffix]
+
+    def __contains__(self, name: object) -> bool:
+        return f"{name}{self._suffix}" in self._secrets
+
+    def __iter__(self) -> Iterator[str]:
+        return (name.removesuffix(self._suffix) for name in self._secrets if name.endswith(self._suffix))
+
+    def __len__(self) -> int:
+        return sum(1 for _name in self)
 
 
 @dataclass(frozen=True, slots=True)

@@ -223,9 +223,11 @@ def _check_limits(behavior: BehaviorSpec, report: _Report) -> None:
 
 
 def _check_tasks(job: JobSpec, known: Mapping[str, Plugin], assets: Collection[str] | None, report: _Report) -> None:
-    """Check the assets against the plugins of the task or the steps."""
+    """Check the assets and the partitions against the plugins of the task or the steps."""
     for plugin in dict.fromkeys(task.name for task in tasks_of(job).values()):
         _check_assets(plugin, known, assets, report)
+        if job.partitions and plugin in known and known[plugin].origin == "dbt":
+            report("partitions", "a dbt task cannot be partitioned; remove this key, and the job waits for all keys")
 
 
 def _check_schedulers(

@@ -10,7 +10,7 @@ Merging works on located nodes, before any value is read from them. So an inheri
 - of a window a job inherits only the keys that its version has;
 - lists of `LIST_KEYS` merge item by item if the items' keys are equal, and other inherited items are appended;
 - lists of `UNIONS` keep their own items and append the inherited ones that are new. `files: []` inherits none;
-- any other list is taken whole, and so is the body of a webhook.
+- any other list is taken whole, and so are `partitions` and the body of a webhook.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ LIST_KEYS: Final = {
 
 UNIONS: Final = frozenset({"behavior.notify[].channels", "files"})
 
-_WHOLE: Final = "behavior.webhook[].endpoints[].body"  # a mix of two bodies would fit no service
+_WHOLE: Final = ("partitions", "behavior.webhook[].endpoints[].body")  # a mix of two bodies would fit no service
 
 NEVER_INHERITED: Final = "name"
 """The key that belongs to one job alone."""
@@ -155,7 +155,7 @@ def _parent(text: str, file: str) -> tuple[MappingNode | None, tuple[Problem, ..
 
 
 def _merge(own: Node, inherited: Node, path: str, problems: Problems) -> Node:
-    if is_null(inherited) or path == _WHOLE:
+    if is_null(inherited) or path in _WHOLE:
         return own
     if isinstance(own, MappingNode) and isinstance(inherited, MappingNode):
         return _mappings(own, inherited, path, problems)

@@ -27,6 +27,7 @@ from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, rea
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.on_stale import check_on_stale, read_lookback
+from agent.jobspec.files.partitions import with_partitions
 from agent.jobspec.files.retry import read_job_retry
 from agent.jobspec.files.schedule_dates import normalised_days, read_date, read_day, read_times
 from agent.jobspec.files.state import with_state
@@ -246,6 +247,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     if not reader.has("steps") and reader.find("window") is not None:
         reader.problem("window", "has no effect here; move it to task.window", Severity.WARNING)
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
+    job = with_partitions(job, reader)
     check_approvals(job, reader)
     check_on_stale(job, reader)
     if job.behavior.check_rows is False and is_dag(job):

@@ -24,6 +24,7 @@ _DIRECTIONS = re.compile("[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]")  # th
 def plain_job(job: JobSpec) -> dict[str, Any]:
     """Return the keys and values of a job as its author writes them, without values that are defaults."""
     plain: dict[str, Any] = _plain(job)
+    plain.pop("partition", None)
     if time_lists.is_list(job.schedule.interval):
         listed = time_lists.list_of(plain["schedule"].pop("interval"))
         zone = load_location(job.schedule.location)

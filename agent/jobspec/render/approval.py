@@ -10,6 +10,7 @@ from agent.jobspec.errors import Code, Problem, SpecError
 from agent.jobspec.instances import task_called, task_path
 from agent.jobspec.render.compile import spec_file
 from agent.jobspec.render.open_context import open_context, reads_open_params
+from agent.jobspec.render.template_context import partition_context
 from agent.jobspec.template import Budget, TemplateError, render
 from agent.jobspec.template.literals import printable
 from agent.jobspec.template.reads import paths_read
@@ -41,6 +42,7 @@ def question_text(
         return SpecError([Problem(spec_file(bundle.job), 1, 1, key, message, code=code)])
 
     context, tasks = open_context(bundle, name, scheduled_at, started_at, outputs, precedence)
+    context |= partition_context(bundle.job, Masked())
     try:
         text = printable(render(text, {**context, "secret": Masked()}, name=key, budget=budget))
     except TemplateError as error:

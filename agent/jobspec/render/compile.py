@@ -24,6 +24,7 @@ from agent.jobspec.instances import has_items, plugin_key, task_called, task_pat
 from agent.jobspec.intervals import interval_of, rule_at
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, argument_problem, asset_problems
+from agent.jobspec.partitions import secret_suffix
 from agent.jobspec.python_calls import call_file, step_kind
 from agent.jobspec.render.launch import LABELS, OWN_VARIABLES, job_labels, script_file
 from agent.jobspec.render.template_context import fixed_context, system_variables
@@ -31,7 +32,7 @@ from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tas
 from agent.jobspec.template import Budget, Template, TemplateError, join, parse
 from agent.jobspec.template.literals import WHITE_SPACE, go_quote
 from agent.jobspec.template.reads import paths_read
-from agent.jobspec.template_lookups import Secrets, TaskOutputs, Tasks, TemplateAccessLog
+from agent.jobspec.template_lookups import SECRET_ROOTS, Secrets, TaskOutputs, Tasks, TemplateAccessLog
 from agent.jobspec.timing import window
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.window import Interval
@@ -541,11 +542,16 @@ class _Compiler:
             except TemplateError as error:
                 problem = self._placed(error, file, key)
                 secret = self.secrets.missed()
-                if secret is None or secret != error.key or self._has_open_param(text):
+                if secret is None or not self._is_secret_at(error, secret) or self._has_open_param(text):
                     return self._classify(problem, error.key, text, asset, key)
                 place = replace(problem, key=f"secret.{secret}" if file else key)
                 self.missing.append(missing_secret(place, secret, self.bundle.namespace))
                 self.secrets.assumed.add(secret)  # to find the other problems of the text too
+
+    def _is_secret_at(self, error: TemplateError, secret: str) -> bool:
+        """Return whether rendering stopped at this secret, under `.secret` or `.partition_secret`."""
+        suffix = secret_suffix(self.job.partition) if self.job.partition else ""
+        return error.key in (secret, secret.removesuffix(suffix))
 
     def _warn_of_constants(self, template: Template, file: str, key: str) -> None:
         """Add a warning for actions such as `{{8}}`. They come from other languages, and their braces are lost."""
@@ -753,7 +759,7 @@ def _reads(text: str, tainted: frozenset[str]) -> bool:
     if not tainted and "secret" not in text and "\\" not in text:  # a string can spell the word with escapes
         return False
     for first, *rest in paths_read(text):
-        if first == "secret" or (first.removeprefix("TASK__") in tainted and first.startswith("TASK__")):
+        if first in SECRET_ROOTS or (first.removeprefix("TASK__") in tainted and first.startswith("TASK__")):
             return True
         if first == "task" and tainted and (not rest or rest[0] in tainted):
             return True

@@ -19,6 +19,7 @@ from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.template_context import fixed_context, system_variables
 from agent.jobspec.template import Budget, TemplateError, parse
 from agent.jobspec.template.reads import paths_read
+from agent.jobspec.template_lookups import SECRET_ROOTS
 from agent.jobspec.yaml_document import nearest, shorten
 from agent.util.table_names import WILDCARD, whole_name
 
@@ -95,7 +96,7 @@ class _Names:
     def add(self, key: str, text: str, task: TaskSpec) -> None:
         """Add the table of one text, or that of each item."""
         paths = paths_read(text) if "{{" in text else ()
-        if any(path[0] == "secret" for path in paths):
+        if any(path[0] in SECRET_ROOTS for path in paths):
             self.report(key, "it reads a secret, and everybody who can see the job sees its tables; use a variable")
             return
         by_item = task.for_each is not None and any(path[0] == ITEM for path in paths)

@@ -18,7 +18,7 @@ from agent.jobspec.render.open_context import open_context, reads_open_params
 from agent.jobspec.template import Budget, TemplateError, evaluate
 from agent.jobspec.template.literals import printable
 from agent.jobspec.template.reads import paths_read
-from agent.jobspec.template_lookups import TaskOutputs
+from agent.jobspec.template_lookups import SECRET_ROOTS, TaskOutputs
 from prime._contract import ITEMS_BYTES_MAX, ITEMS_MAX
 
 
@@ -60,7 +60,7 @@ def items_of(
             found.append(text)
             continue
         paths = paths_read(text)
-        if any(path[0] == "secret" for path in paths):
+        if any(path[0] in SECRET_ROOTS for path in paths):
             raise _refused(bundle, key, "it reads a secret, and everybody who can see the run sees its values")
         if reads_open_params(bundle, paths):
             return None

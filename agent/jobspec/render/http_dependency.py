@@ -11,10 +11,10 @@ from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.jobspec import HttpDependencySpec
 from agent.jobspec.render.compile import STEPS_MAX, missing_secret, spec_file
-from agent.jobspec.render.template_context import fixed_context, system_variables
+from agent.jobspec.render.template_context import fixed_context, partition_context, system_variables
 from agent.jobspec.template import Budget, TemplateError, render
 from agent.jobspec.template.reads import paths_read
-from agent.jobspec.template_lookups import Secrets
+from agent.jobspec.template_lookups import Masked, Secrets
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +64,7 @@ def http_problems(
         context = _context(bundle, at, at, known)  # once for all requests, as it may be large
     except SpecError:
         return (), ()  # the dry run of the task reports the window
+    context |= partition_context(bundle.job, Masked())  # a key's missing secret fails only its own run
     for number, http in _https(bundle):
         if budget.used_up:  # the problem is already reported
             break

@@ -7,6 +7,9 @@ from datetime import UTC, datetime
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.files.params import template_defaults
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.partitions import rendered_key, secret_suffix
+from agent.jobspec.template_lookups import Masked, PartitionSecrets
 from agent.jobspec.timing.window import Interval
 
 
@@ -17,7 +20,16 @@ def fixed_context(bundle: Bundle, secrets: Mapping[str, str]) -> dict[str, objec
         "proj": bundle.variables,
         "secret": secrets,
         **{f"GLOBAL__{key}": value for key, value in bundle.variables.items()},
+        **partition_context(bundle.job, secrets),
     }
+
+
+def partition_context(job: JobSpec, secrets: Mapping[str, str]) -> dict[str, object]:
+    """Return the values that only partitioned jobs have. A family is validated as if every key had its secrets."""
+    if not job.partitions:
+        return {}
+    own = PartitionSecrets(secrets, secret_suffix(job.partition)) if job.partition else Masked()
+    return {"partition": rendered_key(job), "partition_secret": own}
 
 
 def system_variables(

@@ -1,0 +1,98 @@
+"""Partition keys, and how a family's spec becomes the spec of one member (docs/reference/partitions.md).
+
+A job with `partitions` is a family. It never runs itself: each key gets an ordinary job, such as `load.acme`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.yaml_document import shorten
+
+KEYS_MAX: Final = 1000  # active keys in a set or a fixed list (P12)
+KEY_CHARACTERS_MAX: Final = 64
+SET_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+SAMPLE_KEY: Final = "sample_key"
+_KEY: Final = re.compile(r"[A-Za-z0-9]+([_.-][A-Za-z0-9]+)*")
+
+
+def key_problem(key: str) -> str | None:
+    """Return why a string cannot be a partition key, or None if it is valid."""
+    if len(key) <= KEY_CHARACTERS_MAX and _KEY.fullmatch(key):
+        return None
+    rule = f"up to {KEY_CHARACTERS_MAX} ASCII letters and digits, with single '_', '-' or '.' separators"
+    return f"{shorten(key)} is not a valid partition key; use an ID of {rule}, such as 42 or new-york"
+
+
+def folded(key: str) -> str:
+    """Return a key as it appears in secret names, such as ACME_COM. Two keys of a set never share this form."""
+    return key.upper().replace("-", "_").replace(".", "_")
+
+
+def secret_suffix(key: str) -> str:
+    """Return the ending of the names of a key's secrets."""
+    return f"__{folded(key)}"
+
+
+def member_name(family: str, key: str) -> str:
+    """Return the name of the job that runs a family for one key."""
+    return f"{family}.{key}"
+
+
+def family_of(job: JobSpec) -> str:
+    """Return the name in a job's definition, which for a member is its family's name."""
+    return job.name.removesuffix(f".{job.partition}") if job.partition else job.name
+
+
+def rendered_key(job: JobSpec) -> str:
+    """Return a member's key, or the sample with which a family is validated."""
+    if job.partition:
+        return job.partition
+    return job.partitions[0] if isinstance(job.partitions, tuple) else SAMPLE_KEY
+
+
+def member_spec(family: JobSpec, key: str) -> JobSpec:
+    """Return the spec of one member. Its dependencies still name families; see `with_members`."""
+    return replace(family, name=member_name(family.name, key), partition=key)
+
+
+def with_members(job: JobSpec, members: Mapping[str, Sequence[str]]) -> JobSpec:
+    """Return a job that depends on members instead of their families. Its `inputs` keep the family names.
+
+    `members` maps each upstream family, as the job names it, to the members that the job waits for.
+    """
+    named = {dependency.job for dependency in job.dependencies}
+    dependencies = []
+    for dependency in job.dependencies:
+        if dependency.job in members:
+            dependencies += [replace(dependency, job=name) for name in members[dependency.job] if name not in named]
+        else:
+            dependencies.append(dependency)
+    followed = members.get(job.schedule.after)
+    schedule = replace(job.schedule, after=followed[0]) if followed else job.schedule
+    return replace(job, schedule=schedule, dependencies=tuple(dependencies))
+
+
+def dependency_problem(job: JobSpec, family: str, partitions: str | Sequence[str]) -> str | None:
+    """Return why a job cannot declare a dependency on a family with these partitions, or None if it can."""
+    if not job.partitions:
+        if job.schedule.after != family:
+            return None
+        return (
+            f"{job.name} cannot run after {family}, which runs once per key; give it the same `partitions`, "
+            f"or give it its own schedule and a dependency on {family} to read all keys"
+        )
+    if isinstance(job.partitions, str) or isinstance(partitions, str):
+        if job.partitions == partitions:
+            return None
+        return (
+            f"{job.name} and {family} have different partitions, so their keys cannot be matched; "
+            "use the same set, or put an unpartitioned job between them"
+        )
+    if absent := sorted({*job.partitions} - {*partitions}):
+        return f"{family} has no key {absent[0]}; add the key to its `partitions`, or remove it from {job.name}"
+    return None
