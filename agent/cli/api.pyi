@@ -151,6 +151,10 @@ class ArchivedView(TypedDict, closed=True):
     backlog: int
     error: str | None
 
+class Argument(TypedDict, closed=True):
+    option: str
+    value: str
+
 class AssetsAnswer(TypedDict, closed=True):
     assets: list[AssetsView]
 
@@ -494,6 +498,7 @@ class DoubtfulTickView(TypedDict, closed=True):
     command: str
     advice: list[str]
     dismiss_command: str
+    remedy: SuggestedCommand | None
 
 class DrainBody(TypedDict):
     on: NotRequired[bool]
@@ -1183,6 +1188,7 @@ class OutdatedModelView(TypedDict, closed=True):
     refreshable: bool
     readers: list[str]
     command: str
+    remedy: SuggestedCommand | None
 
 class OutlookView(TypedDict, closed=True):
     roots: list[RootCauseView]
@@ -1436,6 +1442,7 @@ class ProblemGroupView(TypedDict, closed=True):
     exclusion: str
     dismiss_command: str
     exception: str
+    remedy: SuggestedCommand | None
 
 class ProblemModelView(TypedDict, closed=True):
     id: str
@@ -1757,6 +1764,7 @@ class RiskView(TypedDict, closed=True):
     ticks: list[NamedTickView]
     tick_count: int
     description: str
+    arguments: list[Argument]
 
 Role: TypeAlias = Literal["admin", "operator", "user", "viewer"]
 
@@ -1958,6 +1966,8 @@ class StaleGroupView(TypedDict, closed=True):
     table_count: int
     first_command: str
     command_project: str | None
+    remedy: SuggestedCommand | None
+    automatic_advice: list[str]
 
 class StartedRepairAnswer(TypedDict, closed=True):
     plan: RepairPlanView
@@ -1990,6 +2000,11 @@ class StepView(TypedDict, closed=True):
 class StoppedView(TypedDict, closed=True):
     instance: str
     agent: str
+
+class SuggestedCommand(TypedDict, closed=True):
+    verb: Verb
+    selection: list[Argument]
+    options: list[Argument]
 
 class TableAnswer(TypedDict, closed=True):
     name: str
@@ -2219,6 +2234,7 @@ class UncoveredView(TypedDict, closed=True):
     command: str
     advice: list[str]
     dismiss_command: str
+    remedy: SuggestedCommand | None
 
 class UnsentView(TypedDict, closed=True):
     event: str
@@ -2239,6 +2255,8 @@ class ValueView(TypedDict, closed=True):
     place: Literal["", "agents", "run", "store"]
     url: str
     gone: str
+
+Verb: TypeAlias = Literal["backfill", "problems dismiss", "repair", "replay create", "run import", "run mark"]
 
 class WarningPlanBody(TypedDict):
     previews: NotRequired[Sequence[str]]

@@ -28,6 +28,7 @@ from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.schedules.ending_lists import ending_lists
 from agent.util.pacing import paced
+from agent.util.suggested_commands import Verb
 from agent.util.timestamps import moment
 
 
@@ -345,12 +346,12 @@ def _same_refresh_count(report: ProblemReport) -> int:
 
 def _has_repair(report: ProblemReport) -> bool:
     """Return whether the command of some entry runs ticks. Others only need time, a retry or a dismissal."""
-    commands = [group.command for group in report.problems]
-    commands += [group.command for group in report.stale]
-    commands += [doubt.command for doubt in report.doubtful_ticks]
-    commands += [model.command for model in report.outdated_models]
-    commands += [gaps.command for gaps in report.uncovered if gaps.cause != GapCause.EARLIER]
-    return any(command.startswith(("prime repair", "prime backfill")) for command in commands)
+    commands = [group.remedy for group in report.problems]
+    commands += [group.remedy for group in report.stale]
+    commands += [doubt.remedy for doubt in report.doubtful_ticks]
+    commands += [model.remedy for model in report.outdated_models]
+    commands += [gaps.remedy for gaps in report.uncovered if gaps.cause != GapCause.EARLIER]
+    return any(command.verb in (Verb.REPAIR, Verb.BACKFILL) for command in commands if command)
 
 
 def _asking_runs(table: Table, scope: Scope, reach: Reach) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import date
 
 from agent.jobspec.data_windows import DataWindows, data_of
+from agent.util.suggested_commands import Argument
 from agent.util.timestamps import moment, timestamp
 
 
@@ -22,25 +23,37 @@ def run_words(windows: DataWindows | None, tick_ms: int) -> str:
 
 def days_option(windows: DataWindows | None, first_ms: int, last_ms: int) -> str | None:
     """Return `--day`, or `--from` and `--to`, for exactly the ticks from one to another. None: no days select these."""
-    days = _exact_days(windows, first_ms, last_ms)
+    days = exact_days(windows, first_ms, last_ms)
     return None if days is None else period_option(*days)
 
 
 def period_option(first: date, last: date) -> str:
+    """Render `period_arguments`."""
+    return " ".join(map(str, period_arguments(first, last)))
+
+
+def period_arguments(first: date, last: date) -> tuple[Argument, ...]:
     """Return the options of `backfill` and `repair` for the days from one to another."""
-    return f"--day {first}" if first == last else f"--from {first} --to {last}"
+    if first == last:
+        return (Argument("day", str(first)),)
+    return Argument("from", str(first)), Argument("to", str(last))
 
 
 def tick_option(job: str, windows: DataWindows | None, tick_ms: int) -> str:
+    """Render `tick_argument`."""
+    return str(tick_argument(job, windows, tick_ms))
+
+
+def tick_argument(job: str, windows: DataWindows | None, tick_ms: int) -> Argument:
     """Return the option of `prime repair` that names one tick: by its day, unless other ticks have that day too."""
-    days = _exact_days(windows, tick_ms, tick_ms)
+    days = exact_days(windows, tick_ms, tick_ms)
     if days is None:
-        return f"--tick {job}@{timestamp(tick_ms)}"
+        return Argument("tick", f"{job}@{timestamp(tick_ms)}")
     first_day, _last_day = days
-    return f"--include {job}@{first_day}"
+    return Argument("include", f"{job}@{first_day}")
 
 
-def _exact_days(windows: DataWindows | None, first_ms: int, last_ms: int) -> tuple[date, date] | None:
+def exact_days(windows: DataWindows | None, first_ms: int, last_ms: int) -> tuple[date, date] | None:
     """Return the first and the last day of some successive ticks, if no other tick has data of these days.
 
     That holds for the daily load of March 3, but not for an hourly one at 05:00, nor for a rolling window of a week.

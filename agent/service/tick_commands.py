@@ -11,9 +11,10 @@ from agent.lineage.older_ticks import needs_older
 from agent.lineage.times import Tick
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.table import Table
-from agent.runtable.views.tick_names import TickWords, replay_command
+from agent.runtable.views.tick_names import TickWords, replay_command, suggested_replay
 from agent.service.data_days import JobWindows
-from agent.service.day_options import days_option
+from agent.service.day_options import exact_days, period_arguments
+from agent.util.suggested_commands import SuggestedCommand, Verb, flags, positional
 
 _NOT_LOADED: Final = frozenset(
     {
@@ -32,20 +33,21 @@ _NOT_LOADED: Final = frozenset(
 """The states of the ticks that a backfill certainly runs without `--again`."""
 
 
-def backfill_command(key: str, first_ms: int, last_ms: int, windows: JobWindows, options: Iterable[str] = ()) -> str:
+def backfill_command(
+    key: str, first_ms: int, last_ms: int, windows: JobWindows, options: Iterable[str] = ()
+) -> SuggestedCommand:
     """Return the command that runs exactly the ticks of a job from one to another.
 
     It is a backfill with `options` if days select these ticks. For single hours of an hourly job it is a replay.
     """
     of_job = windows.known.get(key)
-    days = days_option(of_job, first_ms, last_ms)
+    days = exact_days(of_job, first_ms, last_ms)
     if of_job is None or days is None:
-        return replay_command(key, first_ms, last_ms)
+        return suggested_replay(key, first_ms, last_ms)
     # A backfill would run only the newest tick of a job that needs only its latest, and none of a job with state.
     if of_job.latest or of_job.bundle.job.state:
-        return replay_command(key, first_ms, last_ms)
-    flags = [f"--{option}" for option in options]
-    return " ".join(("prime backfill", key, days, *flags))
+        return suggested_replay(key, first_ms, last_ms)
+    return SuggestedCommand(Verb.BACKFILL, positional(key) + period_arguments(*days), flags(*options))
 
 
 def command_for_ticks(table: Table, windows: JobWindows, key: str, first_ms: int, last_ms: int) -> str:
@@ -59,7 +61,7 @@ def command_for_ticks(table: Table, windows: JobWindows, key: str, first_ms: int
         options.append("older")
     if _needs_again(record, first_ms) or _needs_again(record, last_ms):
         options.append("again")
-    return backfill_command(key, first_ms, last_ms, windows, options)
+    return str(backfill_command(key, first_ms, last_ms, windows, options))
 
 
 def words_by_day(table: Table, windows: JobWindows) -> TickWords:

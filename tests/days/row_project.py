@@ -97,7 +97,7 @@ class RowProject(Project):
         service = self.cluster.front.service
         for path, of_job in sorted((await service.gaps.find()).items()):
             for gaps in of_job:
-                words = shlex.split(load_command(self.cluster.table, path, gaps))
+                words = shlex.split(str(load_command(self.cluster.table, path, gaps) or ""))
                 days = [word for word in words if word.startswith("2026-")]
                 if days:
                     chosen = {"from": days[0], "to": days[-1]}

@@ -6,7 +6,7 @@
 import pytest
 
 from agent.days.problems.census.open_kinds import ONLY_NAMED
-from agent.days.repair.planning.risks import DESCRIPTIONS
+from agent.days.risk_kinds import RiskKind
 from agent.runtable.rows.tick_rows import TickState
 
 
@@ -22,9 +22,9 @@ from agent.runtable.rows.tick_rows import TickState
     ],
 )
 def test_a_tick_that_must_be_named_keeps_its_released_risk(state, risk):
-    assert ONLY_NAMED[state] == risk
+    assert ONLY_NAMED[state].value == risk
 
 
 @pytest.mark.parametrize("risk", ["a task that appends doubles its rows", "a refresh loses rows"])
 def test_a_risk_with_a_description_keeps_its_released_value(risk):
-    assert risk in DESCRIPTIONS
+    assert RiskKind(risk).text != risk

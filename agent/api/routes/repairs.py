@@ -20,7 +20,6 @@ from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.days.repair.planning.model_work import ModelWork
 from agent.days.repair.planning.plan import INCLUDED_BY, Hold, Including, PlannedTick, PlanRisk, RepairPlan
-from agent.days.repair.planning.risks import DESCRIPTIONS
 from agent.days.repair.selection.request import Backfill, RepairRequest, TickRange
 from agent.jobspec.data_windows import data_of
 from agent.lineage.job_keys import path_of
@@ -29,9 +28,11 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Replay, ReplayState
 from agent.service.data_days import DaySpan
+from agent.service.day_options import tick_argument
 from agent.service.jobs.job_choice import JobChoice
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
+from agent.util.suggested_commands import Argument
 from agent.util.timestamps import milliseconds, moment
 
 # See `body_hash`.
@@ -137,19 +138,20 @@ def _model(key: JobKey, work: ModelWork) -> r.PlannedModelView:
 
 
 def _risk(plan: RepairPlan, risk: PlanRisk) -> r.RiskView:
-    options = [plan.option_for(tick.key, tick.tick_ms) for tick in risk.ticks]
+    options = [tick_argument(path_of(tick.key), plan.windows.get(tick.key), tick.tick_ms) for tick in risk.ticks]
     if risk.option in (Including.OLDER, Including.FULL_REFRESH):
-        options = [f"--{risk.option.replace('_', '-')}"]
+        options = [Argument(risk.option.replace("_", "-"))]
     return r.RiskView(
-        risk=risk.why,
+        risk=risk.kind.value,
         jobs=[path_of(key) for key in risk.jobs],
-        needs=" ".join(options),
+        needs=" ".join(map(str, options)),
+        arguments=options,
         option=risk.option,
         ticks=[
             r.NamedTickView(project=one.project, job=one.job, scheduled_at=moment(one.tick_ms)) for one in risk.ticks
         ],
         tick_count=risk.tick_count,
-        description=DESCRIPTIONS.get(risk.why, risk.why),
+        description=risk.kind.text,
     )
 
 

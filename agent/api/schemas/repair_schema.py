@@ -15,6 +15,7 @@ from agent.days.repair.selection.request import PARALLEL
 from agent.jobspec.data_windows import DataDays
 from agent.lineage.ledger_rows import OutdatedCause
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState
+from agent.util.suggested_commands import Argument
 
 LISTED_MAX: Final = 10_000  # entries of each list in a request or a plan
 _LIST: Final = msgspec.Meta(max_length=LISTED_MAX)
@@ -236,7 +237,7 @@ class RiskView(View, frozen=True):
 
     - `risk`: a fixed string that scripts can match. `description` is for display, and may be reworded.
     - `option`: what the request must add for these runs, or null if the plan has them. `name` means `ticks`.
-    - `needs`: the same as options of `prime repair`, or "".
+    - `needs`: the same as options of `prime repair`, or "". `arguments`: these options in structured form.
     - `ticks`: for the option `name`, the first 20 of the `tick_count` ticks to name.
     """
 
@@ -247,6 +248,7 @@ class RiskView(View, frozen=True):
     ticks: list[NamedTickView]
     tick_count: int
     description: str = ""
+    arguments: list[Argument] = []
 
 
 class RepairPlanView(View, frozen=True):

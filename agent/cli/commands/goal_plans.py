@@ -11,6 +11,7 @@ import click
 
 from agent.cli.common import count, show_applied
 from agent.cli.terminal import formatting
+from agent.util.suggested_commands import Argument
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -72,7 +73,10 @@ class RiskWords:
 
     def needs(self, risk: api.RiskView) -> str:
         """Return the options that accept a risk, or "" if the plan has its runs."""
-        options = " ".join(word.removeprefix(self._prefix) for word in risk["needs"].split())
+        arguments = [
+            Argument(one["option"], one["value"].removeprefix(self._prefix)) for one in risk.get("arguments", ())
+        ]
+        options = " ".join(map(str, arguments)) or risk["needs"]  # agents before 0.28.0 send only the text
         more = risk["tick_count"] - len(risk["ticks"])
         return f"{options} and {more} more" if more else options
 

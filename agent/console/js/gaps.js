@@ -29,8 +29,9 @@ function newestGap({ gaps, zone }) {
 }
 
 /** Open the plan of the entry's command. @param {Entry} entry @param {string} name */
-function load({ project, job, data, command }, name) {
-  const upstream = command.includes(" --upstream");
+function load({ project, job, data, command, remedy }, name) {
+  // Agents before 0.28.0 send only the rendered command.
+  const upstream = remedy?.options?.some(({ option }) => option === "upstream") ?? command.includes(" --upstream");
   backfill(`Backfill ${name}`, { jobs: [`${project}/${job}`], upstream }, [data.from, data.to]);
 }
 

@@ -109,7 +109,7 @@ class AlertCauses:
                     return Cause(approval=f"The run is {ASKING}.")
                 if run.shut_by is not None:
                     windows = await self._days.of_jobs([f"{run.shut_by.plan.project}/{run.shut_by.plan.job}"])
-                    found = Cause(upstream=gate_sentence(run.shut_by, windows.day))
+                    found = Cause(upstream=gate_sentence(run.shut_by, windows.day).text)
                 if run.state is RunState.UPSTREAM_FAILED or any(gate.waits for gate in run.gates):
                     return await self._root(run) or found
         except (Refusal, StoreError, OSError, TimeoutError) as error:

@@ -9,8 +9,9 @@ from typing import Final
 from agent.days.board.job_board import STATES, JobRow, JobState
 from agent.days.problems.census.open_kinds import OpenKind
 from agent.days.problems.census.waits import awaited_by, ended_without_success
+from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.endings import Endings, RunEnd
-from agent.days.problems.survey.root_causes import UNREAD, cause_of, jobs_in_causes
+from agent.days.problems.survey.root_causes import cause_of, jobs_in_causes
 from agent.days.problems.survey.survey import Survey
 from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.tick_ranges import UNFINISHED
@@ -135,7 +136,7 @@ async def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach,
     since_ms = row.failed[0].scheduled_at_ms
     ending = endings.get(last, reach)
     if ending is None:
-        return Trouble(row, row.state, last.run_id, "", UNREAD, since_ms, None, blocks)
+        return Trouble(row, row.state, last.run_id, "", Cause.UNREAD.text, since_ms, None, blocks)
     if not ending.has_cause:
         why = f"retention has deleted the record of run {last.run_id}, or this agent does not have it yet"
         return Trouble(row, row.state, "", "", why, since_ms, None, blocks)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from agent.jobspec.coverage.gaps import GapCause, Gaps
 from agent.lineage import job_links
 from agent.runtable.table import Table
-from agent.service.day_options import period_option
+from agent.service.day_options import period_arguments, period_option
+from agent.util.suggested_commands import SuggestedCommand, Verb, flags, positional
 
 
 def needs_upstream(table: Table, path: str) -> bool:
@@ -14,12 +15,12 @@ def needs_upstream(table: Table, path: str) -> bool:
     return bool(job_links.upstreams(table, (project, name)))
 
 
-def load_command(table: Table, path: str, gaps: Gaps) -> str:
-    """Return the backfill of some gaps, or "" if the schedule must be corrected first."""
+def load_command(table: Table, path: str, gaps: Gaps) -> SuggestedCommand | None:
+    """Return the backfill of some gaps, or None if the schedule must be corrected first."""
     if gaps.cause is GapCause.SCHEDULE:
-        return ""
-    command = f"prime backfill {path} {period_option(gaps.data.first, gaps.data.last)}"
-    return f"{command} --upstream" if needs_upstream(table, path) else command
+        return None
+    selection = positional(path) + period_arguments(gaps.data.first, gaps.data.last)
+    return SuggestedCommand(Verb.BACKFILL, selection, flags("upstream") if needs_upstream(table, path) else ())
 
 
 def schedule_advice(path: str, gaps: Gaps) -> str:

@@ -135,7 +135,7 @@ class FailedCallbacks:
                     job=job,
                     callback=callback,
                     failed_ms=hook.since_ms,
-                    why=how_it_failed(hook),
+                    why=how_it_failed(hook).text,
                 )
                 found.append(failed)
         return found

@@ -10,6 +10,7 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
 from agent.service.jobs.notes.followed_jobs import all_stranded
 from agent.util.pacing import Steps
+from agent.util.phrases import Sentence
 from agent.util.text import listed
 
 NOTES_MAX: Final = 10  # (P12)
@@ -18,13 +19,13 @@ NOTES_MAX: Final = 10  # (P12)
 def upstream_notes(table: Table, scope: Scope, reach: Reach) -> Steps[list[str]]:
     """Return a note for each deleted or unscheduled job, with the selected jobs that ran after it."""
     jobs_by_cause = yield from stranded_by_cause(table, scope, reach)
-    notes = [f"no more runs of {listed(paths)}: {cause}" for cause, paths in jobs_by_cause.items()]
+    notes = [f"no more runs of {listed(paths)}: {cause.text}" for cause, paths in jobs_by_cause.items()]
     return notes[:NOTES_MAX]
 
 
-def stranded_by_cause(table: Table, scope: Scope, reach: Reach) -> Steps[dict[str, list[str]]]:
+def stranded_by_cause(table: Table, scope: Scope, reach: Reach) -> Steps[dict[Sentence, list[str]]]:
     """Return the selected jobs that run after a deleted or unscheduled job, by the sentence that says so."""
-    jobs_by_cause: dict[str, list[str]] = {}
+    jobs_by_cause: dict[Sentence, list[str]] = {}
     # Jobs with `schedule.after` that get no runs because of the job `source` before them.
     stranded_jobs = yield from all_stranded(table, reach)
     for stranded in stranded_jobs:

@@ -30,6 +30,7 @@ from agent.service.data_days import JobWindows
 from agent.service.jobs.dependencies import relative_name
 from agent.util.clock import loop_time
 from agent.util.pacing import Steps, paced
+from agent.util.suggested_commands import Argument
 from agent.util.timestamps import moment
 
 ROOTS_MAX: Final = 5  # (P12)
@@ -98,7 +99,7 @@ class Outlooks:
             output=cause.output,
             exception=cause.exception,
             problem=problem,
-            command=remedy.command,
+            command=remedy.command_line,
             hook=cause.hook,
             step=cause.step,
             advice=remedy.advice,
@@ -181,8 +182,10 @@ def _stale_cause(census: Census, root: str, tick: JobTicksView) -> Steps[RootCau
     else:
         why = f"{name} has run again since, or was marked as failed"
     problem = stale_id(root)
-    remedy = yield from stale_remedy(census.finder, f"--problem {problem}", census.marked_and_stale(root))
-    return RootCauseView(ticks=tick, why=why, output="", problem=problem, command=remedy.command, advice=remedy.advice)
+    remedy = yield from stale_remedy(census.finder, (Argument("problem", problem),), census.marked_and_stale(root))
+    return RootCauseView(
+        ticks=tick, why=why, output="", problem=problem, command=remedy.command_line, advice=remedy.advice
+    )
 
 
 def _first_nodes(graph: WaitGraph, run: Run) -> Steps[tuple[Sequence[int], Sequence[int]]]:

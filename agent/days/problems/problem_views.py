@@ -15,6 +15,7 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
 from agent.service.data_days import JobWindows
 from agent.service.schedules.ending_lists import EndingScheduleView
+from agent.util.suggested_commands import SuggestedCommand
 from agent.util.timestamps import moment
 
 
@@ -102,6 +103,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `names_ticks`: `command` runs ticks that a repair of this `id` leaves out, such as dismissed or cancelled ones.
     - `exclusion`: the exact cause if `backfill --except` left the roots out, else "". Show it instead of `why`.
     - `dismiss_command`: dismisses such roots, else "".
+    - `remedy`: `command` in structured form.
     """
 
     id: str
@@ -141,6 +143,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     exclusion: str = ""
     dismiss_command: str = ""
     exception: str = ""
+    remedy: SuggestedCommand | None = None
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -156,6 +159,8 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `lookback`: the job's own ticks are stale because its `lookback` loads them again.
     - `counted_ticks`: its share of the report's `stale_ticks`. A tick with several causes counts for the first.
     - `first_command`, `command_project`: as in `ProblemGroupView`.
+    - `remedy`: `command` in structured form.
+    - `automatic_advice`: the part of `advice` that says that prime may repair the ticks by itself.
     """
 
     id: str
@@ -176,6 +181,8 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     table_count: int = 0
     first_command: str = ""
     command_project: str | None = None
+    remedy: SuggestedCommand | None = None
+    automatic_advice: list[str] = []
 
 
 class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):
@@ -227,6 +234,7 @@ class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
     - `refreshable`: false if prime must not refresh it, or an out-of-date model above it.
     - `readers`: at most 100 jobs (`project/job`) that read it or a table below it, also through builds.
     - `command`: the repair that refreshes it, or else the dismissal of the model that prime must not refresh.
+    - `remedy`: `command` in structured form.
     """
 
     project: str
@@ -240,6 +248,7 @@ class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
     refreshable: bool
     readers: list[str]
     command: str
+    remedy: SuggestedCommand | None = None
 
 
 class DoubtfulTickView(msgspec.Struct, frozen=True, kw_only=True):
@@ -250,6 +259,7 @@ class DoubtfulTickView(msgspec.Struct, frozen=True, kw_only=True):
     - `command`: loads `day` again. They are "" and null for a job with state, which no backfill runs again.
     - `advice`: what to know before typing `command`.
     - `dismiss_command`: accepts the count.
+    - `remedy`: `command` in structured form.
     """
 
     project: str
@@ -265,6 +275,7 @@ class DoubtfulTickView(msgspec.Struct, frozen=True, kw_only=True):
     command: str
     advice: list[str]
     dismiss_command: str
+    remedy: SuggestedCommand | None = None
 
 
 class GapView(msgspec.Struct, frozen=True, kw_only=True):
@@ -284,6 +295,7 @@ class UncoveredView(msgspec.Struct, frozen=True, kw_only=True):
       a gap. A job that rebuilds all its data counts once it has succeeded after the first gap began.
     - `command`: loads the gaps; "" if the schedule must be corrected first. `advice`: what to know before that.
     - `dismiss_command`: accepts the gaps.
+    - `remedy`: `command` in structured form.
 
     For a job of another team, `why` names its owner, and both commands are "".
     """
@@ -301,6 +313,7 @@ class UncoveredView(msgspec.Struct, frozen=True, kw_only=True):
     command: str
     advice: list[str]
     dismiss_command: str
+    remedy: SuggestedCommand | None = None
 
 
 class FindingView(msgspec.Struct, frozen=True, kw_only=True):

@@ -22,6 +22,7 @@ from agent.service.context import Accepted, Context
 from agent.service.run_specs import RunSpecs
 from agent.store.errors import BlobError
 from agent.util.pacing import paced
+from agent.util.suggested_commands import Argument
 from agent.util.timestamps import milliseconds
 
 
@@ -62,7 +63,8 @@ class RerunNotes:
         run = as_named_now(self._context, before)
         census = await self._problems.census(await self._problems.newest_index())
         ticks = census.marked_and_stale(path_in(run))
-        remedy = await paced(stale_remedy(census.finder, f"{run.job} --project {run.project}", ticks))
+        selection = (Argument(value=run.job), Argument("project", run.project))
+        remedy = await paced(stale_remedy(census.finder, selection, ticks))
         note = f"the runs that have read its data are stale; `{remedy.command}` runs it and them again"
         return replace(done, notes=(note, *remedy.advice, *done.notes))
 

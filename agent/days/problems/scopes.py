@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -13,6 +12,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
 from agent.service.data_days import FIRST_DAY, LAST_DAY, DaySpan, JobWindows
+from agent.util.suggested_commands import Argument, positional
 from agent.util.timestamps import timestamp
 
 JOBS_MAX: Final = 10  # in a command
@@ -52,7 +52,7 @@ ALL_JOBS: Final = Scope()
 class Selected(NamedTuple):
     """The arguments of a repair. project: the one to which they limit a group, if any."""
 
-    arguments: str
+    arguments: tuple[Argument, ...]
     project: str | None = None
 
 
@@ -80,11 +80,11 @@ def selection(
         place = _common_place(table, {ticks.key for ticks in starts})
     else:
         period = asked_days or _period_options(starts, windows)
-        return Selected(shlex.join([*sorted(paths), *period]))
-    return Selected(shlex.join([*_group_options(group_id, place), *asked_days]), place.project)
+        return Selected((*positional(*sorted(paths)), *period))
+    return Selected((*_group_options(group_id, place), *asked_days), place.project)
 
 
-def _asked_days(scope: Scope, starts: Sequence[Ticks], windows: JobWindows) -> list[str]:
+def _asked_days(scope: Scope, starts: Sequence[Ticks], windows: JobWindows) -> list[Argument]:
     """Return the options for the days of a scope, unless they would leave out a range that the repair needs."""
     if not scope.days:  # the request is about all days
         return []
@@ -94,35 +94,35 @@ def _asked_days(scope: Scope, starts: Sequence[Ticks], windows: JobWindows) -> l
     return _day_options(scope.days)
 
 
-def _period_options(starts: Sequence[Ticks], windows: JobWindows) -> list[str]:
+def _period_options(starts: Sequence[Ticks], windows: JobWindows) -> list[Argument]:
     """Return the options for the time of some ticks: their days, or exact times if these days have other ticks too."""
     first_ms = min(ticks.first_ms for ticks in starts)
     last_ms = max(ticks.last_ms for ticks in starts)
     days = windows.span({ticks.path for ticks in starts}, first_ms, last_ms)
     if days:
         return _day_options(days)
-    return ["--since", timestamp(first_ms), "--until", timestamp(last_ms)]
+    return [Argument("since", timestamp(first_ms)), Argument("until", timestamp(last_ms))]
 
 
-def _day_options(days: DaySpan) -> list[str]:
+def _day_options(days: DaySpan) -> list[Argument]:
     """Return `--day` for one day, else `--from` and `--to`. An open end needs no option."""
     if days.first == days.last:
-        return ["--day", str(days.first)]
+        return [Argument("day", str(days.first))]
     options = []
     if days.first > FIRST_DAY:
-        options += ["--from", str(days.first)]
+        options.append(Argument("from", str(days.first)))
     if days.last < LAST_DAY:
-        options += ["--to", str(days.last)]
+        options.append(Argument("to", str(days.last)))
     return options
 
 
-def _group_options(group_id: str, place: Scope) -> list[str]:
+def _group_options(group_id: str, place: Scope) -> list[Argument]:
     """Return the options that select the part of a group in a project and a namespace."""
-    options = ["--problem", group_id]
+    options = [Argument("problem", group_id)]
     if place.project:
-        options += ["--project", place.project]
+        options.append(Argument("project", place.project))
     if place.namespace:
-        options += ["--namespace", place.namespace]
+        options.append(Argument("namespace", place.namespace))
     return options
 
 

@@ -7,7 +7,6 @@ An incremental model is *out of date* if it may differ from a full build, as aft
 from __future__ import annotations
 
 import asyncio
-import shlex
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC
 from typing import Final, NamedTuple, TypeVar
@@ -48,6 +47,7 @@ from agent.service.jobs.models.applied import readers_need_older
 from agent.service.submit.selections import chosen_tables
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
+from agent.util.suggested_commands import Argument, SuggestedCommand, Verb, flags, positional
 from agent.util.table_names import whole_name
 from agent.util.text import listed
 from agent.util.timestamps import milliseconds, moment
@@ -156,16 +156,19 @@ class OutdatedModels:
     async def _views(self, standing: Standing, tables: Sequence[str], readers: _Readers) -> list[OutdatedModelView]:
         """Return the entries of some out-of-date tables of a job, each with the command that mends it."""
         project, job = standing.job.key
-        repair = ["prime", "repair", f"{project}/{job}", "--full-refresh", "--stale"]
+        selection = positional(f"{project}/{job}")
+        repair = SuggestedCommand(Verb.REPAIR, selection, flags("full-refresh", "stale"))
         if await readers_need_older(self._catalog, readers):
-            repair.append("--older")
+            repair = repair.with_options(flags("older"))
         views = []
         async for table in in_slices(tables):
             outdated = standing.outdated[table]
             command = repair
             if not outdated.refreshable:
                 name = standing.model(outdated.protected).name  # it, or the one above it that must not be refreshed
-                command = ["prime", "problems", "dismiss", f"{project}/{job}", "--model", name, "--reason", "TEXT"]
+                command = SuggestedCommand(
+                    Verb.DISMISS, selection, (Argument("model", name), Argument("reason", "TEXT"))
+                )
             days = _days(standing, outdated)
             own_readers = set()
             for direct_reader in standing.readers([table]):
@@ -181,7 +184,8 @@ class OutdatedModels:
                 last=days[-1].last if days else None,
                 refreshable=outdated.refreshable,
                 readers=sorted(own_readers)[:READERS_MAX],
-                command=shlex.join(command),
+                command=str(command),
+                remedy=command,
             )
             views.append(view)
         return views

@@ -286,7 +286,7 @@ def _why_final(run: Run, instance: Instance, words: TickWords) -> str:
         return items.DROPPED
     shut_by = run.shut_by
     if shut_by is not None and not instance.attempts and not instance.reason:
-        return f"not started: {gate_sentence(shut_by, words.day)}"
+        return f"not started: {gate_sentence(shut_by, words.day).text}"
     if instance.state is InstanceState.UPSTREAM_FAILED and not instance.message:
         return f"not started: {_by_rule(run, instance)}"
     if instance.state is InstanceState.SKIPPED and not instance.message:

@@ -19,6 +19,7 @@ from agent.runtable.ticks.tick_runs import ENDED_AS, run_state
 from agent.runtable.views.explain_past import TICK_BEFORE, describe_past, why_behind
 from agent.runtable.views.run_progress import ASKING
 from agent.runtable.views.tick_names import BY_TIME, TickName, TickWords, by_time
+from agent.util.phrases import Phrase, Sentence
 from agent.util.timestamps import timestamp
 
 AWAITED_MAX: Final = 1000  # shown per gate, those that keep it closed first (P12)
@@ -185,15 +186,24 @@ def what_of(gate: Gate, day_of: TickName = by_time) -> str:
     return f"{job}: {tick}"
 
 
-def gate_sentence(gate: Gate, day_of: TickName = by_time) -> str:
+class GateEnd(Phrase):
+    """How a gate ended its run. Problem IDs are derived from the values."""
+
+    TIMED_OUT = "the wait for {what} has timed out"
+    SKIPPED = "skipped because of {what}"
+    SOME_FAILED = "{project}/{job}: at least one of {count} ticks failed"
+    FAILED = "{what} failed"
+
+
+def gate_sentence(gate: Gate, day_of: TickName = by_time) -> Sentence:
     """Describe how a gate ended its run."""
     if gate.timed_out:
-        return f"the wait for {what_of(gate, day_of)} has timed out"
+        return GateEnd.TIMED_OUT.fill(what=what_of(gate, day_of))
     if gate.state is GateState.SKIPPED:
-        return f"skipped because of {what_of(gate, day_of)}"
+        return GateEnd.SKIPPED.fill(what=what_of(gate, day_of))
     if len(gate.plan.ticks_ms) > 1:
-        return f"{gate.plan.project}/{gate.plan.job}: at least one of {len(gate.plan.ticks_ms)} ticks failed"
-    return f"{what_of(gate, day_of)} failed"
+        return GateEnd.SOME_FAILED.fill(project=gate.plan.project, job=gate.plan.job, count=len(gate.plan.ticks_ms))
+    return GateEnd.FAILED.fill(what=what_of(gate, day_of))
 
 
 def _why(gate: Gate, awaited: list[Awaited], words: TickWords) -> str:

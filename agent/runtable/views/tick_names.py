@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from agent.util.suggested_commands import Argument, SuggestedCommand, Verb, positional
 from agent.util.timestamps import timestamp
 
 TickName = Callable[[str, int], str | None]
@@ -15,11 +16,16 @@ def by_time(_job: str, _tick_ms: int) -> None:
     """Name no day, so that each tick is named by its time."""
 
 
-def replay_command(job: str, first_ms: int, last_ms: int) -> str:
+def suggested_replay(job: str, first_ms: int, last_ms: int) -> SuggestedCommand:
     """Return the command that runs a job for the ticks between two of them. job: `project/name`."""
     project, _slash, name = job.partition("/")
-    between = " ".join(map(timestamp, dict.fromkeys((first_ms, last_ms))))
-    return f"prime replay create --project {project} {name} {between}"
+    between = map(timestamp, dict.fromkeys((first_ms, last_ms)))
+    return SuggestedCommand(Verb.REPLAY, (Argument("project", project), *positional(name, *between)))
+
+
+def replay_command(job: str, first_ms: int, last_ms: int) -> str:
+    """Render `suggested_replay`."""
+    return str(suggested_replay(job, first_ms, last_ms))
 
 
 class TickWords(NamedTuple):

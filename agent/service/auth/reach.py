@@ -13,6 +13,7 @@ from agent.runtable.table import Table
 from agent.service.auth.rights import Rights
 from agent.service.context import not_found
 from agent.store.history.history import Namespaces
+from agent.util.phrases import Phrase, Sentence
 from agent.util.text import listed
 
 NAMED_MAX: Final = 10  # jobs in a note
@@ -123,12 +124,27 @@ def place_of(table: Table, key: JobKey) -> tuple[str, str]:
     return project, namespace_of(table, key)
 
 
-def ask_owner(table: Table, job: JobKey) -> str:
-    """Return the text that takes the place of all messages about a job which the caller may not read."""
-    row = table.rows.jobs.get(job[0], {}).get(job[1])
+class Hidden(Phrase):
+    """What a caller is told about a job that it may not read. Problem IDs are derived from the values."""
+
+    NOT_APPLIED = "{project}/{job} is not applied"
+    ASK_TEAM = "{job} belongs to {project}/{namespace}; ask its owner"
+    ASK_OWNER = "{job} belongs to {project}/{namespace}; ask its owner, {owner}"
+
+
+def hidden_cause(table: Table, job: JobKey) -> Sentence:
+    """Return the sentence that takes the place of all messages about a job which the caller may not read."""
+    project, name = job
+    row = table.rows.jobs.get(project, {}).get(name)
     if row is None:
-        return f"{'/'.join(job)} is not applied"
-    return f"{job[1]} belongs to {job[0]}/{row.namespace}; ask its owner{f', {row.owner}' if row.owner else ''}"
+        return Hidden.NOT_APPLIED.fill(project=project, job=name)
+    phrase = Hidden.ASK_OWNER if row.owner else Hidden.ASK_TEAM
+    return phrase.fill(project=project, job=name, namespace=row.namespace, owner=row.owner)
+
+
+def ask_owner(table: Table, job: JobKey) -> str:
+    """Return the text of `hidden_cause`."""
+    return hidden_cause(table, job).text
 
 
 def stopped_at(table: Table, jobs: Iterable[JobKey]) -> tuple[str, ...]:

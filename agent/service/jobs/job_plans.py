@@ -247,7 +247,7 @@ class JobPlans:
         found = [one for one in await paced(all_stranded(table, reach)) if one.job[0] == project]
         changed = {(project, name) for name in (*deleted, *await asyncio.to_thread(terms_in, drafts if found else ()))}
         warnings = [
-            f"{one.job[1]} will not run: {one.cause}" for one in found if changed.isdisjoint((one.job, one.source))
+            f"{one.job[1]} will not run: {one.cause.text}" for one in found if changed.isdisjoint((one.job, one.source))
         ]
         unused = []
         for name in sorted(reach.jobs_of(table, project).keys() & deleted):

@@ -246,7 +246,7 @@ class Schedules:
         if status is None or status.due_ms is not None:
             return with_wait(table, status)
         found = stranded(table, (status.project, status.name), self._ticks)
-        return status if found is None else dataclasses.replace(status, message=f"will not run: {found.cause}")
+        return status if found is None else dataclasses.replace(status, message=f"will not run: {found.cause.text}")
 
     async def page(
         self,

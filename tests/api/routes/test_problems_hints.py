@@ -13,7 +13,7 @@ import pytest
 from agent.days.problems.absent_agents import absence_notes
 from agent.days.problems.report import closed_remedies
 from agent.days.problems.scopes import ALL_JOBS
-from agent.days.problems.survey import root_causes
+from agent.days.problems.survey.causes import Cause
 from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.rows.tick_rows import Span, TickState
@@ -143,9 +143,9 @@ async def test_a_cause_does_not_blame_a_tick_that_has_succeeded_since_or_the_clu
         house.down.clear()
         await house.repair(**{"except": ["copy", "strict"]})
         missed, ended = (await problems(house.agent))["problems"]
-        assert (missed["root_jobs"], missed["why"]) == (2, root_causes.NOT_FOLLOWED)
+        assert (missed["root_jobs"], missed["why"]) == (2, Cause.NOT_FOLLOWED.text)
         assert f"dismiss --problem {missed['id']}" in missed["command_advice"][-1]
-        assert ended["why"].startswith(root_causes.FREED)
+        assert ended["why"].startswith(Cause.FREED.text)
         assert (missed["id"], ended["id"]) == ("f05094e9", "93309902")  # as released, whatever their words are now
 
 
@@ -218,10 +218,10 @@ async def test_a_run_that_gave_up_on_a_slow_input_is_not_called_free(tmp_path: P
         await house.apply(job("load"), job("report", {"job": "load", "timeout": "1s"}))
         await house.agent.until(lambda: house.agent.replica.table.rows.finished)
         (problem,) = (await problems(house.agent))["problems"]
-        assert problem["why"].startswith(root_causes.GAVE_UP)
+        assert problem["why"].startswith(Cause.GAVE_UP.text)
         await house.act("load", "mark", state="success", assume_stopped=True, reason="loaded by hand")
         (problem,) = (await problems(house.agent))["problems"]
-        assert problem["why"].startswith(root_causes.FREED)
+        assert problem["why"].startswith(Cause.FREED.text)
 
 
 @in_loop

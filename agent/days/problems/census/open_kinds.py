@@ -6,17 +6,18 @@ from enum import StrEnum
 from typing import Final
 
 from agent.days.problems.tick_ranges import Ticks
+from agent.days.risk_kinds import RiskKind
 from agent.runtable.rows.tick_rows import TickState
 
-ONLY_NAMED: Final = {  # also values of `risk` in the JSON plan, which scripts match
-    TickState.CANCELLED: "it was cancelled",
-    TickState.CANCELLED_AFTER_TASK: "it was cancelled",
-    TickState.OVERLAP_CANCELLED: "a later run has cancelled it (behavior.overlap), perhaps halfway",
-    TickState.RESTORED: "it may have run before the cluster was restored",
-    TickState.LATE: "its job forbids a late start (behavior.start_within)",
-    TickState.STARTED_LATE: "its job forbids a late start (behavior.start_within)",
-    TickState.FAILED_ELSEWHERE: "another scheduler ran it, and may run it again",
-    TickState.LOST: "its run was lost, and may have finished or may still be at work",
+ONLY_NAMED: Final = {
+    TickState.CANCELLED: RiskKind.CANCELLED,
+    TickState.CANCELLED_AFTER_TASK: RiskKind.CANCELLED,
+    TickState.OVERLAP_CANCELLED: RiskKind.OVERLAP_CANCELLED,
+    TickState.RESTORED: RiskKind.RESTORED,
+    TickState.LATE: RiskKind.LATE,
+    TickState.STARTED_LATE: RiskKind.LATE,
+    TickState.FAILED_ELSEWHERE: RiskKind.FAILED_ELSEWHERE,
+    TickState.LOST: RiskKind.LOST,
 }
 """The states in which a tick runs only if the request names it, each with the reason."""
 

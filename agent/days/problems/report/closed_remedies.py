@@ -19,9 +19,10 @@ from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks.tick_data import has_newer_data
 from agent.service.data_days import JobWindows
-from agent.service.day_options import tick_option
+from agent.service.day_options import tick_argument
 from agent.service.tick_commands import backfill_command
 from agent.util.pacing import Steps
+from agent.util.suggested_commands import Argument, SuggestedCommand, Verb, positional
 from agent.util.text import listed
 
 DISMISSED_MAX: Final = 10  # dismissed ticks in a command
@@ -113,7 +114,7 @@ def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWi
     else:
         what = "it was dismissed, but other runs wait for it. To continue without its data"
     newest = max(nodes, key=_oldest_first)
-    remedy = Remedy("prime repair", advice=[f"{what}: `{_give_up_command(newest, windows)}`"])
+    remedy = Remedy(SuggestedCommand(Verb.REPAIR), advice=[f"{what}: `{_give_up_command(newest, windows)}`"])
     _name_dismissed(remedy, finder, nodes, windows)
     return remedy
 
@@ -121,12 +122,12 @@ def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWi
 def _name_dismissed(remedy: Remedy, finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> None:
     """Name the oldest of some dismissed ticks in the command, with the options that they need."""
     options = set[str]()
-    arguments: list[str] = []
+    arguments: list[Argument] = []
     for node in heapq.nsmallest(DISMISSED_MAX, nodes, key=_oldest_first):
         options.update(needed_options(finder, node.ticks))
         times = islice(finder.timelines.times(node.ticks), DISMISSED_MAX - len(arguments))
         path = node.ticks.path
-        arguments += [tick_option(path, windows.known.get(path), tick_ms) for tick_ms in times]
+        arguments += [tick_argument(path, windows.known.get(path), tick_ms) for tick_ms in times]
     remedy.add_options(sorted(options.difference(remedy.options)))
     remedy.add_arguments(arguments)
     remedy.names_ticks = True
@@ -190,10 +191,11 @@ def _old_waiting_runs(graph: WaitGraph, awaited: Iterable[Ticks]) -> Steps[dict[
     return old_runs
 
 
-def _give_up_command(node: Node, windows: JobWindows) -> str:
+def _give_up_command(node: Node, windows: JobWindows) -> SuggestedCommand:
     """Return the command that lets runs go on without the data of a node's last tick."""
     if node.run_id:
-        return f"prime run mark {node.run_id} success --reason 'its data is not needed'"
+        reason = Argument("reason", "its data is not needed")
+        return SuggestedCommand(Verb.MARK, positional(node.run_id, "success"), (reason,))
     return import_command(node.ticks, node.ticks.last_ms, windows)  # it has no run to mark, so import a success
 
 

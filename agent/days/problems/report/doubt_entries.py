@@ -16,6 +16,7 @@ from agent.service.auth.reach import namespace_of
 from agent.service.data_days import DataDayFinder
 from agent.service.day_options import period_option
 from agent.util.pacing import in_slices
+from agent.util.suggested_commands import Argument, SuggestedCommand, Verb, flags
 from agent.util.table_names import short_name
 from agent.util.timestamps import moment, timestamp
 
@@ -65,7 +66,8 @@ async def doubt_entry(finder: OpenTickFinder, path: str, doubt: Doubt, days: Dat
         usual=doubt.usual,
         why=doubt_in_words(doubt, project),
         day=day,
-        command=reload.command,
+        command=reload.command_line,
+        remedy=reload.command,
         advice=reload.advice,
         dismiss_command=f"prime problems dismiss {path} --doubtful {tick} --reason TEXT",
     )
@@ -75,7 +77,8 @@ def _reload(finder: OpenTickFinder, success: Ticks, day: date | None) -> Remedy:
     """Return the command that loads the day of a tick again with all below it, or only advice if there is no day."""
     if day is None:
         return Remedy(advice=["check its source; this run cannot be reloaded by a backfill"])
-    remedy = Remedy(f"prime backfill {success.path} --day {day} --again --downstream")
+    selection = (Argument(value=success.path), Argument("day", str(day)))
+    remedy = Remedy(SuggestedCommand(Verb.BACKFILL, selection, flags("again", "downstream")))
     remedy.add_options(list(needed_options(finder, success)))  # `--older`, if a later day could be overwritten
     return remedy
 

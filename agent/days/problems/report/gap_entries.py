@@ -91,6 +91,7 @@ class GapEntries:
         path, gaps = entry
         project, job = job_of(path)
         newest = gaps.periods[-GAPS_MAX:]
+        remedy = load_command(table, path, gaps)
         view = UncoveredView(
             project=project,
             namespace=namespace_of(table, (project, job)),
@@ -102,13 +103,15 @@ class GapEntries:
             zone=str(gaps.zone),
             data=gaps.data,
             readers=await self._readers_of(entry, reach),
-            command=load_command(table, path, gaps),
+            command=str(remedy or ""),
+            remedy=remedy,
             advice=[schedule_advice(path, gaps)] if gaps.note else [],
             dismiss_command=dismiss_command(path, gaps),
         )
         if reach.has_job(table, path):
             return view
-        return replace(view, why=ask_owner(table, (project, job)), command="", advice=[], dismiss_command="")
+        why = ask_owner(table, (project, job))
+        return replace(view, why=why, command="", remedy=None, advice=[], dismiss_command="")
 
     async def _readers_of(self, entry: _Entry, reach: Reach) -> list[str]:
         """Return the nearest of the caller's jobs that have succeeded without the data of some gaps, sorted."""

@@ -18,8 +18,9 @@ from agent.days.problems.report.repair_options import (
     stale_options,
 )
 from agent.days.problems.scopes import ALL_JOBS, Scope, selection
+from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.groups import Group
-from agent.days.problems.survey.root_causes import NOT_FOLLOWED, general_cause
+from agent.days.problems.survey.root_causes import general_cause
 from agent.days.problems.survey.survey import Survey, total
 from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.survey.wait_nodes import Node
@@ -34,9 +35,10 @@ from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.replay_ticks import key_of
 from agent.runtable.ticks.tick_data import last_run
 from agent.service.data_days import JobWindows
-from agent.service.day_options import tick_option
+from agent.service.day_options import tick_argument
 from agent.service.tick_commands import backfill_command
 from agent.util.pacing import Steps
+from agent.util.suggested_commands import SuggestedCommand, Verb
 
 NAMED_MAX: Final = 3  # ticks in a command
 RESUMED_MAX: Final = 10  # cancelled ticks whose replay is looked for
@@ -108,14 +110,14 @@ def remedy_of(
         starts = work.starts(roots)
         has_all_roots = len(roots) == len(group.roots)
         selected = selection(finder.table, group.id, scope, starts, windows, whole=has_all_roots)
-        remedy.command = f"prime repair {selected.arguments}"
+        remedy.command = SuggestedCommand(Verb.REPAIR, selected.arguments)
         remedy.project = selected.project
         remedy.add_options(remedy.options)
 
         to_name = [ticks for ticks in work.to_run.values() if ticks.state in ONLY_NAMED]
         _name_ticks(remedy, finder, to_name, windows)
         remedy.advice += _about_obstacles(work, starts)
-        if general_cause(graph, roots[0]).why == NOT_FOLLOWED:  # such as a mail, after a backfill with `--except`
+        if general_cause(graph, roots[0]).cause is Cause.NOT_FOLLOWED:  # such as a mail, after `backfill --except`
             dismissal = dismiss_command(group)
             remedy.advise_on_command(f"if you left it out on purpose, dismiss it instead: `{dismissal}`")
         yield from _advise_resume(remedy, finder.table, to_name)
@@ -212,7 +214,7 @@ def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks]
 
     for ticks in to_name:
         times = reversed(finder.timelines.newest(ticks, NAMED_MAX))
-        remedy.add_arguments(tick_option(ticks.path, windows.known.get(ticks.path), tick_ms) for tick_ms in times)
+        remedy.add_arguments(tick_argument(ticks.path, windows.known.get(ticks.path), tick_ms) for tick_ms in times)
     remedy.names_ticks = True
     first = to_name[0]
     instead = "mark its run as a success"

@@ -13,6 +13,7 @@ from agent.lineage.times import Tick
 from agent.runtable.rows.tick_rows import TickState
 from agent.service.data_days import JobWindows
 from agent.util.pacing import Steps
+from agent.util.suggested_commands import Argument, SuggestedCommand, Verb, flags
 from agent.util.timestamps import timestamp
 
 RISKS: Final = {
@@ -25,7 +26,7 @@ RISKS: Final = {
 class Remedy:
     """What to do about a problem. See `ProblemGroupView`."""
 
-    command: str = ""
+    command: SuggestedCommand | None = None
     repairable: bool = False
     options: list[str] = field(default_factory=list)
     advice: list[str] = field(default_factory=list)
@@ -35,18 +36,24 @@ class Remedy:
     names_ticks: bool = False
     project: str | None = None
 
+    @property
+    def command_line(self) -> str:
+        """The rendered command, or "" if there is none."""
+        return str(self.command or "")
+
     def advise_on_command(self, text: str) -> None:
         """Add advice that only a user of the command line needs, because the console has a dialog for it."""
         self.advice.append(text)
         self.command_advice.append(text)
 
-    def add_arguments(self, arguments: Iterable[str]) -> None:
+    def add_arguments(self, arguments: Iterable[Argument]) -> None:
         """Append arguments to the command."""
-        self.command = " ".join((self.command, *arguments))
+        assert self.command is not None
+        self.command = self.command.with_options(arguments)
 
     def add_options(self, options: Sequence[str]) -> None:
         """Append options such as `older` to the command, and their risks to the advice."""
-        self.add_arguments(f"--{option}" for option in options)
+        self.add_arguments(flags(*options))
         for option in options:
             self.advise_on_command(RISKS[option])
 
@@ -74,19 +81,19 @@ def stale_options(finder: OpenTickFinder, ranges: Iterable[Ticks]) -> Steps[list
     return ["stale"]
 
 
-def stale_remedy(finder: OpenTickFinder, selection: str, ranges: Iterable[Ticks]) -> Steps[Remedy]:
+def stale_remedy(finder: OpenTickFinder, selection: tuple[Argument, ...], ranges: Iterable[Ticks]) -> Steps[Remedy]:
     """Return the command that repairs some stale or marked ticks. `selection` has the arguments that select them."""
     options = yield from stale_options(finder, ranges)
-    remedy = Remedy(f"prime repair {selection}", repairable=True, options=options)
-    remedy.add_arguments(f"--{option}" for option in options)
+    remedy = Remedy(SuggestedCommand(Verb.REPAIR, selection, flags(*options)), repairable=True, options=options)
     if "older" in options:
         remedy.advice.append(RISKS["older"])
     return remedy
 
 
-def import_command(ticks: Ticks, tick_ms: int, windows: JobWindows) -> str:
+def import_command(ticks: Ticks, tick_ms: int, windows: JobWindows) -> SuggestedCommand:
     """Return the command that gives a success to one tick of a range without runs."""
     project, job = ticks.key
     days = windows.span([ticks.path], tick_ms, tick_ms)  # None unless a day selects just this tick
-    when = f"--day {days.first}" if days else f"--at {timestamp(tick_ms)}"
-    return f"prime run import {job} --project {project} {when} --state success"
+    when = Argument("day", str(days.first)) if days else Argument("at", timestamp(tick_ms))
+    selection = (Argument(value=job), Argument("project", project), when)
+    return SuggestedCommand(Verb.IMPORT, selection, (Argument("state", "success"),))

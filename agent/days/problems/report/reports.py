@@ -29,10 +29,11 @@ from agent.days.problems.report.stale_entries import StaleTables, stale_entry
 from agent.days.problems.report.tallies import Tally
 from agent.days.problems.scopes import Scope
 from agent.days.problems.survey.cause_patterns import differ_in_words
+from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.endings import Ending
 from agent.days.problems.survey.excluded_ticks import EXCLUDED, Excluded
 from agent.days.problems.survey.groups import Group, kind_of
-from agent.days.problems.survey.root_causes import RUNS_AGAIN, cause_of, general_cause, jobs_in_causes
+from agent.days.problems.survey.root_causes import cause_of, general_cause, jobs_in_causes
 from agent.days.problems.survey.survey import Survey, stale_id, total
 from agent.days.problems.survey.wait_graph import WaitGraph, reachable
 from agent.days.problems.survey.wait_nodes import Node
@@ -232,7 +233,8 @@ class Reports:
             replay=remedy.replay,
             repairable=whole_remedy.repairable,
             repair_options=whole_remedy.options,
-            command=remedy.command,
+            command=remedy.command_line,
+            remedy=remedy.command,
             narrowed=relevant is not None and not all(number in relevant for number in group.roots),
             advice=remedy.advice,
             command_project=remedy.project,
@@ -284,7 +286,7 @@ class Reports:
 def _shown_cause(graph: WaitGraph, group: Group, first_root: int, windows: JobWindows) -> Ending:
     """Return the cause that stands for a group: that of its first root, unless a repair is about to run that root."""
     if group.kind == OpenKind.REPAIRING and ended_without_success(graph.nodes[first_root].ticks):
-        return Ending(RUNS_AGAIN)
+        return Ending.because(Cause.RUNS_AGAIN.fill())
     return cause_of(graph, first_root, windows.day)
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Awaitable, Callable, Collection
-from typing import Final
 
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.problem_views import StaleGroupView, ticks_view
@@ -24,8 +23,6 @@ from agent.service.auth.reach import namespace_of
 from agent.service.data_days import DataDayFinder
 from agent.util import text
 from agent.util.pacing import Steps, in_slices, paced
-
-USUALLY_AUTOMATIC: Final = "prime usually repairs recent days"
 
 StaleTables = Callable[[Table, str, Collection[str]], Awaitable[list[str]]]
 """Takes a job and those that are stale because of it, and returns their stale tables (`tables/stale_tables.py`)."""
@@ -61,9 +58,10 @@ async def stale_entry(
     cause = census.cause_of(root)
     is_revised = cause is StaleCause.REVISION
     needs_operator = is_revised or bool(census.marked_as_failed(root) or dismissed)
+    automatic_advice = []
     if automatic and not needs_operator:
         names = text.listed(automatic)
-        remedy.advice.append(f"{USUALLY_AUTOMATIC} of {names} by itself; see `prime backfill list`")
+        automatic_advice.append(f"prime usually repairs recent days of {names} by itself; see `prime backfill list`")
 
     tables = await tables_of(table, root, by_job)
     project, job = job_of(root)
@@ -75,12 +73,14 @@ async def stale_entry(
         ticks=[ticks_view(table, by_job[path], TickState.STALE, windows) async for path in in_slices(shown)],
         stale_jobs=len(by_job),
         stale_ticks=sum(map(total, by_job.values())),
-        command=remedy.command,
+        command=remedy.command_line,
+        remedy=remedy.command,
         command_project=selected.project,
         narrowed=not repairs_all,
         tables=tables[:list_length],
         table_count=len(tables),
-        advice=remedy.advice,
+        advice=remedy.advice + automatic_advice,
+        automatic_advice=automatic_advice,
         revision=table.rows.schedules[root].terms.revision if is_revised else None,
         lookback=cause is StaleCause.LOOKBACK,
         data=await _stale_days(census.finder, by_job, days),

@@ -17,8 +17,9 @@ from msgspec.structs import replace
 
 from agent.days.problems.census.waits import strict_gates
 from agent.days.problems.freshness import patience_for_causes
+from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.error_lines import LENGTH_MAX, ErrorLines, exception_in, has_only_progress, last_line
-from agent.days.problems.survey.run_causes import cause, first_failed, how_it_failed, is_unapproved
+from agent.days.problems.survey.run_causes import first_failed, how_it_failed, is_unapproved, why_failed
 from agent.errors import Refusal
 from agent.lineage.job_keys import path_in
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan, GateState
@@ -33,15 +34,16 @@ from agent.service.context import Context
 from agent.store.errors import HistoryError, LogsError
 from agent.store.run_records import run_of
 from agent.util.clock import loop_time
+from agent.util.phrases import Phrase, Sentence
 
 log = logging.getLogger("agent.service.problems.survey.endings")
 
 KEPT_MAX: Final = 50_000  # runs in memory, and runs that wait to be read
+REASON_MAX: Final = LENGTH_MAX - 2  # characters of an operator's reason; problem IDs depend on it
 AT_ONCE: Final = 4
 READ_S: Final = 10.0  # for the logs of one run
 PAUSE_S: Final = 0.05  # after each run, while no request waits
 AGAIN_S: Final = 60.0  # until a run is read again that was out of reach
-MOVED: Final = "its run belongs to the namespace that the job had before"
 
 
 class RunEnd(msgspec.Struct, frozen=True, gc=False):
@@ -74,8 +76,8 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     """How a run has ended.
 
     Attributes:
-        why: what has happened, with the value of a failed item.
-        why_without_item: the same without that value.
+        why: what has happened, with the value of a failed item. Only for display.
+        cause, key: the same without that value, as in `Sentence`. Problems are grouped by the key.
         hook, step: the failed instance, if that is a hook; if it is a step, or the step of a failed item.
         output: the last line of the failed attempt's stderr, or else of its stdout.
         exception: the Python exception that ended that attempt, "" if none did.
@@ -92,7 +94,8 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     """
 
     why: str = ""
-    why_without_item: str = ""
+    cause: Phrase | None = None
+    key: str = ""
     instance: str = ""
     output: str = ""
     output_explains: bool = False
@@ -113,14 +116,14 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     exception: str = ""
 
     @classmethod
-    def because(cls, why: str) -> Ending:
+    def because(cls, why: Sentence) -> Ending:
         """Return an ending of which only one sentence is known."""
-        return cls(why=why, why_without_item=why)
+        return cls(why=why.text, cause=why.phrase, key=why.key)
 
     @property
     def has_cause(self) -> bool:
         """Whether the cause is known. It is not if the record of the run is unavailable."""
-        return bool(self.why_without_item)
+        return self.cause is not None
 
     @property
     def error_line(self) -> str:
@@ -129,7 +132,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
 
     def why_with(self, day_of: TickName) -> str:
         """Return why the run has ended. If a gate has ended it, `day_of` gives the words for the awaited tick."""
-        return self.why if self.shut_by is None else gate_sentence(self.shut_by, day_of)
+        return self.why if self.shut_by is None else gate_sentence(self.shut_by, day_of).text
 
     @property
     def awaited_jobs(self) -> list[str]:
@@ -168,7 +171,7 @@ class Endings:
             self._enqueue([run])
         # The job has moved, and the run is in a namespace that the caller may not read.
         if ending.scope is not None and not reach.has(*ending.scope):
-            return replace(Ending.because(MOVED), awaited=ending.awaited, previous_ms=ending.previous_ms)
+            return replace(Ending.because(Cause.MOVED.fill()), awaited=ending.awaited, previous_ms=ending.previous_ms)
         return ending
 
     async def read(self, runs: Sequence[EndedRun], most: int, patience_s: float) -> None:
@@ -313,9 +316,9 @@ def _from_record(run: Run) -> Ending:
 def _recorded_cause(run: Run) -> Ending:
     """Return what has ended a run: a cancel, a failed instance, a dependency, or else whatever its record says."""
     if run.state is RunState.CANCELLED:
-        why = f"cancelled by {run.cancelled_by or 'an operator'}{_given_reason(run, 'cancel')}"
-        why = why.removesuffix(f" ({run.cancelled_by})")  # a repair names itself in its reason too
-        return Ending.because(why)
+        why = Cause.CANCELLED_BY.fill(who=run.cancelled_by) if run.cancelled_by else Cause.CANCELLED.fill()
+        reason = _given_reason(run, "cancel").removesuffix(f" ({run.cancelled_by})")  # a repair names itself there too
+        return _with_reason(why, reason)
     failed = first_failed(run)
     if failed is not None:
         return _cause_in_instance(run, failed)
@@ -323,9 +326,9 @@ def _recorded_cause(run: Run) -> Ending:
         return _cause_at_gate(run, run.shut_by)
     for instance in run.instances:
         if instance.message:
-            why = f"{instance.plan.name}: {instance.message}"
+            why = Cause.WITH_MESSAGE.fill(what=instance.plan.name, message=instance.message)
             return Ending.because(why)
-    why = (run.reason or run.state).replace("_", " ")
+    why = Cause.RECORDED.fill(reason=(run.reason or run.state).replace("_", " "))
     return Ending.because(why)
 
 
@@ -333,19 +336,17 @@ def _cause_in_instance(run: Run, failed: Instance) -> Ending:
     """Return the cause of a run whose instance was marked as failed, was not approved, or has failed at its work."""
     name = failed.plan.name
     if failed.reason is Reason.MARKED:
-        why = f"marked as failed{_given_reason(run, 'mark')}"
-        return replace(Ending.because(why), instance=name)
+        return replace(_with_reason(Cause.MARKED_FAILED.fill(), _given_reason(run, "mark")), instance=name)
     how = how_it_failed(failed)
     if failed.plan.kind is InstanceKind.APPROVAL:
         guarded = run.instance(step_of(failed.plan))  # the task or step that needed the approval
         step = guarded.plan.name if guarded is not None and is_step(run, guarded) else ""
         return replace(Ending.because(how), instance=name, step=step, unapproved=is_unapproved(failed))
 
-    _instance, why = cause(run)  # `how`, with the value of a failed item
     is_hook = failed.plan.kind not in {InstanceKind.TASK, InstanceKind.SENSOR}
-    return Ending(
-        why=why,
-        why_without_item=how,
+    return replace(
+        Ending.because(how),
+        why=why_failed(run).text,  # `how`, with the value of a failed item
         instance=name,
         output_explains=failed.reason is Reason.EXIT_CODE,
         hook=name if is_hook else "",
@@ -372,11 +373,16 @@ def _awaited_ranges(plans: Iterable[GatePlan]) -> tuple[tuple[str, int, int], ..
     return tuple((path_in(plan), min(plan.ticks_ms), max(plan.ticks_ms)) for plan in plans)
 
 
+def _with_reason(what: Sentence, reason: str) -> Ending:
+    """Return the ending for an operator's action, with the reason if one was given."""
+    return Ending.because(Cause.WITH_MESSAGE.fill(what=what, message=reason) if reason else what)
+
+
 def _given_reason(run: Run, action: str) -> str:
-    """Return `: REASON` from the last entry for an action in the stored audit trail of a run, or "" without one."""
+    """Return the reason from the last entry for an action in the stored audit trail of a run, or "" without one."""
     for entry in reversed(run.audit):
         if entry.what.startswith(action):
             text = re.sub(r"^cancel, as ", "cancel: ", entry.what)  # a cancel can also be stored as "cancel, as REASON"
-            _action, colon, reason = text.partition(": ")
-            return (colon + reason)[:LENGTH_MAX]
+            _action, _colon, reason = text.partition(": ")
+            return reason[:REASON_MAX]
     return ""

@@ -13,7 +13,7 @@ from agent.days.problems.census.open_kinds import KIND_BY_ENDED_STATE, OpenKind
 from agent.days.problems.census.waits import ended_without_success
 from agent.days.problems.survey.cause_patterns import common_patterns
 from agent.days.problems.survey.excluded_ticks import Excluded, exclusion_of
-from agent.days.problems.survey.root_causes import FREED, NOT_FOLLOWED, general_cause
+from agent.days.problems.survey.root_causes import general_cause
 from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.survey.wait_nodes import Node
 from agent.days.problems.tick_ranges import one_tick
@@ -22,11 +22,6 @@ from agent.util.pacing import Steps
 
 ID_CHARACTERS: Final = 8
 UNFINISHED_KIND: Final = "unfinished"  # of roots that are not open themselves
-# An id is a hash of a cause, and scripts can keep ids. So a reworded cause is hashed in the words of its first release.
-_WORDS_IN_IDS: Final = {
-    FREED: "its input was missing, but no longer blocks it",
-    NOT_FOLLOWED: "it was not started after the job before it succeeded",
-}
 _URGENCY: Final = {kind: place for place, kind in enumerate((*OpenKind, UNFINISHED_KIND))}
 
 
@@ -155,10 +150,9 @@ def _cause_ids(graph: WaitGraph, roots: list[int], *, by_exception: bool) -> Ste
         cause = general_cause(graph, number)
         if cause.output_explains:  # the task has exited with an error, so its log says why
             lines.append((job, cause.error_line if by_exception else cause.output))
-            detail = cause.why_without_item  # such as "exit code 2"
+            detail = cause.key  # such as "exit code 2"
         else:
-            why = cause.why_without_item
-            lines.append((job, _WORDS_IN_IDS.get(why, why)))
+            lines.append((job, cause.key))
             detail = ""
         if graph.is_hidden_from_caller(node.ticks.path):
             detail = node.ticks.path

@@ -8,8 +8,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.days.problems.census.open_kinds import OpenKind
-from agent.days.problems.survey.endings import MOVED, Ending
-from agent.days.problems.survey.run_causes import cause
+from agent.days.problems.survey.causes import Cause
+from agent.days.problems.survey.endings import Ending
+from agent.days.problems.survey.run_causes import why_failed
 from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.survey.wait_nodes import ENDED_BY_RUN, Node
 from agent.days.problems.tick_ranges import UNFINISHED, Ticks
@@ -23,30 +24,25 @@ from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.views.explain import explain
 from agent.runtable.views.run_progress import ASKING, Progress, progress_of
 from agent.runtable.views.tick_names import TickName, by_time
-from agent.service.auth.reach import ask_owner
+from agent.service.auth.reach import hidden_cause
+from agent.util.phrases import Sentence
 
-UNREAD: Final = "the cause is still being read"
-FREED: Final = "it did not run because its input was missing; a repair can run it now"
-GAVE_UP: Final = "gave up waiting for an input that is still unfinished"
-NOT_FOLLOWED: Final = "a repair or backfill of the job before it left it out, or prime was not running then"
-RUNS_AGAIN: Final = "runs again"
-_GONE: Final = "its run is no longer kept"
 _WHY_BY_STATE: Final = {
-    TickState.EARLIER: "never loaded, because its schedule began later",
-    TickState.NONE: "no run yet",
-    TickState.FORGOTTEN: "it is so old that its result is no longer known",
-    TickState.FAILED_ELSEWHERE: "another scheduler has reported a failure",
-    TickState.STARTED_LATE: "could not start within behavior.start_within",
-    TickState.LATE: "could not start within behavior.start_within",
-    TickState.OVERLAP_SKIPPED: "skipped by behavior.overlap",
-    TickState.OVERLAP_CANCELLED: "cancelled by behavior.overlap",
-    TickState.INPUT_SKIPPED: "skipped, because a part of its input was skipped",
-    TickState.BLOCKED: "its backfill ended before it could run",
-    TickState.OUTAGE: "prime was not running then, or could not keep up",
-    TickState.DISABLED: "the schedule was disabled at that time",
-    TickState.FAILURES: "the schedule had disabled itself after failures",
-    TickState.RESTORED: "prime was restored from a backup, and does not know whether it ran",
-    TickState.INVALID: "the job was invalid, so it could not run",
+    TickState.EARLIER: Cause.EARLIER,
+    TickState.NONE: Cause.NO_RUN,
+    TickState.FORGOTTEN: Cause.FORGOTTEN,
+    TickState.FAILED_ELSEWHERE: Cause.FAILED_ELSEWHERE,
+    TickState.STARTED_LATE: Cause.LATE,
+    TickState.LATE: Cause.LATE,
+    TickState.OVERLAP_SKIPPED: Cause.OVERLAP_SKIPPED,
+    TickState.OVERLAP_CANCELLED: Cause.OVERLAP_CANCELLED,
+    TickState.INPUT_SKIPPED: Cause.INPUT_SKIPPED,
+    TickState.BLOCKED: Cause.BLOCKED,
+    TickState.OUTAGE: Cause.OUTAGE,
+    TickState.DISABLED: Cause.DISABLED,
+    TickState.FAILURES: Cause.FAILURES,
+    TickState.RESTORED: Cause.RESTORED,
+    TickState.INVALID: Cause.INVALID,
 }
 
 
@@ -56,7 +52,7 @@ def general_cause(graph: WaitGraph, number: int, day_of: TickName = by_time) -> 
     table = graph.finder.table
     state = node.ticks.state
     if graph.is_hidden_from_caller(node.ticks.path):
-        why = ask_owner(table, node.ticks.key)
+        why = hidden_cause(table, node.ticks.key)
     elif state in ENDED_BY_RUN:
         return _cause_of_ended_run(graph, number, day_of)
     elif state in UNFINISHED:
@@ -64,9 +60,9 @@ def general_cause(graph: WaitGraph, number: int, day_of: TickName = by_time) -> 
             return node.ending
         why = _why_unfinished(graph, node)
     elif state is TickState.OUTAGE and _follows_success(table, node.ticks):  # also if a repair has left it out
-        why = NOT_FOLLOWED
+        why = Cause.NOT_FOLLOWED.fill()
     else:
-        why = _WHY_BY_STATE.get(state, "the job that it runs after had failed")
+        why = _WHY_BY_STATE.get(state, Cause.FOLLOWED_FAILED).fill()
     return Ending.because(why)
 
 
@@ -99,7 +95,7 @@ def _with_current_instance(table: Table, run: Run, general: Ending) -> Ending:
     """Add to a cause the instance that waits for approval, or else the first unfinished one with its explanation."""
     asking = table.asking.get(run.id)
     if asking:
-        why = ASKING if general.why == ASKING else f"{general.why} ({ASKING})"  # say it only once
+        why = general.why if general.cause is Cause.AWAITS_APPROVAL else f"{general.why} ({ASKING})"  # say it only once
         return replace(general, instance=min(asking), why=why)
     unfinished = {instance.plan.name for instance in run.instances if not instance.final}
     for explanation in explain(table, run):
@@ -112,16 +108,16 @@ def _cause_of_ended_run(graph: WaitGraph, number: int, day_of: TickName) -> Endi
     """Return how the run of a root has ended. If it ended for its inputs, say that these are no longer at fault."""
     ending = graph.nodes[number].ending
     if ending is None:  # the record of the run has not been read yet
-        return Ending.because(UNREAD)
+        return Ending.because(Cause.UNREAD.fill())
     if not ending.has_cause:  # the record is not available
-        return Ending.because(_GONE)
+        return Ending.because(Cause.GONE.fill())
     ended_for_inputs = ending.awaited or ending.previous_ms is not None  # for an upstream tick, or its own previous one
     if not ended_for_inputs:
         return ending
     inputs = graph.ticks_of(graph.awaited(number))
     has_unfinished_input = any(ticks.state in UNFINISHED for ticks in inputs)
-    how = GAVE_UP if has_unfinished_input else FREED
-    return Ending(f"{how} (at that time: {ending.why_with(day_of)})", how)
+    how = Cause.GAVE_UP if has_unfinished_input else Cause.FREED
+    return replace(Ending.because(how.fill()), why=f"{how.text} (at that time: {ending.why_with(day_of)})")
 
 
 def _follows_success(table: Table, ticks: Ticks) -> bool:
@@ -130,41 +126,39 @@ def _follows_success(table: Table, ticks: Ticks) -> bool:
     return any(state_of(table, *job_of(path), ticks.last_ms) is TickState.SUCCESS for path in followed)
 
 
-def _why_unfinished(graph: WaitGraph, node: Node) -> str:
+def _why_unfinished(graph: WaitGraph, node: Node) -> Sentence:
     """Return what an unfinished tick is doing, or what it waits for."""
     tick = graph.finder.tick(node.ticks)
     run = tick.run
     if run is None:  # a tick of a job with `schedule.after`, before it gets its run
-        return _WHY_BY_STATE[TickState.NONE]
+        return Cause.NO_RUN.fill()
     # Its run is in a former namespace, which the caller may not read.
     if not graph.reach.has(run.project, run.namespace):
-        return MOVED
+        return Cause.MOVED.fill()
     if tick.awaited_non_tick is not None:
-        upstream = tick.awaited_non_tick.job_name
-        return f"waits for a run that the schedule of {upstream} does not have"
+        return Cause.AWAITS_NON_TICK.fill(job=tick.awaited_non_tick.job_name)
     if node.why_open is OpenKind.REPAIRING:
-        return RUNS_AGAIN
+        return Cause.RUNS_AGAIN.fill()
     if node.why_open is OpenKind.FAILED:  # a part has failed, and the rest goes on
-        _instance, why = cause(run)
-        return why
+        return why_failed(run)
     if run.claimed:
-        return "waits for a repair"
+        return Cause.AWAITS_REPAIR.fill()
     return _progress_in_words(run, graph.finder.now_ms)
 
 
-def _progress_in_words(run: Run, now_ms: int) -> str:
+def _progress_in_words(run: Run, now_ms: int) -> Sentence:
     """Return how far a healthy run has come. Of a waiting run, name the first address or sensor that it waits for."""
     progress = progress_of(run, now_ms)
     if progress is Progress.RUNNING:
-        return "still running"
+        return Cause.RUNNING.fill()
     if progress is Progress.APPROVAL:
-        return ASKING
+        return Cause.AWAITS_APPROVAL.fill()
     if progress is not Progress.WAITING:
-        return "waits for its turn to start"
+        return Cause.AWAITS_TURN.fill()
     for gate in run.gates:
         if gate.waits and gate.plan.kind is GateKind.HTTP:
-            return f"waits for http {gate.plan.name}"
+            return Cause.AWAITS_HTTP.fill(name=gate.plan.name)
     for instance in run.instances:
         if instance.plan.sensor is not None and not instance.final:
-            return f"waits for {instance.plan.name}"
-    return "waits for its dependencies"
+            return Cause.AWAITS_SENSOR.fill(name=instance.plan.name)
+    return Cause.AWAITS_DEPENDENCIES.fill()

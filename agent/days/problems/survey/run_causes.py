@@ -6,7 +6,9 @@ from typing import Final
 
 import msgspec
 
+from agent.days.problems.survey.causes import Cause
 from agent.runtable.rows.model import Instance, InstanceKind, InstanceState, Reason, Run
+from agent.util.phrases import Sentence
 from prime._contract import IDLE
 
 VALUE_MAX: Final = 120  # characters of an item's value
@@ -29,23 +31,32 @@ def first_failed(run: Run) -> Instance | None:
 def cause(run: Run) -> tuple[str, str]:
     """Return the instance because of which a run has failed, and what happened; ("", "") if nothing has failed."""
     failed = first_failed(run)
+    why = why_failed(run)
+    return failed.plan.name if failed else "", why.text if why.key else ""
+
+
+def why_failed(run: Run) -> Sentence:
+    """Return what made a run fail."""
+    failed = first_failed(run)
     if failed is not None:
-        return failed.plan.name, _which_item(run, failed) + how_it_failed(failed)
+        return _with_item(run, failed)
     shut_by = run.shut_by
     if shut_by is not None:  # a gate has ended the run
-        return "", f"{shut_by.plan.kind} dependency: {shut_by.message or shut_by.state}"
-    return "", run.reason or ""
+        return Cause.DEPENDENCY.fill(kind=shut_by.plan.kind, message=shut_by.message or shut_by.state)
+    return Cause.RECORDED.fill(reason=run.reason or "")
 
 
-def _which_item(run: Run, failed: Instance) -> str:
-    """Return words such as `for berlin and 2 more: ` for a failed item of a task, or "" for another instance."""
+def _with_item(run: Run, failed: Instance) -> Sentence:
+    """Return how an instance failed. An item is named too, as in `for berlin and 2 more: exit code 1`."""
+    how = how_it_failed(failed)
     task = failed.plan.item_of
     if not task:
-        return ""
+        return how
     shown = _item_text(failed.plan.item)
     items = (one for one in run.instances if one.plan.item_of == task and not one.dropped)
     others = sum(one.state is InstanceState.FAILED for one in items) - 1
-    return f"for {shown} and {others} more: " if others else f"for {shown}: "
+    phrase = Cause.ITEMS_FAILED if others else Cause.ITEM_FAILED
+    return phrase.fill(item=shown, count=others, how=how)
 
 
 def _item_text(item_json: str) -> str:
@@ -65,14 +76,14 @@ def is_unapproved(failed: Instance) -> bool:
     return failed.plan.kind is InstanceKind.APPROVAL and failed.reason in {Reason.REJECTED, Reason.TIMEOUT}
 
 
-def how_it_failed(instance: Instance) -> str:
+def how_it_failed(instance: Instance) -> Sentence:
     """Return what has happened to a failed instance, such as `exit code 2`."""
     if is_unapproved(instance):
-        return f"not approved: {instance.message or instance.reason}"
+        return Cause.NOT_APPROVED.fill(message=instance.message or instance.reason)
     exit_code = None if instance.last is None else instance.last.exit_code
-    what = (instance.reason or "failed").replace("_", " ")
+    what = Cause.RECORDED.fill(reason=(instance.reason or "failed").replace("_", " "))
     if instance.reason == Reason.EXIT_CODE and exit_code is not None:
-        what = f"exit code {exit_code}"
-    if instance.message and instance.message != what:
-        return f"{what}: {instance.message}"
+        what = Cause.EXIT_CODE.fill(code=exit_code)
+    if instance.message and instance.message != what.key:  # container executors store the exit code as the message
+        return Cause.WITH_MESSAGE.fill(what=what, message=instance.message)
     return what

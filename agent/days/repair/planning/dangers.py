@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from agent.days.problems.census.open_kinds import ONLY_NAMED
 from agent.days.repair.planning.plan import Exclusion, LeftOut, PlannedJob
 from agent.days.repair.planning.planning import Candidate, Planning
+from agent.days.risk_kinds import RiskKind
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import NEVER, Run
@@ -77,7 +78,7 @@ class Dangers:
             risks.append(Risk(LeftOut.NAMED, "it was dismissed, and its job has `on_stale: ignore`", option))
         elif why_by_name and not self._planning.is_named(tick):
             option = "--again" if self._rules.is_backfill else self._planning.plan.option_for(tick.key, tick.tick_ms)
-            risks.append(Risk(LeftOut.NAMED, why_by_name, option))
+            risks.append(Risk(LeftOut.NAMED, why_by_name.short_text, option))
         elif repeats_success and self._is_protected_by_ignore(case):
             option = f"the job's name {case.job.name}"
             if self._rules.all_listed:  # there, the name of a job only chooses it
@@ -125,19 +126,19 @@ class Dangers:
         """
         return self._rules.stale or job.gets_backfilled_input or job.is_build
 
-    def why_only_if_named(self, case: Candidate) -> str:
-        """Return why a tick runs only if the request names it, or "" if it needs no naming."""
+    def why_only_if_named(self, case: Candidate) -> RiskKind | None:
+        """Return why a tick runs only if the request names it, or None if it needs no naming."""
         tick = case.tick
         if self._rules.again:  # `backfill --again` counts as naming all its ticks
-            return ""
+            return None
         if self._is_dismissed(case):
-            return "it was dismissed"
+            return RiskKind.DISMISSED
         # An attempt has never reported its end, and may still be at work.
         if case.run is not None and any(instance.unproven for instance in case.run.instances):
-            return ONLY_NAMED[TickState.LOST]
+            return RiskKind.LOST
         if self._rules.is_backfill and tick.state is TickState.CANCELLED:
-            return ""  # as after a cancelled backfill, and the request names its day
-        return ONLY_NAMED.get(tick.state, "")
+            return None  # as after a cancelled backfill, and the request names its day
+        return ONLY_NAMED.get(tick.state)
 
     def _find_waiting_ticks(self, key: JobKey) -> _WaitingTicks:
         """Return a job's newest tick whose waiting run is marked as a success, and its newest tick that is queued."""

@@ -8,6 +8,7 @@ from enum import Enum, StrEnum, auto
 from typing import Final, NamedTuple
 
 from agent.days.repair.planning.model_work import ModelWork
+from agent.days.risk_kinds import RiskKind
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.timeline import Timeline
 from agent.lineage.job_keys import path_of
@@ -87,7 +88,7 @@ class PlanRisk(NamedTuple):
         ticks, tick_count: for the option NAME, the first of the ticks to name, and the number of all.
     """
 
-    why: str
+    kind: RiskKind
     jobs: Sequence[JobKey]
     option: Including | None = None
     ticks: Sequence[Tick] = ()
@@ -132,7 +133,7 @@ class PlannedTick:
         unloaded_source: a backfill leaves it out because this load has had no run, although its data may be there.
         only_for_models: it is a fresh success of a dbt job, which runs again only for the sake of its models.
         repeats_success: its run would repeat a task that has succeeded.
-        why_only_if_named: why it runs only if the request names it, such as a cancel; "" = it needs no naming.
+        why_only_if_named: why it runs only if the request names it, such as a cancel; None = it needs no naming.
         is_below_change: the task of a tick above it runs, directly above it or further up.
     """
 
@@ -158,7 +159,7 @@ class PlannedTick:
     unloaded_source: JobKey | None = None
     only_for_models: bool = False
     repeats_success: bool = False
-    why_only_if_named: str = ""
+    why_only_if_named: RiskKind | None = None
     is_below_change: bool = field(init=False)
 
     def __post_init__(self) -> None:

@@ -8,25 +8,13 @@ from typing import Final
 from agent.days.repair.planning.model_work import ModelAction
 from agent.days.repair.planning.plan import Including, PlannedTick, PlanRisk
 from agent.days.repair.planning.planning import Planning
+from agent.days.risk_kinds import RiskKind
 from agent.lineage.older_ticks import needs_older
 from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import TickState
 
 NAMED_MAX: Final = 20  # ticks of one risk that a command names (P12)
-_DISMISSED: Final = "it was dismissed"
-
-# Scripts recognise a risk by its text in the JSON plan, so reword only the descriptions.
-_DUPLICATES: Final = "a task that appends doubles its rows"
-_REFRESH: Final = "a refresh loses rows"
-_IN_WORDS: Final = {  # the other reasons keep the words of the plan
-    "it was cancelled": "an operator has cancelled it",
-    _DISMISSED: "an operator has dismissed it",
-}
-DESCRIPTIONS: Final = {
-    _DUPLICATES: "an append-only task writes duplicate rows",
-    _REFRESH: "a full refresh drops rows missing from the source",
-}
 
 
 def risks_of(planning: Planning) -> list[PlanRisk]:
@@ -65,22 +53,21 @@ def _doubled_rows(planning: Planning, running: list[PlannedTick]) -> PlanRisk:
         has_loaded_time = tick.repeats_success or (added is not None and added.repeats)
         if has_loaded_time and not planning.plan.jobs[tick.key].is_build:
             repeated.append(tick.key)
-    return PlanRisk(_DUPLICATES, _each_once(repeated))
+    return PlanRisk(RiskKind.DUPLICATES, _each_once(repeated))
 
 
 def _older_days(planning: Planning, running: list[PlannedTick], left_out: list[PlannedTick]) -> PlanRisk:
     """Return the risk of the ticks that run after a later one, or would with `--older`."""
-    why = "an old day may replace newer data"
     if not planning.rules.older:
         waiting = [tick.key for tick in left_out if _needs(tick, Including.OLDER)]
-        return PlanRisk(why, _each_once(waiting), Including.OLDER)
+        return PlanRisk(RiskKind.OLDER, _each_once(waiting), Including.OLDER)
     first_ticks = {tick.key: tick for tick in reversed(running)}  # if any tick of a job is older, its first one is
     older = []
     for key, tick in first_ticks.items():
         kind = planning.finder.needs(tick.path).kind
         if needs_older(planning.table, kind, Tick(*key, tick.tick_ms)):
             older.append(key)
-    return PlanRisk(why, older[::-1])
+    return PlanRisk(RiskKind.OLDER, older[::-1])
 
 
 def _refreshed_models(planning: Planning) -> PlanRisk:
@@ -95,30 +82,30 @@ def _refreshed_models(planning: Planning) -> PlanRisk:
         elif any(model.action is ModelAction.REFRESH for model in models):
             refreshed.append(key)
     if mendable and not planning.rules.full_refresh:
-        return PlanRisk(_REFRESH, mendable + refreshed, Including.FULL_REFRESH)
-    return PlanRisk(_REFRESH, refreshed)
+        return PlanRisk(RiskKind.REFRESH, mendable + refreshed, Including.FULL_REFRESH)
+    return PlanRisk(RiskKind.REFRESH, refreshed)
 
 
 def _named_ticks(running: list[PlannedTick], left_out: list[PlannedTick]) -> Iterator[PlanRisk]:
     """Yield the risks of the ticks that run only by name: first of those that are named, then of those left out."""
-    named: dict[str, list[JobKey]] = {}
+    named: dict[RiskKind, list[JobKey]] = {}
     for tick in running:
         if tick.why_only_if_named:
             named.setdefault(tick.why_only_if_named, []).append(tick.key)
-    for why, jobs in named.items():
-        yield PlanRisk(_IN_WORDS.get(why, why), _each_once(jobs))
+    for kind, jobs in named.items():
+        yield PlanRisk(kind, _each_once(jobs))
 
-    unnamed: dict[str, list[Tick]] = {}
+    unnamed: dict[RiskKind, list[Tick]] = {}
     for tick in left_out:
         assert tick.exclusion is not None
         if tick.why_only_if_named and _needs(tick, Including.NAME):
             unnamed.setdefault(tick.why_only_if_named, []).append(Tick(*tick.key, tick.tick_ms))
         elif tick.exclusion.dismissed_input is not None:
-            unnamed.setdefault(_DISMISSED, []).append(tick.exclusion.dismissed_input)
-    for why, with_repeats in unnamed.items():
+            unnamed.setdefault(RiskKind.DISMISSED, []).append(tick.exclusion.dismissed_input)
+    for kind, with_repeats in unnamed.items():
         ticks = list(dict.fromkeys(with_repeats))  # several readers can wait for one dismissed tick
         jobs = _each_once(tick.key for tick in ticks)
-        yield PlanRisk(_IN_WORDS.get(why, why), jobs, Including.NAME, ticks[:NAMED_MAX], len(ticks))
+        yield PlanRisk(kind, jobs, Including.NAME, ticks[:NAMED_MAX], len(ticks))
 
 
 def _needs(tick: PlannedTick, option: Including) -> bool:

@@ -57,7 +57,7 @@ _WHY_IT_RUNS: Final = {
     TickState.SKIPPED: "it was skipped",
     TickState.OVERLAP_SKIPPED: "it was skipped",
     TickState.INPUT_SKIPPED: "it was skipped",
-    **ONLY_NAMED,
+    **{state: risk.short_text for state, risk in ONLY_NAMED.items()},
 }
 _WHY_ITS_JOB_OUTDATES_IT: Final = {
     StaleCause.REVISION: "it was written by an earlier revision",

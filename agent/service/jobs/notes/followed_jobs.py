@@ -20,13 +20,14 @@ from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.schedules import key_of
-from agent.service.auth.reach import UNLIMITED, Reach, ask_owner, namespace_of
+from agent.service.auth.reach import UNLIMITED, Reach, hidden_cause, namespace_of
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import placed
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX
 from agent.service.schedules.status import INVALID, TickFinder
 from agent.service.schedules.terms import followed_key
 from agent.util.pacing import Steps
+from agent.util.phrases import Phrase, Sentence
 from agent.util.text import listed
 
 _BEYOND_LIMIT: Final = (
@@ -109,7 +110,23 @@ def _followers(table: Table, job: JobKey, left_out: Collection[JobKey]) -> list[
 def _first_cause(table: Table, project: str, job: JobKey, finder: TickFinder, reach: Reach) -> str:
     """Return the cause of `_stop`, unless its job is not applied: the same command may still apply it."""
     source, cause = _stop(table, project, job, finder, reach)
-    return cause if _is_applied(table, source) else ""
+    return cause.text if cause and _is_applied(table, source) else ""
+
+
+class Stop(Phrase):
+    """Why a job triggers no runs of the jobs after it. Alert keys are derived from the values."""
+
+    DELETED = "the job {name} was deleted; apply it again, or change schedule.after"
+    UNSCHEDULED = (
+        (
+            "{name} has no schedule, and manual runs do not trigger downstream jobs; "
+            "give it a schedule, or run them together with `prime job run {name} --downstream`"
+        ),
+        without_schedule("{name}"),
+    )
+    INVALID = "the schedule of {name} cannot run: {why}"
+    DISABLED = "the schedule of {name} is disabled; resume it with `job enable`"
+    ENDED = "the schedule of {name} has no more ticks"
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +135,7 @@ class Stranded:
 
     job: JobKey
     source: JobKey
-    cause: str
+    cause: Sentence
 
 
 def stranded(table: Table, job: JobKey, finder: TickFinder) -> Stranded | None:
@@ -142,29 +159,29 @@ def all_stranded(table: Table, reach: Reach) -> Steps[list[Stranded]]:
     return found
 
 
-def _stop(table: Table, project: str, job: JobKey, finder: TickFinder, reach: Reach) -> tuple[JobKey, str]:
-    """Follow `after` from a job to the first one that gets no more ticks. Return it with the cause; "" = none does."""
+def _stop(table: Table, project: str, job: JobKey, finder: TickFinder, reach: Reach) -> tuple[JobKey, Sentence | None]:
+    """Follow `after` from a job to the first one that gets no more ticks. Return it with the cause, if any does."""
     for _ in range(FOLLOWED_MAX):
         job = followed_key("", job_names.meant(table, key_of(*job)))
         name = relative_name(project, job)
         row = table.rows.schedules.get(key_of(*job))
         elsewhere = row is None or (row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER)
         if not _is_applied(table, job):
-            return job, "" if elsewhere else f"the job {name} was deleted; apply it again, or change schedule.after"
+            return job, None if elsewhere else Stop.DELETED.fill(name=name)
         status = finder.status(table.rows, *job, table.rows.time_ms)
         if status is None:
-            return job, without_schedule(name)
+            return job, Stop.UNSCHEDULED.fill(name=name)
         if row is None or elsewhere:  # the other scheduler reports its ticks
             break
         if status.reason == INVALID:
-            why = status.message if reach.has_job(table, job) else ask_owner(table, job)
-            return job, f"the schedule of {name} cannot run: {why}"
+            why = status.message if reach.has_job(table, job) else hidden_cause(table, job)
+            return job, Stop.INVALID.fill(name=name, why=why)
         if status.reason:
-            return job, f"the schedule of {name} is disabled; resume it with `job enable`"
+            return job, Stop.DISABLED.fill(name=name)
         if not row.terms.after:
-            return job, f"the schedule of {name} has no more ticks" if status.due_ms is status.next_ms is None else ""
+            return job, Stop.ENDED.fill(name=name) if status.due_ms is status.next_ms is None else None
         job = followed_key("", row.terms.after)
-    return job, ""
+    return job, None
 
 
 def _is_applied(table: Table, job: JobKey) -> bool:
