@@ -84,7 +84,7 @@ def _is_failure(expectation: Expectation) -> bool:
         case "exit_code":
             return not Comparison().matches(value, 0)
         case "notifications":
-            return EventKind.FAILURE in _demanded(value)
+            return any(text in (EventKind.FAILURE, EventKind.PROBLEM) for text in _demanded(value))
     return expectation.key == "reason" or expects_refusal(expectation)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
+from agent.jobspec.errors import Severity
 from agent.jobspec.yaml_document import (
     MappingNode,
     Node,
@@ -123,6 +124,15 @@ def _check_notifications(node: Node, key: str, problems: Problems) -> None:
         _mapping_of(check_text, ("event", "endpoint", "instance"))(node, key, problems)
         if "event" in node.entries and isinstance(event := node.entries["event"].value, Scalar):
             _one_of(frozenset(map(str, EventKind)))(event, f"{key}.event", problems)
+            _warn_of_unseen_event(event, f"{key}.event", problems)
+    else:
+        _warn_of_unseen_event(node, key, problems)
+
+
+def _warn_of_unseen_event(event: Scalar, key: str, problems: Problems) -> None:
+    if event.text in (EventKind.STALE, EventKind.DOUBTFUL):
+        message = f"tests never see `{event.text}` events, because they depend on earlier runs; remove this expectation"
+        problems.add(event.position, key, message, Severity.WARNING)
 
 
 _STATE_OF_RUN: Final = _one_of(frozenset(map(str, RUN_FINAL)))

@@ -12,6 +12,8 @@ from agent.client.client import Client, Refused
 from agent.testing.case import FILE, Address, Expectation, address_of
 from agent.testing.comparison import time_of
 from agent.testing.expected_values import OF_RUN
+from agent.testing.job_index import JobIndex
+from agent.testing.problem_events import problem_events
 
 OUTPUT_BYTES_MAX: Final = 10 * 1024 * 1024  # of one stream that is compared
 ONE_STREAM: Final = "kubernetes"  # the executor that merges stdout and stderr
@@ -73,14 +75,17 @@ class RunResults:
             return self._runs.get(address.job, {}).get(key)
         return self._value_of_instance(address, key)
 
+    def notifications(self, index: JobIndex, *, with_problems: bool) -> list[dict[str, Any]]:
+        """Return the notifications that the runs would have sent, optionally with their `problem` events."""
+        of_runs = [found for run in self._runs.values() for found in run.get("notifications", ())]
+        return of_runs + problem_events(index, self._runs.values()) if with_problems else of_runs
+
     def _value_of_test(self, key: str) -> object:
         run = self._runs[self._own]
         if key == "state":
             return self._state
         if key == "new_state":
             return self._client.get(["projects", run["project"], "jobs", self._own, "state"], consistent=True)["value"]
-        if key == "notifications":
-            return [found for one in self._runs.values() for found in one.get("notifications", ())]
         return run[key]
 
     def _value_of_instance(self, address: Address, key: str) -> object:

@@ -20,6 +20,7 @@ from agent.testing.compilation import Compilation
 from agent.testing.expected_values import COMPILED
 from agent.testing.job_index import JobIndex, errors_of
 from agent.testing.outcome import Outcome, State
+from agent.testing.problem_events import conditions
 from agent.testing.run_results import RunResults
 from agent.testing.sandbox import NotPossible, Sandbox
 from prime._contract import STATE_LOAD, STATE_SAVE
@@ -176,6 +177,10 @@ def _differences(index: JobIndex, case: Case, folder: str, results: RunResults) 
     for expectation in (part for whole in case.expect if whole.path not in not_there for part in results.parts(whole)):
         if expectation.key == "order":
             _compare_order(comparison, expectation, results)
+        elif expectation.key == "notifications":
+            for condition, sees_problems in conditions(expectation.value):
+                actual = results.notifications(index, with_problems=sees_problems)
+                comparison.compare(condition, actual, expectation.path)
         elif expectation.address is None and expectation.key in COMPILED:
             compilation = compilation or Compilation(index, case, folder)
             comparison.compare(expectation.value, compilation.value(expectation), expectation.path)

@@ -103,3 +103,9 @@ def test_a_mistake_in_the_defaults_is_reported_once() -> None:
 def test_a_file_without_tests_is_an_error(text: str) -> None:
     _cases, problems = parse_cases(text, "job.test.yaml", JOBS, "sales.orders")
     assert has_errors(problems)
+
+
+@pytest.mark.parametrize("expected", ["{lacks: {event: stale}}", "{has: [failure, doubtful]}", "[{event: doubtful}]"])
+def test_an_event_that_tests_never_see_gives_a_warning(expected: str) -> None:
+    cases, problems = read(f"- {{name: a, expect: {{notifications: {expected}}}}}")
+    assert (len(cases), len(problems), has_errors(problems)) == (1, 1, False)

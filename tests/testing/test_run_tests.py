@@ -175,6 +175,32 @@ def test_notifications_are_kept_instead_of_sent(folder: Path) -> None:
     assert done.json()["passed"] == 1, done.out
 
 
+def test_only_a_condition_that_names_the_problem_event_sees_it(tmp_path: Path) -> None:
+    cases = [  # the job, the exit code of its task, the expected notifications, and whether the test passes
+        ("daily", 1, "{has: {event: problem, endpoint: {has: oncall}}}", True),
+        ("daily", 1, "{has: {event: problem, endpoint: {has: alerts}}}", False),
+        ("daily", 1, "{has: failure, lacks: {event: problem}}", False),
+        ("daily", 1, "{has: failure, lacks: [success, problem]}", False),
+        ("daily", 1, "{has: [problem, failure], lacks: oncall}", True),
+        ("daily", 1, "[{event: failure}]", True),
+        ("daily", 0, "{lacks: {event: problem}}", True),
+        ("manual", 1, "{has: failure, lacks: {event: problem}}", True),
+    ]
+    notify = "[{on: failure, channels: ['slack://#alerts']}, {on: problem, channels: ['slack://#oncall']}]"
+    common = f"version: 3\nowner: me\ntask: {{name: shell, config: {{SCRIPT: ls}}}}\nbehavior: {{notify: {notify}}}\n"
+    for name, schedule in (("daily", "schedule: {start_date: 2026-01-01, interval: 0 2 * * *}"), ("manual", "")):
+        (tmp_path / "jobs" / name).mkdir(parents=True)
+        (tmp_path / "jobs" / name / "job.yaml").write_text(f"name: {name}\n{common}{schedule}")
+    (tmp_path / "optimus.yaml").write_text("project: {name: shop}\nnamespaces: [{name: a, job: {path: jobs}}]")
+    tests = "".join(
+        f"- {{name: t{n}, job: {job}, given: {{/shell: {{exit_code: {code}}}}}, expect: {{notifications: {value}}}}}\n"
+        for n, (job, code, value, _passes) in enumerate(cases)
+    )
+    (tmp_path / "jobs/a.test.yaml").write_text(f"version: 1\nat: 2026-03-02T02:00:00Z\ntests:\n{tests}")
+    states = {test["name"]: test["state"] for test in prime("test", "-o", "json", folder=tmp_path).json()["tests"]}
+    assert states == {f"t{n}": "passed" if case[-1] else "failed" for n, case in enumerate(cases)}
+
+
 def test_a_job_that_the_agent_cannot_run_is_an_error_and_no_failure(folder: Path) -> None:
     test = f"- name: a\n  job: report\n  {SECRET}\n  given: {{/shell: real}}\n"
     make_project(folder, test)
