@@ -118,6 +118,7 @@ def _whole_seconds(text: str) -> int:
 
 DAY: Final = ParsedType("day", _day)
 TIME: Final = ParsedType("time", _time)
+TIME_OR_EMPTY: Final = ParsedType("time", lambda text: _time(text) if text else None)  # `--at "$UNSET"` means no --at
 TICK_TIME: Final = ParsedType("time", _time, REFUSED)  # of `replay create` and `run clear`, which exit as if refused
 SECONDS: Final = ParsedType("seconds", _seconds)  # a duration whose unit is optional
 WHOLE_SECONDS: Final = ParsedType("seconds", _whole_seconds)

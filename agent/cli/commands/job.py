@@ -60,7 +60,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import applied_jobs, folder_jobs
 from agent.cli.lazy import LazyGroup
-from agent.cli.option_types import TIME, Day, Time, moment, now, read_moment
+from agent.cli.option_types import TIME, TIME_OR_EMPTY, Day, Time, moment, now, read_moment
 from agent.cli.project.environment import (
     applying_options,
     environment_option,
@@ -100,7 +100,7 @@ def job() -> None:
 @job.command()
 @click.argument("name", required=False, shell_complete=applied_jobs)
 @day_option
-@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME)
+@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME_OR_EMPTY)
 @click.option("--request-id", help="Idempotency key: repeating the request returns the same run.", metavar="ID")
 @click.option(
     "-s",

@@ -32,7 +32,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import folder_jobs
 from agent.cli.lazy import Command
-from agent.cli.option_types import TIME, Day, Time
+from agent.cli.option_types import TIME_OR_EMPTY, Day, Time
 from agent.cli.project.environment import environment_option, take_dev_environment
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
@@ -57,7 +57,7 @@ NOT_GIVEN: Final = (
 @click.command("exec", cls=Command)
 @click.argument("name", shell_complete=folder_jobs)
 @click.argument("command", nargs=-1, metavar="[-- COMMAND]")
-@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME)
+@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME_OR_EMPTY)
 @day_option
 @click.option(
     "--from-run",

@@ -23,7 +23,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import applied_jobs
 from agent.cli.lazy import Command, LazyGroup
-from agent.cli.option_types import TIME, Time, duration_type, period_of_ticks
+from agent.cli.option_types import TIME, TIME_OR_EMPTY, Time, duration_type, period_of_ticks
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
@@ -152,7 +152,7 @@ def show_ticks(response: api.TicksAnswer) -> None:
 @click.argument("name", metavar="JOB", shell_complete=applied_jobs)
 @click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (36h).", type=TIME)
 @click.option("--until", help="Only ticks up to this time. A date includes that day.", type=TIME)
-@click.option("--at", help="Only this tick, or the ticks on this date.", type=TIME)
+@click.option("--at", help="Only this tick, or the ticks on this date.", type=TIME_OR_EMPTY)
 @click.option(
     "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Maximum number of ranges."
 )
