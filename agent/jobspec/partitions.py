@@ -6,9 +6,11 @@ A job with `partitions` is a family. It never runs itself: each key gets an ordi
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
+
+from msgspec import UNSET
 
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.yaml_document import shorten
@@ -38,9 +40,22 @@ def secret_suffix(key: str) -> str:
     return f"__{folded(key)}"
 
 
+def is_own_secret(job: JobSpec, secret: str) -> bool:
+    """Return whether a job is a member, and the secret belongs to its key."""
+    return secret.endswith(secret_suffix(job.partition)) if job.partition else False
+
+
 def member_name(family: str, key: str) -> str:
     """Return the name of the job that runs a family for one key."""
     return f"{family}.{key}"
+
+
+def split_member(name: str, families: Container[str]) -> tuple[str, str] | None:
+    """Return the family and the key in a member's name, or None for any other name. Both parts may contain dots."""
+    for dot in re.finditer(r"\.", name):
+        if name[: dot.start()] in families:
+            return name[: dot.start()], name[dot.end() :]
+    return None
 
 
 def family_of(job: JobSpec) -> str:
@@ -61,7 +76,7 @@ def member_spec(family: JobSpec, key: str) -> JobSpec:
 
 
 def with_members(job: JobSpec, members: Mapping[str, Sequence[str]]) -> JobSpec:
-    """Return a job that depends on members instead of their families. Its `inputs` keep the family names.
+    """Return a job that depends on members instead of their families.
 
     `members` maps each upstream family, as the job names it, to the members that the job waits for.
     """
@@ -74,7 +89,8 @@ def with_members(job: JobSpec, members: Mapping[str, Sequence[str]]) -> JobSpec:
             dependencies.append(dependency)
     followed = members.get(job.schedule.after)
     schedule = replace(job.schedule, after=followed[0]) if followed else job.schedule
-    return replace(job, schedule=schedule, dependencies=tuple(dependencies))
+    inputs = tuple(member for name in job.inputs or () for member in members.get(name, (name,)))
+    return replace(job, schedule=schedule, dependencies=tuple(dependencies), inputs=inputs or UNSET)
 
 
 def dependency_problem(job: JobSpec, family: str, partitions: str | Sequence[str]) -> str | None:

@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from agent.jobspec.jobspec import JobSpec, ParamType, RetryAction, RetryRule, RetrySpec, TaskSpec
-from agent.jobspec.partitions import rendered_key
+from agent.jobspec.partitions import rendered_key, split_member
 from prime._contract import CALL, DAG_ROLE, IDLE, NO_RETRY, VALUES, call_head, call_tick_inputs
 
 
@@ -75,7 +75,9 @@ def has_sources(job: JobSpec) -> bool:
 
 def jobs_read_by_tick(job: JobSpec) -> set[str]:
     """Return the upstream jobs that a function of a job reads with `prime.Ticks`."""
-    return {name for task in job.steps or (job.task,) for name in call_tick_inputs(task.config.get(CALL, ""))}
+    named = {name for task in job.steps or (job.task,) for name in call_tick_inputs(task.config.get(CALL, ""))}
+    families = named.difference(job.inputs or ())  # `with_members` has replaced them in `inputs`
+    return named.union(name for name in job.inputs or () if split_member(name, families)) if families else named
 
 
 def is_dag(job: JobSpec) -> bool:

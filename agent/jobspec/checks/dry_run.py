@@ -18,7 +18,7 @@ from agent.jobspec.checks.sql_warnings import sql_warnings
 from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
 from agent.jobspec.instances import has_items, plugin_key
 from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.partitions import secret_suffix
+from agent.jobspec.partitions import is_own_secret
 from agent.jobspec.render.approval import question_text
 from agent.jobspec.render.compile import STEPS_MAX, Compiled, Siblings, render_instance, spec_file, spec_path
 from agent.jobspec.render.for_each import items_of
@@ -134,21 +134,16 @@ def try_bundle(
     http_found, http_missing = http_problems(bundle, at, secrets, budget)
     problems += http_found
     missing += http_missing
+    # One key's missing secret fails that key's run, instead of rejecting a backfill of all keys.
+    missing = [problem for problem in missing if not is_own_secret(bundle.job, problem.name)]
     warnings += () if problems else event_warnings(bundle, assets, secrets)
     return Trial(
         tuple(dict.fromkeys(problems)),
-        tuple(dict.fromkeys(_without_partition_secrets(bundle.job, missing))),
+        tuple(dict.fromkeys(missing)),
         planned,
         tuple(tasks),
         tuple(dict.fromkeys(warnings)),
     )
-
-
-def _without_partition_secrets(job: JobSpec, missing: list[Problem]) -> list[Problem]:
-    """Drop a member's own missing secrets. They fail its run, instead of rejecting a backfill of all keys."""
-    if not job.partition:
-        return missing
-    return [problem for problem in missing if not problem.name.endswith(secret_suffix(job.partition))]
 
 
 def _item_warnings(bundle: Bundle, count: int) -> list[Problem]:

@@ -35,12 +35,14 @@ from agent.jobspec.files.pools import pools_of
 from agent.jobspec.files.project import project_positions
 from agent.jobspec.instances import plugin_key, tasks_of, written_instances
 from agent.jobspec.limits import size_problems
+from agent.jobspec.partitions import key_problem, member_spec, split_member
 from agent.jobspec.render.compile import Compiled, compile_instance
 from agent.jobspec.render.config_names import ConfigNames, config_names
 from agent.jobspec.render.resources import Resources, job_resources, tried_resources
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.yaml_document import nearest, nearest_to_few
 from agent.plugins import with_shipped
+from agent.project.checks.families import family_problems
 from agent.project.checks.python_syntax import syntax_problems
 from agent.project.checks.task_inputs import input_warnings
 from agent.project.folder import Folder, FolderJob, JobOnDisk
@@ -99,6 +101,7 @@ def validate(
             unreadable.add(likely_name(job.file.text))
     report.jobs = len(by_path)
     report.problems += duplicate_names(by_path)
+    report.problems += family_problems([parsed for _path, parsed in by_path])
     report.problems += _foreign_inputs(by_path, namespaces)
     if below is None and folder.project is not None:
         report.problems += _between(folder.project.name, by_path, unreadable)
@@ -158,18 +161,20 @@ def _foreign_inputs(jobs: Collection[tuple[str, ParsedJob]], namespaces: Mapping
                 yield Problem(*parsed.positions["inputs"], "inputs", message)
 
 
-def _between(project: str, jobs: Iterable[tuple[str, ParsedJob]], unreadable: Collection[str]) -> Iterator[Problem]:
+def _between(project: str, jobs: Collection[tuple[str, ParsedJob]], unreadable: Collection[str]) -> Iterator[Problem]:
     """Yield the problems between the jobs of a project folder: dependencies on unknown jobs, and a circle.
 
     jobs: with the paths of their files. unreadable: the likely names of jobs whose files are not valid YAML.
     """
     awaited: dict[str, dict[str, Problem]] = {}  # job -> job it depends on -> problem at that key, not reported yet
+    families = {parsed.draft.name for _path, parsed in jobs if parsed.draft and parsed.draft.partitions}
     for path, parsed in jobs:
         if parsed.draft is None:
             continue
         found = awaited.setdefault(parsed.draft.name, {})
         for index, dependency in enumerate(parsed.draft.dependencies):
             name = dependency.job.removeprefix(f"{project}/")
+            name = member[0] if (member := split_member(name, families)) else name
             key = dependency_key(parsed.draft, index, parsed.positions)
             if name and "/" not in name and name != parsed.draft.name:  # a dependency on itself is already reported
                 found.setdefault(name, Problem(*parsed.positions.get(key, Position(path, 1, 1)), key, ""))
@@ -406,7 +411,7 @@ def _installed_executors() -> Collection[str]:
 
 
 def find_job(folder: Folder, name: str) -> tuple[FolderJob, JobSpec]:
-    """Return the job of that name in any namespace. Raises NoSuchJob, or SpecError with all problems of the job."""
+    """Return the job or member of that name in any namespace. Raises NoSuchJob, or SpecError with its problems."""
     jobs = list(folder.jobs())
     # Parsing a spec takes a millisecond. Most specs contain their name as plain text: those with this name come first.
     jobs.sort(key=lambda job: name not in job.file.text)
@@ -420,6 +425,10 @@ def find_job(folder: Folder, name: str) -> tuple[FolderJob, JobSpec]:
             if parsed.job is None or has_errors(problems):
                 raise SpecError(problems)
             return job, parsed.job
+        if parsed.draft and parsed.draft.partitions and (member := split_member(name, [known])):
+            if invalid := key_problem(member[1]):
+                raise NoSuchJob(invalid, ())
+            return job, member_spec(find_job(folder, known)[1], member[1])
         if known:
             names.append(known)
         else:

@@ -30,6 +30,7 @@ from agent.service.jobs.late_rows import LateRows, follower_window_problems
 from agent.service.jobs.notes.batch_readers import BatchReaders
 from agent.service.jobs.notes.build_changes import former_build_warnings
 from agent.service.jobs.notes.followed_jobs import follower_warnings
+from agent.service.jobs.notes.repeated_values import repeated_value_warnings
 from agent.service.jobs.notes.schedule_notes import Before, revision_warnings, schedules_before
 from agent.service.jobs.notes.value_expiry import expiry_warnings
 from agent.service.schedules.status import TickFinder
@@ -128,6 +129,19 @@ async def _expiring_values(deployment: Deployment) -> Iterable[Problem]:
     return await expiry_warnings(deployment.blobs, timing, context.values.local.limits.keep_s, context.now_ms())
 
 
+async def _repeated_values(deployment: Deployment) -> Iterable[Problem]:
+    """Check the deployed jobs, and the readers of those with an end date, which may not be part of the command."""
+    table = deployment.table
+    project = deployment.project
+    ending = [name for name, blob in deployment.blobs.items() if blob.job.schedule.end_date]
+    downstream = {key for name in ending for key in table.graph.downstreams((project, name)) if key[0] == project}
+    readers = {key[1] for key in downstream if deployment.reach.has_job(table, key)} - deployment.blobs.keys()
+    blobs = {**deployment.blobs, **await deployment.catalog.blobs_by_name(project, sorted(readers))}
+    return await repeated_value_warnings(
+        blobs, partial(deployment.catalog.timing, project), deployment.context.now_ms()
+    )
+
+
 async def _missed_batches(deployment: Deployment) -> Iterable[Problem]:
     spec_of = partial(deployment.catalog.applied_spec, deployment.project)
     return await BatchReaders(deployment.context, deployment.project, deployment.blobs, spec_of).warnings()
@@ -197,6 +211,7 @@ CROSS_JOB_CHECKS: Final[tuple[Check, ...]] = (
     _missing_upstreams,
     _inferred_cycles,
     _expiring_values,
+    _repeated_values,
     _missed_batches,
     _missed_late_rows,
     _followers_without_ticks,
