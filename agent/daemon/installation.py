@@ -15,6 +15,7 @@ from typing import Final
 
 from agent.plugins import shipped_texts
 from agent.runtable import released
+from agent.runtable.released.encoding import released_fields
 from agent.service.jobs.newer_keys import released_keys
 from executors.local import programs
 
@@ -31,6 +32,8 @@ def keep_in_memory() -> None:
     programs.archive()
     shipped_texts()
     released.archives()
+    for level in released.LEVELS:
+        released_fields(level)
     released_keys()
 
 

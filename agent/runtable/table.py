@@ -391,7 +391,7 @@ class Table:
             self.schedule_changes.remove_run(run)
             self.concurrency.remove(run)
             self.replaying.remove_run(run)
-            limited = [each for each in run.instances if each.plan.max_active and each.open_attempt is not None]
+            limited = [each for each in run.instances if each.plan.step_limit and each.open_attempt is not None]
             for instance in limited:
                 self.taken.count(self.held(run, instance), -1)
             run.job = job

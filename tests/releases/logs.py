@@ -20,6 +20,7 @@ from agent.runtable.table import Table
 from tests.runtable.builders import Driver
 
 HERE: Final = Path(__file__).parent
+RELEASES = sorted((path.parent.name for path in HERE.glob("*/logs.xz")), key=lambda name: [*map(int, name.split("."))])
 COMMANDS_MAX: Final = 300  # of a log that is kept
 
 

@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from agent.runtable import codec, levels
-from agent.runtable.commands import SubmitRun
+from agent.runtable import levels
 from agent.runtable.table import Table, unpack_run
-from tests.releases.logs import HERE, kept, play
+from tests.releases.logs import RELEASES, kept, play
 
 pytestmark = pytest.mark.system
-
-
-RELEASES = sorted((path.parent.name for path in HERE.glob("*/logs.xz")), key=lambda name: [*map(int, name.split("."))])
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -32,14 +28,7 @@ def test_every_log_of_a_release_gives_the_codes_the_records_and_the_table_of_the
         assert rows == expected
 
 
-def test_the_template_of_a_replay_is_encoded_as_the_previous_release_did() -> None:
-    """Its rules encode it again when a job is renamed, so a further field would make the tables differ."""
-    entries = (data for then in kept(RELEASES[-1]) for data in then.log)
-    data, run = next((data, run) for data in entries if isinstance(run := codec.decode(data), SubmitRun))
-    assert codec.encode(run) == data
-
-
-@pytest.mark.parametrize(("release", "counted"), [("0.23.0", 1178808), ("0.25.0", 1763112)])
+@pytest.mark.parametrize(("release", "counted"), [("0.23.0", 1178808), ("0.25.0", 1763112), ("0.27.0", 2470292)])
 def test_tables_take_as_many_bytes_as_their_release_has_counted(release: str, counted: int) -> None:
     """The agents of a mixed cluster must agree on whether the table is full, whatever fields the rows have gained."""
     assert sum(Table.load([then.table]).bytes_used for then in kept(release)) == counted

@@ -69,9 +69,6 @@ def _plan(name: str, kind: InstanceKind, after: tuple[str, ...], fields: dict[st
     pool, slots, weight = fields.pop("pool", ""), fields.pop("pool_slots", 1), fields.pop("weight", 1)
     latest_only, at_once = bool(fields.pop("latest_only", False)), fields.pop("at_once", None)
     assert at_once is None or isinstance(at_once, int)
-    memory_bytes = fields.pop("memory_bytes", 0)
-    assert isinstance(memory_bytes, int)
-    assert not fields
     assert isinstance(pool, str)
     assert isinstance(slots, int)
     assert isinstance(weight, int)
@@ -99,7 +96,8 @@ def _plan(name: str, kind: InstanceKind, after: tuple[str, ...], fields: dict[st
         weight,
         latest_only=latest_only,
         at_once=at_once,
-    ).with_memory(memory_bytes)
+        **fields,
+    )
 
 
 def of_next_release(monkeypatch: pytest.MonkeyPatch, command: type[c.Command]) -> None:

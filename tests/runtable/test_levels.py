@@ -135,6 +135,7 @@ def test_an_archive_is_imported_beside_other_modules(monkeypatch: pytest.MonkeyP
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w") as archive:
         archive.writestr("rules_0/__init__.py", "")
+        archive.writestr("rules_0/codec.py", "")
         archive.writestr("rules_0/apply.py", "import importlib.util\nFOUND = importlib.util.find_spec('no_such_rule')")
     monkeypatch.setattr(released, "LEVELS", (0,))
     monkeypatch.setattr(released, "archives", lambda: {"rules_0": zipfile.ZipFile(packed)})

@@ -103,7 +103,7 @@ def _planned_need(run: Run, instance: Instance) -> SchedulingKey:
     need = SchedulingKey(plan.executor, plan.constraints, pools, weight, replay, test, durable=durable)
     if plan.memory_bytes:
         need = need._replace(memory_bytes=plan.memory_bytes)
-    if most := plan.max_active:  # each test has its own count
+    if most := plan.step_limit:  # each test has its own count
         need = need._replace(step=f"{run.id if test else run.project} {run.job} {plan.in_job}", step_max=most)
     if workspace is None or plan.sensor is not None:
         return need

@@ -12,6 +12,8 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Final
 
+from agent.runtable.released.encoding import ReleasedEncoder
+
 # The archives' levels, lowest first. Each archive also serves the levels since the previous one.
 LEVELS: Final = (17, 18, 19, 20, 21, 22, 23)
 
@@ -26,10 +28,13 @@ def archives() -> dict[str, zipfile.ZipFile]:
 @cache
 def rules(level: int) -> ModuleType:
     """Return the module `apply` of the release that applies the log at a feature level."""
-    package = f"rules_{next(last for last in LEVELS if level <= last)}"
+    archive_level = next(last for last in LEVELS if level <= last)
+    package = f"rules_{archive_level}"
     importer = _Importer(archives()[package])
     sys.meta_path.insert(0, importer)
     try:
+        codec = importlib.import_module(f"{package}.codec")
+        vars(codec)["_encoder"] = ReleasedEncoder(archive_level)
         return importlib.import_module(f"{package}.apply")  # it imports all other rules
     finally:
         sys.meta_path.remove(importer)

@@ -17,6 +17,7 @@ import msgspec
 from agent.enums import OnAgentLost as OnAgentLost
 from agent.enums import Overlap as Overlap
 from agent.runtable import levels
+from agent.runtable.rows import plan_marks
 from agent.runtable.rows.access_rows import Access, Policy
 from agent.runtable.rows.agent_rows import Agent, Leases, Pause, Removed
 from agent.runtable.rows.audit import Audit as Audit
@@ -34,7 +35,6 @@ from agent.runtable.rows.gate_rows import TriggerRule as TriggerRule
 from agent.runtable.rows.grant_rows import Token
 from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.rows.notification_rows import Announcement, Endpoint, Event, NotificationRule, Unsent
-from agent.runtable.rows.plan_options import pack_options, unpack_options
 from agent.runtable.rows.question_rows import Question
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Dag, MissedReason, Schedule
@@ -236,6 +236,10 @@ class InstancePlan(FrozenRow, frozen=True):
         decides: False = later steps see its failure, but the run and its hooks do not.
         active_max: of a task or an item: it starts only while fewer of these are unfinished and not pending; 0 = any.
         upstream_failed_exit_code: the exit code that ends the instance as upstream_failed.
+        is_result: it calls the main function of a job with steps. If it is skipped, so is the run.
+        max_active: how many attempts of its step may be open across all runs of the job; 0 = any.
+        memory_bytes: the memory that each attempt reserves on its agent.
+        discards_steps: whether this teardown hook removes the steps' output; None = the job does not say.
     """
 
     name: str
@@ -261,6 +265,16 @@ class InstancePlan(FrozenRow, frozen=True):
     decides: bool = True
     active_max: Count = 0
     upstream_failed_exit_code: Count | None = None
+    is_result: bool = False
+    max_active: int = 0
+    memory_bytes: int = 0
+    discards_steps: bool | None = None
+
+    def __post_init__(self) -> None:
+        """Fill in the fields that earlier releases stored as marks."""
+        if self.skip_exit_codes:
+            for name, value in plan_marks.decode(self.skip_exit_codes).items():
+                msgspec.structs.force_setattr(self, name, value)
 
     @property
     def in_job(self) -> str:
@@ -268,29 +282,9 @@ class InstancePlan(FrozenRow, frozen=True):
         return self.item_of or self.name
 
     @property
-    def is_result(self) -> bool:
-        """Whether it is the own function of a job with steps. If that is skipped, so is the run."""
-        return unpack_options(self.skip_exit_codes).is_result
-
-    @property
-    def max_active(self) -> int:
-        """How many attempts of its step may be open over all runs of the job; 0 = any. Listing items does not count."""
-        return unpack_options(self.skip_exit_codes).max_active if self.at_once is None else 0
-
-    @property
-    def discards_steps(self) -> bool | None:
-        """Whether a teardown hook removes the output of the steps; None = its job does not say."""
-        return unpack_options(self.skip_exit_codes).discards_steps
-
-    @property
-    def memory_bytes(self) -> int:
-        """The memory that each attempt reserves on its agent."""
-        return unpack_options(self.skip_exit_codes).memory_bytes
-
-    def with_memory(self, size_bytes: int) -> InstancePlan:
-        """Return this plan with another memory request; 0 = none."""
-        options = unpack_options(self.skip_exit_codes)._replace(memory_bytes=size_bytes)
-        return msgspec.structs.replace(self, skip_exit_codes=pack_options(self.skip_exit_codes, options))
+    def step_limit(self) -> int:
+        """The `max_active` that applies to this instance. The instance that lists a step's items is exempt."""
+        return self.max_active if self.at_once is None else 0
 
     @property
     def is_generated(self) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from agent.jobspec.job_blob import JobBlob
 from agent.lineage.job_keys import record_of
-from agent.runtable import commands as c
 from agent.runtable.rows.code_rows import EARLIER, FIRST, Codes
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.code.changes import variables_in
@@ -29,8 +28,3 @@ async def number_of(catalog: Catalog, scope: Scope, blob: JobBlob) -> int:
     given = Version.of_blob(blob, scope.variables, scope.plugins)
     is_applied = given.as_written == applied.as_written and given.variables == applied.variables
     return number if is_applied else EARLIER
-
-
-def number_in(run: c.SubmitRun) -> int:
-    """Return the number that the command of a run carries."""
-    return run.code if isinstance(run, c.SubmitWithCode) else FIRST

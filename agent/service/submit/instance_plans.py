@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from agent.jobspec.bundle import Bundle, Planned, SensorSpec, spec_of
 from agent.jobspec.files.pools import labels_of, of_step, pool_of
@@ -23,6 +24,7 @@ from agent.jobspec.jobspec import (
 from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
 from agent.jobspec.python_calls import has_sources, with_no_retry
 from agent.runtable import levels
+from agent.runtable.rows import plan_marks
 from agent.runtable.rows.model import (
     InstanceKind,
     InstancePlan,
@@ -30,7 +32,6 @@ from agent.runtable.rows.model import (
     RetryRule,
     SensorPlan,
 )
-from agent.runtable.rows.plan_options import PlanOptions, pack_options
 from agent.service.jobs.job_validation import Scope
 from agent.service.jobs.memory_requests import reserved_bytes
 from agent.service.jobs.pod_templates import EXECUTOR, template_of
@@ -48,12 +49,6 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
     scheduler = bundle.job.metadata.scheduler
     spec = spec_of(bundle.job, planned.name)
     scheduler = of_step(scheduler, spec) if isinstance(spec, StepSpec) else scheduler
-    options = PlanOptions(
-        is_result=_is_result(bundle.job, planned),
-        max_active=(spec.max_active or 0) if isinstance(spec, StepSpec) else 0,
-        memory_bytes=reserved_bytes(bundle.job, scope.executor_of(planned)) if level >= levels.MEMORY else 0,
-        discards_steps=spec.discards_steps if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET else None,
-    )
     labels = _labels(bundle.job, scheduler, scope.executor_of(planned))
     if KEEP in spec.config:
         labels = tuple(sorted({*labels, _keep_label(bundle, scope.executor_of(planned))}))
@@ -67,7 +62,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
             priority_weight=scheduler.priority_weight,
             sensor=_sensor(bundle.job, spec.position),
         )
-    return InstancePlan(
+    plan = InstancePlan(
         planned.name,
         InstanceKind(planned.place.value),
         planned.plugin,
@@ -79,7 +74,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
         labels,
         planned.rule,
         planned.allow_failure,
-        pack_options(planned.skip_exit_codes, options),
+        planned.skip_exit_codes,
         pool_of(scheduler, scope.pools),
         scheduler.pool_slots,
         scheduler.priority_weight,
@@ -88,7 +83,23 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
         decides=planned.decides,
         active_max=bundle.job.behavior.max_active_steps or 0,
         upstream_failed_exit_code=spec.upstream_failed_exit_code if isinstance(spec, StepSpec) else None,
+        is_result=_is_result(bundle.job, planned),
+        max_active=(spec.max_active or 0) if isinstance(spec, StepSpec) else 0,
+        memory_bytes=reserved_bytes(bundle.job, scope.executor_of(planned)),
+        discards_steps=spec.discards_steps if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET else None,
     )
+    return plan if level >= levels.PLAN_FIELDS else _with_marks(plan)
+
+
+def _with_marks(plan: InstancePlan) -> InstancePlan:
+    """Return a plan that means the same to a 0.27.0 agent, which ignores the newer fields."""
+    marks = plan_marks.encode(
+        is_result=plan.is_result,
+        discards_steps=plan.discards_steps,
+        memory_bytes=plan.memory_bytes,
+        max_active=plan.max_active,
+    )
+    return replace(plan, skip_exit_codes=plan.skip_exit_codes + marks)
 
 
 def _is_result(job: JobSpec, planned: Planned) -> bool:

@@ -53,10 +53,12 @@ async def test_apply_notes_a_request_that_no_agent_will_honour(
         assert all("hello" in note for note in notes)
 
 
+@pytest.mark.parametrize(("level", "marks"), [(levels.PLAN_FIELDS - 1, (-(2**32) - GI,)), (levels.PLAN_FIELDS, ())])
 @in_loop
-async def test_runs_in_a_mixed_cluster_carry_no_request(tmp_path):
+async def test_a_request_is_also_stored_as_a_mark_until_every_agent_is_upgraded(tmp_path, level, marks):
     async with prime(tmp_path) as agent:
-        await declare(agent, 0)
-        agent.replica.table.rows.level = levels.MEMORY - 1
-        notes, planned = await apply_and_run(agent, "docker", "1Gi")
-        assert (len(notes), planned) == (1, 0)
+        await declare(agent, 4)
+        agent.replica.table.rows.level = level
+        assert await apply_and_run(agent, "docker", "1Gi") == ([], GI)
+        (run,) = agent.replica.table.rows.runs.values()
+        assert run.instances[0].plan.skip_exit_codes == marks

@@ -12,7 +12,6 @@ from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.assignment.planner import plan
 from agent.runtable.rows.model import OnAgentLost, Origin, Reason, Slot
-from agent.runtable.rows.plan_options import LIMIT_MARK
 from agent.runtable.table import Table
 from agent.runtable.views import statistics
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, mentions, table_at, task
@@ -80,14 +79,6 @@ def test_requests_fill_an_agent_and_other_tasks_need_only_a_slot():
     driver.end("bq2bq", run_id="load0")
     assert not mentions(driver.why(run_id="load2"), "memory")
     assert assigned(driver) == ["load2"]
-
-
-def test_a_request_leaves_the_exit_codes_and_step_limit_of_a_plan_intact():
-    plain = task(skip_exit_codes=(99, LIMIT_MARK + 2))
-    sized = plain.with_memory(GI)
-    assert (plain.memory_bytes, sized.memory_bytes, sized.max_active) == (0, GI, 2)
-    assert sized.with_memory(0) == plain
-    assert task(memory_bytes=GI).max_active == 0
 
 
 def test_apply_rejects_the_outdated_plan_of_a_former_leader():

@@ -2,13 +2,12 @@
 
 from agent.runtable import commands as c
 from agent.runtable.rows.model import InstancePlan, Origin, Slot
-from agent.runtable.rows.plan_options import LIMIT_MARK
 from agent.runtable.table import Table
 from tests.runtable.builders import START_MS, Driver, mentions, task
 
 
 def limited(most: int = 1, **plan: object) -> InstancePlan:
-    return task(skip_exit_codes=(LIMIT_MARK + most,), **plan)
+    return task(max_active=most, **plan)
 
 
 def served(driver: Driver) -> list[str]:

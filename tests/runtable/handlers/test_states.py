@@ -17,7 +17,6 @@ from agent.runtable.rows.model import (
     Reason,
     TriggerRule,
 )
-from agent.runtable.rows.plan_options import RESULT_MARK
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
 from agent.runtable.runs.state_hooks import around
 from agent.runtable.table import Table
@@ -92,8 +91,8 @@ def test_a_user_sets_the_present_version_until_a_run_begins(driver: Driver) -> N
         (task("b", allow_failure=True), 1, "scheduled"),
         (replace(task("b"), decides=False), 1, "skipped"),
         (task("b", skip_exit_codes=(99,)), 99, "scheduled"),
-        (task("b", skip_exit_codes=(99, RESULT_MARK)), 99, "skipped"),
-        (task("b", skip_exit_codes=(RESULT_MARK,), at_once=0), 0, "scheduled"),
+        (task("b", skip_exit_codes=(99,), is_result=True), 99, "skipped"),
+        (task("b", is_result=True, at_once=0), 0, "scheduled"),
         (hook("b", InstanceKind.POST, ("a",)), 1, "upstream_failed"),
     ],
 )

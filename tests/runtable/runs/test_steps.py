@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.runtable.rows.model import InstanceKind, Reason, RetryPolicy, TriggerRule
-from agent.runtable.rows.plan_options import RESULT_MARK
 from tests.runtable.builders import Driver, hook, task
 
 
@@ -49,10 +48,10 @@ def test_a_step_reports_the_failure_of_an_earlier_one_with_an_exit_code(driver: 
     assert ("exit code 97 means that a step before it has failed" in driver.why("a")) == (code == 97)
 
 
-@pytest.mark.parametrize(("marks", "state"), [((), "success"), ((RESULT_MARK,), "skipped")])
-def test_a_run_is_skipped_if_the_own_function_of_its_job_is(driver: Driver, marks: tuple[int, ...], state: str) -> None:
+@pytest.mark.parametrize(("is_result", "state"), [(False, "success"), (True, "skipped")])
+def test_a_run_is_skipped_if_the_own_function_of_its_job_is(driver: Driver, is_result: bool, state: str) -> None:
     refunds = replace(task("refunds", ("orders",)), skip_exit_codes=(99,))
-    driver.submit(task("orders"), refunds, replace(task("load", ("refunds",)), skip_exit_codes=marks))
+    driver.submit(task("orders"), refunds, replace(task("load", ("refunds",)), is_result=is_result))
     driver.go("orders")
     driver.end("refunds", Reason.EXIT_CODE, exit_code=99)
     assert driver.table.rows.finished["r1"].state == state

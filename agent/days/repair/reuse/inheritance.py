@@ -44,7 +44,6 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.code.comparison import CodeComparison
 from agent.service.jobs.code.versions import Version
 from agent.service.jobs.code.work import Edits, as_upgraded
-from agent.service.submit.code_numbers import number_in
 from agent.store.blobs import name_of
 from agent.store.errors import BlobError
 from agent.store.run_records import run_of
@@ -150,7 +149,7 @@ class EarlierRuns:
         worked = [tasks[one.name] for one in kept if one.name in tasks and one.state is InstanceState.SUCCESS]
         if run.kept_code is not None and any(task.kept is not None for task in worked):
             return run.kept_code  # the earlier run had kept it too
-        number = number_in(new)
+        number = new.code
         if not worked or run.code == number:
             return None
         try:

@@ -11,7 +11,6 @@ from agent.jobspec.errors import PluginError
 from agent.jobspec.files.pools import labels_of, of_step
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import StepSpec
-from agent.runtable import levels
 from agent.runtable.assignment.placement import fits
 from agent.runtable.indexes.ready_queue import SchedulingKey
 from agent.runtable.table import Table
@@ -20,7 +19,6 @@ from agent.service.jobs.memory_requests import reserved_bytes
 from agent.util.pacing import in_slices
 from agent.util.text import listed
 
-_MIXED: Final = "memory requests reserve nothing until every agent is upgraded and sets task-memory"
 _UNRESERVED: Final = "memory requests reserve nothing, because the agents that can run these jobs lack task-memory"
 _TOO_LARGE: Final = "these jobs will wait, because they request more memory than any suitable agent's task-memory"
 
@@ -55,8 +53,6 @@ def _needs(scope: Scope, blob: JobBlob) -> set[SchedulingKey]:
 
 def _why_not_honoured(table: Table, need: SchedulingKey) -> str:
     """Return why no agent will reserve a request; "" = one will, or none has the executor and labels."""
-    if table.rows.level < levels.MEMORY:
-        return _MIXED
     without_request = need._replace(memory_bytes=0)
     sizes = {agent.memory_bytes for agent in table.rows.agents.values() if fits(agent, without_request)}
     if not sizes or max(sizes) >= need.memory_bytes:
