@@ -93,13 +93,36 @@ GROUPS: Final = (
     Group("core", "jobspec/ runtable/", nice=FILLER, is_measured=True),
 )
 
+# The parts that `scripts/check PART` runs in addition to the quick tests, with their groups. Each should take at most
+# 15 minutes on two cores. The CI workflow has a job for each.
+PARTS: Final = {
+    "coverage": ("callers", "core"),
+    "agents": ("failover", "agents", "stories", "servers"),
+    "tasks": ("dags", "plugins", "executors", "commands"),
+    "containers": ("containers", "docker", "routes", "others"),
+    "pages": ("pages", "machines", "console"),
+    "simulations": ("simulations", "consensus"),
+}
+
+
+def group_of(test: pytest.Item) -> Group:
+    """Return the first group that the test fits."""
+    return next(group for group in GROUPS if group.has(test))
+
+
+def is_in_parts(test: pytest.Item, parts: Iterable[str]) -> bool:
+    """Return whether one of the parts runs the test. Only the measured groups repeat their quick tests."""
+    group = group_of(test)
+    if not any(group.name in PARTS[part] for part in parts):
+        return False
+    return group.is_measured or test.get_closest_marker("system") is not None
+
 
 def batches_of(tests: Iterable[pytest.Item]) -> list[Batch]:
     """Put each test into one batch, in which the tests keep their order."""
     members: dict[Group, list[pytest.Item]] = defaultdict(list)
     for test in tests:
-        group = next(group for group in GROUPS if group.has(test))
-        members[group].append(test)
+        members[group_of(test)].append(test)
     return [batch for group in GROUPS for batch in _divided(group, members[group])]
 
 

@@ -27,7 +27,7 @@ from typing import Final
 import coverage
 import pytest
 
-from tests.framework.batches import Batch, batches_of
+from tests.framework.batches import PARTS, Batch, batches_of, is_in_parts
 
 CORE: Final = ("agent/jobspec", "agent/runtable")  # what the gate of coverage is about
 MEMORY: Final = Path("/dev/shm")
@@ -48,12 +48,17 @@ class Started:
 class Lanes:
     """A plugin that forks a process for each batch, in place of running the tests."""
 
-    def __init__(self, count: int, results: Path, measurement: coverage.Coverage | None) -> None:
+    def __init__(self, count: int, parts: list[str], results: Path, measurement: coverage.Coverage | None) -> None:
         self._count = count
+        self._parts = parts
         self._results = results
         self._measurement = measurement
         self._running: dict[int, Started] = {}  # by their process numbers
         self._failures: list[str] = []
+
+    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
+        if self._parts:
+            items[:] = [test for test in items if is_in_parts(test, self._parts)]
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtestloop(self, session: pytest.Session) -> bool | None:
@@ -244,6 +249,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.framework.lanes", description=__doc__, allow_abbrev=False)
     parser.add_argument("--lanes", type=int, default=3, help="the number of batches that run at a time")
     parser.add_argument("--results", type=Path, default=Path(".venv/lanes"), help="gets a folder for each batch")
+    parser.add_argument("--part", choices=[*PARTS, "rest"], help="run one part of CI; `rest` runs all these parts")
     parser.add_argument("--measure", action="store_true", help="record the coverage of the pure core")
     options, for_pytest = parser.parse_known_args()
     if options.lanes < 1:
@@ -256,7 +262,8 @@ def main() -> int:
         measurement = coverage.Coverage(results / "coverage", source=list(CORE))
         _measure_imports(measurement)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    code = pytest.main(["-q", "--color=no", *for_pytest], [Lanes(options.lanes, results, measurement)])
+    parts = [part for part in PARTS if options.part in (part, "rest")]
+    code = pytest.main(["-q", "--color=no", *for_pytest], [Lanes(options.lanes, parts, results, measurement)])
     if measurement is not None and coverage.Coverage.current() is measurement:
         measurement.stop()
         measurement.save()

@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 
 import pytest
+import yaml
 
-from tests.framework.batches import GROUPS
+from tests.framework.batches import GROUPS, PARTS
 from tests.framework.selection import AIRFLOW_2, ROOT, SYSTEM, compiled, is_all_system
 
 
@@ -47,3 +48,14 @@ def test_the_quick_checks_import_each_file_that_has_a_quick_test() -> None:
     assert not is_all_system("e2e/test_cluster.py"), "one of its tests is an exception"
     assert not is_all_system("releases/test_rules.py"), "only one of its tests is costly"
     assert [pattern for pattern in SYSTEM if pattern[0] == "!" and "*" in pattern.partition("::")[0]] == []
+
+
+def test_each_group_runs_in_exactly_one_part():
+    assert sorted(name for names in PARTS.values() for name in names) == sorted(group.name for group in GROUPS)
+    assert set(PARTS["coverage"]) == {group.name for group in GROUPS if group.is_measured}
+
+
+def test_the_workflow_and_the_script_know_every_part():
+    workflow = yaml.safe_load((ROOT.parent / ".github/workflows/ci.yml").read_text())
+    assert workflow["jobs"]["check"]["strategy"]["matrix"]["part"] == ["quick", *PARTS]
+    assert f'parts="{" ".join(PARTS)}"' in (ROOT.parent / "scripts/check").read_text()
