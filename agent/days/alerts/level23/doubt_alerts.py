@@ -10,15 +10,15 @@ from collections.abc import Collection, Mapping
 from itertools import chain, product
 from typing import Final
 
-from agent.days.alerts.announcements import Subscriptions, announce, announcement_key, endpoints_of
-from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.alerts.announcements import Subscriptions, announce, endpoints_of
+from agent.days.alerts.doubt_source import DoubtSource
+from agent.days.alerts.source import Draft
 from agent.days.problems.census.recorded_ticks import RecordedTicks
 from agent.days.problems.problems import Problems
-from agent.days.problems.report.doubt_entries import doubt_entry
 from agent.days.tables.doubts import Doubts
 from agent.errors import Refusal
-from agent.runtable.rows.notification_rows import Announcement, EventKind, ProblemFacts
-from agent.runtable.rows.tick_rows import Doubt
+from agent.lineage.job_keys import job_of
+from agent.runtable.rows.notification_rows import Announcement, EventKind
 from agent.runtable.ticks import job_names
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
@@ -29,7 +29,7 @@ from agent.util.pacing import in_slices
 log: Final = logging.getLogger("agent.service.alerts.doubt_alerts")
 
 
-class DoubtAlerts:
+class OldDoubtAlerts:
     """The part of the loop for problem alerts that announces doubts."""
 
     def __init__(
@@ -54,11 +54,12 @@ class DoubtAlerts:
         with_targets = chain.from_iterable(of_place.items() for of_place in subscribers.values())
         async for job, targets in in_slices(with_targets):
             places = dict(endpoints_of(table, job, targets))
-            for doubt, endpoint in product(finder.records.doubts(job), places):
-                if (endpoint, job, doubt.tick_ms) in known:
+            source = DoubtSource(finder, self._judge, self._problems.data_days, [job])
+            for finding, endpoint in product(source.findings, places):
+                if (endpoint, job, finding.doubt.tick_ms) in known:
                     continue
                 try:
-                    await self._announce(finder, job, doubt, endpoint, places[endpoint], term)
+                    await self._announce(await source.draft(endpoint, [finding]), endpoint, places[endpoint], term)
                 except (Refusal, StoreError) as error:
                     log.warning("a doubtful tick was not announced", extra={"job": job, "error": str(error)})
 
@@ -76,37 +77,9 @@ class DoubtAlerts:
                 await announce(self._context, key, None, term)
         return standing
 
-    async def _announce(
-        self, finder: OpenTickFinder, job: str, doubt: Doubt, endpoint: str, place: str, term: int
-    ) -> None:
-        """Notify one endpoint of a doubtful tick, with both remedies. Raises Refusal, StoreError."""
-        view = await doubt_entry(finder, job, doubt, self._problems.data_days)
-        key = announcement_key(endpoint, EventKind.DOUBTFUL, job, doubt.tick_ms)
-        facts = ProblemFacts(
-            key=key,
-            kind=EventKind.DOUBTFUL,
-            why=view.why,
-            error="",
-            since_ms=doubt.tick_ms,
-            ticks=1,
-            jobs=(job,),
-            job_count=1,
-            blocked=(),
-            blocked_count=0,
-            command=view.command,
-            advice=(*view.advice, f"if the count is right: `{view.dismiss_command}`"),
-        )
-        _bundle, digest = await self._alerts.stored_bundle(view.project, view.job)
-        row = Announcement(
-            endpoint=endpoint,
-            place=place,
-            project=view.project,
-            namespace=view.namespace,
-            job=view.job,
-            bundle=digest,
-            facts=facts,
-            problem=EventKind.DOUBTFUL,
-            root=job,
-            root_ms=doubt.tick_ms,
-        )
-        await announce(self._context, key, row, term)
+    async def _announce(self, draft: Draft, endpoint: str, place: str, term: int) -> None:
+        """Notify one endpoint of a doubtful tick. Raises Refusal, StoreError."""
+        project, job = job_of(draft.root)
+        bundle, digest = await self._alerts.stored_bundle(project, job)
+        row = Announcement(endpoint, place, project, bundle.namespace, job, digest, *draft)
+        await announce(self._context, draft.facts.key, row, term)

@@ -1,0 +1,117 @@
+"""An open alert, compared with what is wrong now."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import chain
+from typing import Final, Generic
+
+from msgspec.structs import replace
+
+from agent.days.alerts.source import F, Source
+from agent.runtable.rows.notification_rows import Announcement, Told
+from agent.runtable.table import Table
+from agent.runtable.ticks.job_names import meant
+from agent.util.pacing import in_slices
+from agent.util.time_sets import Periods, common, union, without
+
+JOBS_MAX: Final = 1000  # stored for one alert (P12)
+RANGES_MAX: Final = 8  # stored for one set of days (P12)
+
+
+@dataclass(slots=True)
+class OpenAlert(Generic[F]):
+    """An announcement with its current days, and the findings that it covers.
+
+    Attributes:
+        is_spent: its command has been used, or no longer works.
+        is_in_repair: it is spent, but some of its days are still running again.
+    """
+
+    row: Announcement
+    findings: Sequence[F]
+    is_spent: bool = False
+    is_in_repair: bool = False
+
+
+class Comparison(Generic[F]):
+    """Matches the announcements of a namespace with its findings."""
+
+    def __init__(self, table: Table, source: Source[F]) -> None:
+        self._table = table
+        self._source = source
+        self._by_root = dict[str, list[F]]()
+        for finding in source.findings:
+            self._by_root.setdefault(finding.root, []).append(finding)
+        self._finding_counts = Counter(chain.from_iterable(finding.wrong for finding in source.findings))
+
+    async def alert_of(self, row: Announcement) -> OpenAlert[F]:
+        """Update an alert: more days of its roots join it (rule 2), and only fixed days leave it (rule 6)."""
+        source = self._source
+        stored = row.told or self._adopted(row)
+        before = [replace(one, root=meant(self._table, one.root), job=meant(self._table, one.job)) for one in stored]
+        findings = self._findings_of(before)
+        now = _by_job(told_of(findings))
+        is_spent = False
+        async for told in in_slices(before):
+            listed = now.get((told.root, told.job), replace(told, days=()))
+            days = listed.days
+            if unlisted := without(told.days, days):
+                days = union(days, common(unlisted, source.unfixed(told.job, unlisted)))
+            now[told.root, told.job] = replace(listed, days=days, named=told.named)
+            is_spent |= bool(without(told.named, days))
+
+        # A repair can succeed and leave every day wrong, if an input changed while it ran.
+        repaired_ms = min((source.repaired_ms(told.job, told.named) for told in before if told.named), default=0)
+        return OpenAlert(replace(row, told=_bounded(now.values())), findings, is_spent or repaired_ms > row.sent_ms)
+
+    def _adopted(self, row: Announcement) -> tuple[Told, ...]:
+        """Return the parts of an alert from 0.27.0. A running repair may be the one that its message asked for."""
+        parts = list(self._source.adopt(row))
+        return self.after_message(parts, {(told.root, told.job): told.days for told in parts})
+
+    def _findings_of(self, before: Sequence[Told]) -> list[F]:
+        """Return the findings with an alert's roots and cause, or else with the cause that its days have now."""
+        pairs = [(told, finding) for told in before if told.days for finding in self._by_root.get(told.root, ())]
+        found = [finding for told, finding in pairs if finding.cause == told.cause]
+        if not found and self._source.causes_change:
+            found = [finding for told, finding in pairs if common(told.days, finding.wrong[told.job])]
+            found = [finding for finding in found if finding.cause == found[0].cause]
+        return list(dict.fromkeys(found))
+
+    def after_message(self, covered: Iterable[Told], idle: Mapping[tuple[str, str], Periods]) -> tuple[Told, ...]:
+        """Return the parts of an alert after a message about some days, which are given by root and job.
+
+        If twelve alerts share a report, repairing it does not show whose command was used. A message therefore names
+        only the days of its own jobs, unless it has none.
+        """
+        own = {(root, job): days for (root, job), days in idle.items() if self._finding_counts[job] <= 1}
+        named = own or idle
+        return _bounded(replace(told, named=named.get((told.root, told.job), ())) for told in covered)
+
+
+def told_of(findings: Iterable[F]) -> list[Told]:
+    """Return the parts of an alert that covers some findings."""
+    return [Told(one.cause, one.root, job, days) for one in findings for job, days in one.wrong.items()]
+
+
+def _by_job(parts: Iterable[Told]) -> dict[tuple[str, str], Told]:
+    return {(told.root, told.job): told for told in parts}
+
+
+def _bounded(parts: Iterable[Told]) -> tuple[Told, ...]:
+    """Return what is stored of an alert: one job for each root, and as many others as fit."""
+    kept = [replace(told, days=_coarse(told.days), named=told.named[:RANGES_MAX]) for told in parts]
+    kept = [told for told in kept if told.days or told.named]
+    kept.sort(key=lambda told: (not told.named, not told.days, told.root, told.job))
+    for_roots = {told.root: told for told in reversed(kept) if told.days}
+    return tuple(dict.fromkeys((*for_roots.values(), *kept)))[:JOBS_MAX]
+
+
+def _coarse(days: Periods) -> Periods:
+    """Join the newest ranges beyond the limit. Dropping them could resolve an alert too early."""
+    if len(days) <= RANGES_MAX:
+        return days
+    return union(days, [(days[RANGES_MAX - 1][0], days[-1][1])])
