@@ -12,11 +12,28 @@ from tests.days.incidents import mend
 from tests.days.late_incidents import first_week, good_night, is_right, last_tick, next_evening, next_tick
 from tests.days.oracle import DAY, LOAD, Job
 from tests.days.project import Project
+from tests.days.warehouse.tasks import Attempt
 
 pytestmark = pytest.mark.system
 
 LATE_LOAD = replace(LOAD, lookback=3 * DAY)
 REPORT = Job("report", "report", 4, ("load",), on_stale="run")
+
+
+class ProjectWithStep(Project):
+    """A project whose load begins with a step that always succeeds."""
+
+    def _spec(self, job):
+        spec = super()._spec(job)
+        task = spec.pop("task")
+        first = {"task": "container", "executor": "sim", "config": {"IMAGE": "none", "WORK": "load list"}}
+        steps = {"list": first, "load": {**first, "config": task["config"], "after": ["list"]}}
+        return {**spec, "window": task["window"], "steps": steps}
+
+    def begin(self, environment):
+        if environment["WORK"] == "load list":
+            return Attempt(1000, 0, {}, lambda _code: None)
+        return super().begin(environment)
 
 
 async def labels(project):
@@ -55,6 +72,35 @@ def test_failed_reloads_get_one_try_together_until_one_succeeds():
         assert len(retries) > 1, "the failed ticks do not take turns"
         mend(project)
         await good_night(project)
+
+    Project((LATE_LOAD,)).play(story)
+
+
+def test_a_load_that_fails_after_a_successful_step_stays_within_its_lookback():
+    async def story(project):
+        await first_week(project)
+        first_bad = next_tick(project)
+        project.fails = lambda _job, _tick: True
+        for night in range(4):
+            days = {(tick - first_bad) // DAY for _name, tick in await next_evening(project)}
+            assert {night} < days <= set(range(-2, night + 1))
+        mend(project)
+        repaired = await project.repair(stale=True)
+        assert {(tick - first_bad) // DAY for _name, tick in repaired} == set(range(-2, 4))
+        await good_night(project)
+
+    ProjectWithStep((replace(LOAD, lookback=2 * DAY),)).play(story)
+
+
+def test_a_failed_rerun_of_loaded_days_does_not_extend_the_next_lookback():
+    async def story(project):
+        await first_week(project)
+        due = next_tick(project)
+        project.fails = lambda _job, _tick: True
+        day = int(last_tick(project) // DAY) - 1
+        await project.backfill(day - 1, day, jobs=["load"], again=True)
+        mend(project)
+        assert min(tick for _name, tick in await next_evening(project)) == due - 3 * DAY
 
     Project((LATE_LOAD,)).play(story)
 

@@ -12,14 +12,14 @@ from agent.jobspec.timeline import Timeline
 from agent.lineage.changes import finished_run
 from agent.lineage.job_keys import record_of, schedule_of
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.model import FinishedRow, RunState
-from agent.runtable.rows.tick_rows import UNDER_WAY, TickRecord, TickResult, TickState
+from agent.runtable.rows.model import FinishedRow, Run
+from agent.runtable.rows.tick_rows import UNDER_WAY, TickResult, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import tick_record
-from agent.runtable.ticks.tick_data import changed_at
 from agent.runtable.ticks.tick_results import state_of_row
 
-_CAUSES_RELOADS: Final = UNDER_WAY | {TickState.SUCCESS, TickState.SKIPPED}
+_ENDED_WELL: Final = frozenset({TickState.SUCCESS, TickState.SKIPPED})
+_CAUSES_RELOADS: Final = UNDER_WAY | _ENDED_WELL
 
 
 def length_ms(table: Table, key: JobKey) -> int:
@@ -45,17 +45,30 @@ def looks_back(table: Table, key: JobKey, result: TickResult, *, was_stale: bool
     if record_of(table, key).states.at(result.tick_ms) is TickState.MARKED_FAILED:
         return False
 
-    run_ids = table.awaiting.runs_of(*key, result.tick_ms)
-    finished_runs = [table.rows.finished[run_id] for run_id in run_ids if run_id in table.rows.finished]
+    finished_runs = [row for row in _runs_of(table, key, result.tick_ms) if isinstance(row, FinishedRow)]
     earlier_runs = [row for row in finished_runs if row.finished_at_ms < result.at_ms]
     if earlier_runs:
         return not any(map(_has_looked_back, earlier_runs))
     return not was_stale  # a stale tick had data, although the table has dropped that run
 
 
-def _has_looked_back(row: FinishedRow) -> bool:
-    """Return whether a run has succeeded or skipped. One that `overlap` has skipped does not count."""
-    return row.state is RunState.SUCCESS or state_of_row(row) is TickState.SKIPPED
+def _has_looked_back(row: Run | FinishedRow) -> bool:
+    """Return whether a run loaded or skipped its tick. One successful step counts, but a skip by `overlap` does not."""
+    return row.changed_index > 0 or state_of_row(row) in _ENDED_WELL
+
+
+def _runs_of(table: Table, key: JobKey, tick_ms: int) -> list[Run | FinishedRow]:
+    run_ids = table.awaiting.runs_of(*key, tick_ms)
+    rows = (table.rows.runs.get(run_id) or table.rows.finished.get(run_id) for run_id in run_ids)
+    return [row for row in rows if row is not None]
+
+
+def _last_to_look_back(table: Table, key: JobKey, after_ms: int, through_ms: int) -> int | None:
+    """Return the newest tick in a period that caused its reloads, even if it has failed or restarted since."""
+    for tick_ms in reversed(table.past.within(key, after_ms, through_ms)):
+        if any(map(_has_looked_back, _runs_of(table, key, tick_ms))):
+            return tick_ms
+    return None
 
 
 def ticks_to_reload(table: Table, key: JobKey, timeline: Timeline, tick_ms: int) -> list[int]:
@@ -67,7 +80,7 @@ def ticks_to_reload(table: Table, key: JobKey, timeline: Timeline, tick_ms: int)
     record = record_of(table, key)
     lookback_ms = length_ms(table, key)
     own = ticks_before(timeline, tick_ms, lookback_ms)
-    left_over = _left_over(record, timeline, tick_ms, lookback_ms)
+    left_over = _left_over(table, key, timeline, tick_ms, lookback_ms)
     found = []
     for earlier_ms in sorted({*own, *left_over}, reverse=True):
         if record.dismissed.covers(earlier_ms):
@@ -104,23 +117,23 @@ def _has_looked_back_from(table: Table, key: JobKey, timeline: Timeline, first_m
     """Return whether a tick from this one on has loaded data or skipped, and so has caused its reloads."""
     now_ms = table.rows.time_ms
     for span in record_of(table, key).states.within(first_ms - 1, now_ms):
-        has_ended_well = span.state in {TickState.SUCCESS, TickState.SKIPPED}
-        if has_ended_well and timeline.bounds(span.after_ms, span.through_ms) is not None:
+        if span.state in _ENDED_WELL and timeline.bounds(span.after_ms, span.through_ms) is not None:
             return True
-    job = key
-    return changed_at(table, job, table.past.within(job, first_ms - 1, now_ms)) > 0  # it runs again, or failed later
+    return _last_to_look_back(table, key, first_ms - 1, now_ms) is not None
 
 
-def _left_over(record: TickRecord, timeline: Timeline, tick_ms: int, lookback_ms: int) -> list[int]:
+def _left_over(table: Table, key: JobKey, timeline: Timeline, tick_ms: int, lookback_ms: int) -> list[int]:
     """Return the reloads that the ticks just before this one have not caused, because they failed or got no run.
 
     With `3d`, the tick of 5 March causes the last reload of 2 March. If the job was disabled on 5 March, nothing may
-    ever run that tick, so that of 6 March reloads 2 March too.
+    ever run that tick, so that of 6 March reloads 2 March too. If 5 March was loaded and only its reload failed,
+    nothing is left over.
     """
     oldest_ms = tick_ms - AGE_MAX_MS
     previous_ms = timeline.latest_ms(tick_ms - 1) or oldest_ms
-    spans = record.states.within(oldest_ms, previous_ms)
+    spans = record_of(table, key).states.within(oldest_ms, previous_ms)
     last_good_ms = max((span.through_ms for span in spans if span.state in _CAUSES_RELOADS), default=None)
+    last_good_ms = _last_to_look_back(table, key, last_good_ms or oldest_ms, previous_ms) or last_good_ms
     if last_good_ms is None:
         return []
     first_bad_ms = timeline.next_ms(last_good_ms) or tick_ms  # this tick itself if the previous one was good
