@@ -42,7 +42,7 @@ from agent.service.jobs.notes.followed_jobs import follower_notes
 from agent.service.jobs.notes.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
 from agent.service.jobs.notes.memory_notes import memory_notes
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
-from agent.service.jobs.notes.waiting_runs import waiting_notes
+from agent.service.jobs.notes.waiting_runs import still_waiting_notes, waiting_notes
 from agent.service.jobs.unchanged_jobs import kept_warnings
 from agent.service.schedules.changes import schedule_changes
 from agent.service.schedules.status import TickFinder
@@ -172,7 +172,10 @@ class JobApplier:
         if dependents := [relative_name(project, key) for key in after]:
             notes.append(f"applied jobs still depend on it: {listed(dependents, NAMED_MAX)}")
         if readers := [relative_name(project, key) for key in before if key not in after]:
-            notes.append(f"these jobs read its tables and will no longer wait for it: {listed(readers, NAMED_MAX)}")
+            notes.append(f"new runs of jobs that read its tables will not wait for it: {listed(readers, NAMED_MAX)}")
+        notes += await still_waiting_notes(
+            self._table, (project, name), Reach.of(caller.rights), self._context.blobs, self._catalog.windows
+        )
         return Accepted(applied.index, names=(name,), notes=tuple(notes), unused_state=tuple(unused))
 
     async def _changes_of_code(

@@ -10,10 +10,13 @@ from typing import Final
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.report.lost_inputs import lost_inputs
 from agent.days.problems.report.repair_options import Remedy, import_command, needed_options
-from agent.days.problems.survey.wait_graph import WaitGraph
+from agent.days.problems.scopes import Scope, selection
+from agent.days.problems.survey.groups import Group
+from agent.days.problems.survey.wait_graph import WaitGraph, reachable
 from agent.days.problems.survey.wait_nodes import Node
 from agent.days.problems.tick_ranges import Ticks, one_tick
-from agent.lineage.job_keys import applied_job, path_in
+from agent.lineage import job_links
+from agent.lineage.job_keys import applied_job, path_in, path_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.tick_rows import TickState
@@ -29,7 +32,7 @@ DISMISSED_MAX: Final = 10  # dismissed ticks in a command
 
 
 def remedy_of_closed(
-    graph: WaitGraph, roots: Sequence[int], below: Sequence[int], windows: JobWindows
+    graph: WaitGraph, group: Group, roots: Sequence[int], below: Sequence[int], windows: JobWindows, scope: Scope
 ) -> Steps[Remedy]:
     """Return what lets the runs `below` go on, which wait for the closed ticks `roots`.
 
@@ -42,8 +45,9 @@ def remedy_of_closed(
         remedy = Remedy(advice=_advice_on_needs(finder, nodes))
     elif dismissed := (yield from _dismissed_roots(finder, nodes)):
         remedy = _for_dismissed(finder, dismissed, windows)
+    elif applied_job(finder.table, nodes[-1].ticks.key) is None:
+        remedy = yield from _for_deleted(graph, group, roots, below, windows, scope)
     else:
-        # Their job is deleted, or they are superseded or were never due.
         remedy = _for_other_closed(finder, nodes, windows)
 
     # Waiting runs that could overwrite newer data.
@@ -135,11 +139,35 @@ def _name_dismissed(remedy: Remedy, finder: OpenTickFinder, nodes: Sequence[Node
         remedy.advice.append(f"the command names the oldest {DISMISSED_MAX}; `prime problems` then names the next")
 
 
+def _for_deleted(
+    graph: WaitGraph, group: Group, roots: Sequence[int], below: Sequence[int], windows: JobWindows, scope: Scope
+) -> Steps[Remedy]:
+    """Return a repair of the runs that wait for a deleted job, unless their own jobs still depend on it."""
+    table = graph.finder.table
+    deleted = {ticks.key for ticks in graph.ticks_of(roots)}
+    dependents = {path_of(job) for key in deleted for job in job_links.downstreams(table, key)}
+    still_waiting = [number for number in below if graph.path_of(number) in dependents]
+    stuck = set((yield from reachable(still_waiting, graph.held_up_by)))
+    freed = graph.ticks_of(number for number in below if number not in stuck)
+    freed = [ticks for ticks in freed if not graph.is_hidden_from_caller(ticks.path)]
+
+    names = listed(sorted(name for _project, name in deleted))
+    remedy = Remedy()
+    if freed:
+        selected = selection(table, group.id, scope, freed, windows, whole=len(roots) == len(group.roots))
+        options = sorted({option for ticks in freed for option in needed_options(graph.finder, ticks)})
+        command = SuggestedCommand(Verb.REPAIR, selected.arguments)
+        remedy = Remedy(command, repairable=True, options=options, project=selected.project)
+        remedy.advice.append(f"these runs predate the deletion of {names}; a repair runs them without that data")
+        remedy.add_options(options)
+    if stuck or not freed:
+        remedy.advice.append(f"{names} is not applied: apply it again, or remove the dependency on it and then repair")
+    return remedy
+
+
 def _for_other_closed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> Remedy:
-    """Return the remedy for awaited ticks whose job is deleted, that are superseded, or that were never due."""
+    """Return the remedy for awaited ticks that are superseded or were never due."""
     ticks = nodes[-1].ticks
-    if applied_job(finder.table, ticks.key) is None:
-        return Remedy(advice=[f"{ticks.job_name} is not applied: apply it again, or cancel the runs that wait for it"])
     give_up = _give_up_command(nodes[-1], windows)
     if finder.is_superseded(ticks.path, ticks.last_ms):
         why = "a later run succeeded, so repairs skip this one. The command only releases the runs that wait for it"

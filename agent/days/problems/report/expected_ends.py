@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from agent.days.problems.census.waits import ended_without_success
 from agent.days.problems.survey.wait_graph import WaitGraph
-from agent.lineage.job_keys import job_of, path_in
+from agent.lineage.job_keys import applied_job, job_of, path_in
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import InstanceKind, Run
 from agent.runtable.rows.tick_rows import TickState
@@ -144,7 +144,7 @@ class ExpectedEnds:
             return self.of_run(run, above)
 
         schedule = finder.table.rows.schedules.get(ticks.path)
-        if schedule is None:
+        if schedule is None or applied_job(finder.table, ticks.key) is None:
             return None
         if ticks.state is TickState.NONE and not schedule.runs:  # this cluster does not start it
             return None

@@ -100,7 +100,7 @@ def remedy_of(
         roots = [number for number in roots if number in only]
         below = [number for number in below if number in only]
     if group.closed:  # its roots are not open, as after a dismissal, but other ticks wait for them
-        return (yield from remedy_of_closed(graph, roots, below, windows))
+        return (yield from remedy_of_closed(graph, group, roots, below, windows, scope))
     if graph.is_hidden_from_caller(graph.path_of(roots[0])):
         return Remedy()
 

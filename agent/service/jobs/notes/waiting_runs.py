@@ -1,17 +1,19 @@
-"""The note of an apply about the waiting runs that keep an older spec."""
+"""The notes about waiting runs that keep an older spec, or still wait for a deleted job."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.data_windows import DataWindows
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import Run
 from agent.runtable.table import Table
+from agent.service.auth.reach import Reach
 from agent.service.day_options import day_words
 from agent.service.jobs.notes.schedule_notes import WindowsOf
 from agent.store.blobs import BlobStore
@@ -34,12 +36,29 @@ async def waiting_notes(
     )
     if not runs:
         return ()
-    named = [await _named(run, blobs, windows_of) for run in runs[:NAMED_MAX]]
-    names = listed([*named, *(run.id for run in runs[NAMED_MAX:])], NAMED_MAX)
+    names = await _listed(runs, blobs, windows_of)
     text = f"waiting runs will still use the spec they were created with: {names}"
     if any(run.origin in TICK_ORIGINS for run in runs):
         text += "; `prime repair` updates those that are waiting for a missing day; add --include for the others"
     return (text,)
+
+
+async def still_waiting_notes(
+    table: Table, deleted: JobKey, reach: Reach, blobs: BlobStore, windows_of: WindowsOf
+) -> tuple[str, ...]:
+    """Return a note if runs that the caller may read are waiting for a job that was just deleted."""
+    waiting = (table.rows.runs[run_id] for run_id in table.awaiting.waiters_of_jobs([deleted]))
+    runs = [run for run in waiting if reach.has(run.project, run.namespace)]
+    if not runs:
+        return ()
+    runs.sort(key=lambda run: (run.job, run.scheduled_at_ms))
+    names = await _listed(runs, blobs, windows_of)
+    return (f"these runs are still waiting for it: {names}; `prime problems` shows how to repair them",)
+
+
+async def _listed(runs: Sequence[Run], blobs: BlobStore, windows_of: WindowsOf) -> str:
+    named = [await _named(run, blobs, windows_of) for run in runs[:NAMED_MAX]]
+    return listed([*named, *(run.id for run in runs[NAMED_MAX:])], NAMED_MAX)
 
 
 async def _named(run: Run, blobs: BlobStore, windows_of: WindowsOf) -> str:
