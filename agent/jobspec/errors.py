@@ -47,6 +47,7 @@ class Code(StrEnum):
     NOT_EXPANDED = "not_expanded"  # a value has `${NAME}`
     NO_SECRET = "no_secret"  # noqa: S105  a text reads a secret that does not exist
     NO_PARAM = "no_param"  # a run lacks a required param
+    TAG_OR_ALIAS = "tag_or_alias"  # the message quotes a YAML tag or alias, which may be an unquoted password
 
 
 @dataclass(frozen=True, slots=True)

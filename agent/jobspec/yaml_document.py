@@ -241,7 +241,7 @@ def compose(text: str, file: str, problems: Problems) -> Node | None:
         for event in yaml.parse(text, Loader=yaml.CSafeLoader):
             composer.handle(event)
     except _Refused as error:
-        problems.add(error.position, "", error.message)
+        problems.add(error.position, "", error.message, code=error.code)
         return None
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
@@ -296,8 +296,9 @@ def likely_cause(text: str, line: int, *, is_yaml: bool = True) -> str:
 class _Refused(Exception):
     """The document cannot be composed."""
 
-    def __init__(self, position: Position, message: str) -> None:
+    def __init__(self, position: Position, message: str, code: Code = Code.OTHER) -> None:
         super().__init__(message)
+        self.code = code
         self.position = position
         self.message = message
 
@@ -361,17 +362,19 @@ class _Composer:
 
     def _check_tag(self, tag: str, position: Position) -> None:
         if not _CORE_TAG.fullmatch(tag):
-            self._problems.add(position, "", f"the tag {shorten(tag)} is not known; leave it out")
+            self._problems.add(
+                position, "", f"the tag {shorten(tag)} is not known; leave it out", code=Code.TAG_OR_ALIAS
+            )
 
     def _alias(self, name: str, position: Position) -> None:
         if name not in self._anchors:
-            raise _Refused(position, f"*{name} refers to nothing: there is no &{name} above it")
+            raise _Refused(position, f"*{name} refers to nothing: there is no &{name} above it", Code.TAG_OR_ALIAS)
         anchored = self._anchors[name]
         if anchored is None:
-            raise _Refused(position, f"*{name} refers to a value that contains it")
+            raise _Refused(position, f"*{name} refers to a value that contains it", Code.TAG_OR_ALIAS)
         node, nodes, height = anchored
         if len(self._open) + height > DEPTH_MAX:
-            raise _Refused(position, f"*{name} makes the document deeper than {DEPTH_MAX} levels")
+            raise _Refused(position, f"*{name} makes the document deeper than {DEPTH_MAX} levels", Code.TAG_OR_ALIAS)
         self._add(node, nodes, height)
 
     def _close(self) -> None:

@@ -98,7 +98,7 @@ def test_a_password_or_a_variable_without_quotes_keeps_its_text(written: str) ->
     assert read_export(f"a: {written}")[0] == {"AIRFLOW_VAR_A": written}
 
 
-@pytest.mark.parametrize("line", ["\tb: sesame", "b: *sesame", "b: !sesame", "a: sesame"])
+@pytest.mark.parametrize("line", ["\tb: sesame", "b: *sesame", "b: !sesame", "b: &sesame [*sesame]", "a: sesame"])
 def test_broken_yaml_is_named_with_its_line_and_without_its_value(line: str) -> None:
     secrets, (error,), _notes = read_export(f"a: 1\n{line}")
     assert (secrets, error.startswith("line 2: "), "sesame" in error) == ({}, True, False)

@@ -14,8 +14,6 @@ from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
 _FIELDS: Final = ("conn_type", "host", "login", "password", "schema", "port", "extra")
 _OF_POOLS: Final = frozenset({"slots", "description", "include_deferred", "team_name"})
-_QUOTES_VALUE: Final = r"^(\*\S* refers to nothing|the tag ).*"
-_NEEDS_QUOTES: Final = "put a value that begins with * or ! in quotes"
 _UNLIMITED: Final = 999_999_999
 
 
@@ -33,8 +31,8 @@ def read_export(text: str) -> tuple[dict[str, str], list[str], list[str]]:
     It also reads Astronomer's airflow_settings.yaml. No message quotes a value. Raises HasPools.
     """
     entries, unread = _parsed(text)
-    if unread:  # a password that begins with `*` or `!` is read as an alias or a tag
-        return {}, [f"line {line}: {re.sub(_QUOTES_VALUE, _NEEDS_QUOTES, message)}" for line, message in unread], []
+    if unread:
+        return {}, [f"line {line}: {message}" for line, message in unread], []
     if not isinstance(entries, dict) or not entries:
         return {}, ["expected the JSON or YAML of `airflow connections export` or `airflow variables export`"], []
     if all(isinstance(entry, dict) and "slots" in entry and entry.keys() <= _OF_POOLS for entry in entries.values()):

@@ -8,6 +8,7 @@ from typing import Any
 
 import yaml
 
+from agent.jobspec.errors import Code, Problem
 from agent.jobspec.yaml_document import Node, Problems, Scalar, Sequence, compose, is_null
 
 
@@ -33,8 +34,15 @@ def read_yaml(text: str, *, is_compose: bool = False) -> tuple[Any, list[tuple[i
     problems = Problems()
     root = compose(text, "", problems)
     tags = _compose_tags(text) if is_compose and root is not None else {}
-    errors = [(one.line, one.message) for one in problems.listed() if (one.line, one.column) not in tags]
+    errors = [(one.line, _without_value(one)) for one in problems.listed() if (one.line, one.column) not in tags]
     return None if root is None else _value(root, tags), errors
+
+
+def _without_value(problem: Problem) -> str:
+    """Return a problem's message, unless it could quote a password that YAML reads as an alias or a tag."""
+    if problem.code is Code.TAG_OR_ALIAS:
+        return "invalid alias or tag; put a value that begins with * or ! in quotes"
+    return problem.message
 
 
 def replaced_keys(value: object) -> list[str]:
