@@ -99,7 +99,17 @@ def _provisional_state(report: Report) -> str:
 
 def audit(row: Audit) -> s.AuditView:
     """Convert an entry of the audit log."""
-    return s.AuditView(at=moment(row.at_ms), who=row.who, via=row.via, what=row.what, address=row.address)
+    parsed = row.parse()
+    return s.AuditView(
+        at=moment(row.at_ms),
+        who=row.who,
+        via=row.via,
+        what=row.text,
+        address=row.address,
+        action=parsed.action,
+        argument=parsed.argument,
+        instance=parsed.instance,
+    )
 
 
 def event(row: Event) -> s.EventView:

@@ -192,6 +192,9 @@ class AuditView(TypedDict, closed=True):
     via: str
     what: str
     address: str
+    action: str
+    argument: str
+    instance: str
 
 class AwaitedView(TypedDict, closed=True):
     job: str

@@ -16,6 +16,7 @@ from agent.api.server.auth import AIRFLOW, caller, reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.errors import Refusal
 from agent.jobspec.timing.window import Interval
+from agent.runtable.rows.audit import Action
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Instance, Run
 from agent.service.context import not_found
@@ -99,7 +100,7 @@ async def _whole_run(request: web.Request, item: Item, fields: tuple[str, ...] =
     queries = context_of(request).service.queries
     run = await queries.run(item["prime_run_id"])
     params, _window = await queries.inputs(run)
-    notes = (entry.what.removeprefix("run: ") for entry in run.audit[:1] if entry.what.startswith("run: "))
+    notes = (entry.parse().argument for entry in run.audit[:1] if entry.parse().action == Action.RUN)
     more = {"conf": (params or {}).get("conf") or {}, "note": next(notes, None)}
     return views.as_sent({**item, **more, "triggering_user_name": run.requested_by}, _version(request), fields)
 

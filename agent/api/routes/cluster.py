@@ -20,8 +20,8 @@ from agent.backup import snapshot
 from agent.cluster.membership import Contact
 from agent.errors import Refusal
 from agent.replication.replica import Replica
-from agent.runtable.handlers.catalog import LIMITS
 from agent.runtable.rows.agent_rows import Agent, LeaseTerms
+from agent.runtable.rows.audit import Action
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.runs.workspaces import count_by_agent
 from agent.runtable.views import statistics
@@ -232,7 +232,7 @@ async def _limits(request: web.Request, _parameters: s.ReadQuery) -> c.LimitsAns
     return c.LimitsAnswer(
         limits=c.LimitsView(**limits),
         used=statistics.used(table),
-        audit=[views.audit(change) for change in table.rows.changes if change.what.startswith(LIMITS)],
+        audit=[views.audit(change) for change in table.rows.changes if change.parse().action == Action.LIMITS],
         meta=views.meta(context_of(request)),
     )
 

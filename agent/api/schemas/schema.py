@@ -116,6 +116,10 @@ class AuditView(View, frozen=True):
 
     - `via`: the agent that received the request.
     - `address`: the client's address, "" if unknown.
+    - `action`: the first word of `what`, such as `cancel` or `note`. The entries that close a failure have
+      `event_dismissed`, `event_repeated`, `event_awaited` or `callback_dismissed`.
+    - `instance`: the instance that was marked or decided, or "".
+    - `argument`: the rest of `what`, such as a note's text.
     """
 
     at: datetime
@@ -123,6 +127,9 @@ class AuditView(View, frozen=True):
     via: str
     what: str
     address: str
+    action: str = ""
+    argument: str = ""
+    instance: str = ""
 
 
 class EventView(View, frozen=True):

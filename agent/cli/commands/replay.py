@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
@@ -410,9 +409,16 @@ def _show(replay: api.ReplayView) -> None:
     formatting.advice(f"{replay['why']}{until}")
     if replay["repair"] and (replay["repair"] != replay["id"] or len(replay["jobs"]) >= PART_JOBS):
         click.echo(f"this is one part of the {kind_of(replay)} {replay['repair']}; cancel and resume act on all parts")
-    formatting.show_audit(
-        {**one, "what": re.sub(r"^repair\b", kind_of(replay), one["what"])} for one in replay["audit"]
-    )
+    formatting.show_audit(_with_kind(entry, kind_of(replay)) for entry in replay["audit"])
+
+
+def _with_kind(entry: api.AuditView, kind: str) -> api.AuditView:
+    """Return an audit entry that names a backfill as such, although it is stored as a repair."""
+    action, _colon, reason = entry["what"].partition(": ")  # for agents before 0.28.0, which send no parts
+    if entry.get("action", action) != "repair":
+        return entry
+    reason = entry.get("argument", reason)
+    return {**entry, "what": f"{kind}: {reason}" if reason else kind}
 
 
 def _show_jobs_of_repair(repair: api.ReplayView) -> None:

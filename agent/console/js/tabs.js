@@ -15,7 +15,9 @@ import { runPath } from "./states.js";
 /** @typedef {<T>(all: T[], name: (one: T) => string, show: (one: T) => Child) => Child} Pager */
 
 export const PAGE = 50; // entries that "Show more" adds
-const NOTE = "note: "; // how its entry in the audit log begins
+/** The text of an operator's note. Agents before 0.28.0 send only `what`. @param {Schemas["AuditView"]} entry */
+const noteIn = ({ action, argument, what }) =>
+  action ? action === "note" && argument : what.match(/^note: (.*)/)?.[1];
 const TITLES = {
   log: "Log",
   code: "Code",
@@ -117,7 +119,7 @@ export function tabsView(log, code) {
       ),
     /** Draw the tabs, and read the chosen one if the run has moved on. @param {Schemas["RunView"]} run */
     async drawn(run) {
-      const noted = run.audit.filter((entry) => entry.what.startsWith(NOTE)).length;
+      const noted = run.audit.filter(noteIn).length;
       draw(
         bar,
         tabsOf(run).map(([tab, title]) =>
@@ -300,13 +302,13 @@ function notes({ run, events }) {
     add.disabled = false;
   };
   /** @param {Schemas["AuditView"]} entry */
-  const line = ({ at, who, what }) =>
+  const line = (entry) =>
     el(
       "li",
-      { key: `${at} ${what}` },
-      el("span", { class: "quiet" }, time(at)),
-      what.startsWith(NOTE) ? el("span", {}, what.slice(NOTE.length)) : el("span", { class: "quiet" }, what),
-      el("span", { class: "soft" }, who),
+      { key: `${entry.at} ${entry.what}` },
+      el("span", { class: "quiet" }, time(entry.at)),
+      noteIn(entry) ? el("span", {}, noteIn(entry)) : el("span", { class: "quiet" }, entry.what),
+      el("span", { class: "soft" }, entry.who),
     );
   return [
     el(

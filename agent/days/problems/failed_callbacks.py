@@ -11,7 +11,6 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import takewhile
 from typing import Final
 
 from agent.days.problems.problem_views import FailedCallbackView
@@ -22,7 +21,7 @@ from agent.days.problems.survey.run_causes import how_it_failed
 from agent.errors import Refusal
 from agent.lineage.job_keys import job_of, path_in
 from agent.runtable.indexes.change_list import Follower
-from agent.runtable.rows.audit import CALLBACK_DISMISSED, because
+from agent.runtable.rows.audit import Action, closing_actions
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceState, Run, RunState
 from agent.service.actions.run_actions import RunActions
@@ -178,7 +177,7 @@ class FailedCallbacks:
             caller.rights.require(Role.OPERATOR, one.project, one.namespace)
         if not dry_run:
             for one in callbacks:
-                await self._actions.note(one.run_id, f"{CALLBACK_DISMISSED}{caller.why}", caller)
+                await self._actions.close_failure(one.run_id, Action.CALLBACK_DISMISSED, caller.why, caller)
         return self._context.replica.applied_index
 
 
@@ -191,9 +190,8 @@ def _decides(run: Run) -> bool:
 
 
 def _is_dismissed(run: Run) -> bool:
-    """Return whether a note has dismissed the callback of a run since its last retry."""
-    notes = takewhile(lambda entry: entry.what.startswith("note: "), reversed(run.audit))
-    return any(entry.what.startswith(because("note", CALLBACK_DISMISSED)) for entry in notes)
+    """Return whether an operator has dismissed the callback of a run since its last retry."""
+    return Action.CALLBACK_DISMISSED in closing_actions(run.audit)
 
 
 def _view(one: FailedCallback) -> FailedCallbackView:

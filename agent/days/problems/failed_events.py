@@ -1,6 +1,6 @@
 """The failed runs of events: those of webhooks, and those that a task has started without waiting for the result.
 
-They have no tick, so the history is their only record, and a note closes one.
+They have no tick, so the history is their only record, and an audit entry closes one.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from itertools import takewhile
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -18,7 +17,11 @@ from agent.days.problems.problems import PATIENCE_S, REUSE_TIME_FACTOR, Basis, K
 from agent.days.problems.scopes import Scope
 from agent.days.problems.survey.endings import Ending, Endings, RunEnd
 from agent.errors import Refusal
-from agent.runtable.rows.audit import BY_TASK, EVENT_AWAITED, EVENT_DISMISSED, EVENT_REPEATED, because
+from agent.runtable.rows.audit import (
+    BY_TASK,
+    Action,
+    closing_actions,
+)
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Origin, Run, RunState
 from agent.service.actions.run_actions import RunActions
@@ -34,8 +37,7 @@ READ_MAX: Final = 10_000  # of the newest failed runs of events, closed or not (
 PAGE: Final = 100
 AT_ONCE: Final = 50  # dismissals that are proposed together
 _FAILED: Final = RunFilter(state=RunState.FAILED.value, origin=Origin.EVENT.value)
-_NOTE: Final = "note: "
-_CLOSING: Final = tuple(because("note", text) for text in (EVENT_DISMISSED, EVENT_REPEATED, EVENT_AWAITED))
+_CLOSING: Final = frozenset({Action.EVENT_DISMISSED, Action.EVENT_REPEATED, Action.EVENT_AWAITED})
 
 
 class FailedEvent(NamedTuple):
@@ -124,13 +126,13 @@ class FailedEvents:
 
     async def _successor(self, run: Run) -> Run | None:
         """Return the run that has taken the place of a failed one, if the history still has it. A note has its id."""
-        prefix = because("note", EVENT_REPEATED)
         for entry in run.audit:
-            if not entry.what.startswith(prefix):
+            parsed = entry.parse()
+            if parsed.action != Action.EVENT_REPEATED:
                 continue
             with suppress(Refusal):
-                successor = await self._queries.run(entry.what.removeprefix(prefix))
-                if successor.repeats == run.id:  # it has really replaced this run; any operator can write a note
+                successor = await self._queries.run(parsed.argument)
+                if successor.repeats == run.id:  # before 0.28.0, any operator could write such an entry
                     return as_named_now(self._context, successor)
         return None
 
@@ -154,7 +156,7 @@ class FailedEvents:
         waiting_job = task.name.partition("/")[0]
         if self._is_open(run) and starting_job == waiting_job:
             with suppress(Refusal):  # then it stays a problem
-                await self._actions.note(run.id, EVENT_AWAITED, task)
+                await self._actions.close_failure(run.id, Action.EVENT_AWAITED, "", task)
 
     def _is_open(self, run: Run) -> bool:
         """Return whether a run has failed, and nothing has closed it since its last retry."""
@@ -163,9 +165,7 @@ class FailedEvents:
         finished = self._context.replica.table.rows.finished.get(run.id)
         if finished is not None and finished.replaced:  # `retry --latest` has created a run in its place
             return False
-        notes_since_last_action = takewhile(lambda entry: entry.what.startswith(_NOTE), reversed(run.audit))
-        # A closing note says that it was dismissed, repeated, or handled by the task that awaited it.
-        return not any(entry.what.startswith(_CLOSING) for entry in notes_since_last_action)
+        return _CLOSING.isdisjoint(closing_actions(run.audit))
 
     async def views(self, events: Sequence[FailedEvent]) -> list[FailedEventView]:
         """Return failed events as clients see them. It waits a moment for causes that are not read yet."""
@@ -207,10 +207,11 @@ class FailedEvents:
             caller.rights.require(Role.OPERATOR, event.project, event.namespace)
         if dry_run:
             return self._context.replica.applied_index
-        text = f"{EVENT_DISMISSED}{caller.why}"
         for start in range(0, len(events), AT_ONCE):
             batch = events[start : start + AT_ONCE]
-            notes = [self._actions.note(event.run_id, text, caller) for event in batch]
+            notes = [
+                self._actions.close_failure(event.run_id, Action.EVENT_DISMISSED, caller.why, caller) for event in batch
+            ]
             for result in await asyncio.gather(*notes, return_exceptions=True):
                 if isinstance(result, BaseException):
                     raise result
@@ -223,4 +224,4 @@ def event_name(run: Run) -> str:
         return f"started by {run.requested_by.removeprefix(BY_TASK)}"
     if run.repeats:  # the id of the run that it has replaced
         return f"the event of run {run.repeats}"
-    return run.audit[0].what.removeprefix("run: ")  # the first entry of a webhook's run names the event
+    return run.audit[0].parse().argument  # the first entry of a webhook's run names the event

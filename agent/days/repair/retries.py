@@ -21,7 +21,7 @@ from agent.leader.schedules.timelines import previous_ms
 from agent.lineage.times import Tick
 from agent.runtable import commands as c
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
-from agent.runtable.rows.audit import EVENT_REPEATED
+from agent.runtable.rows.audit import Action, ParsedAudit
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
 from agent.runtable.runs import state_hooks
@@ -231,11 +231,13 @@ class Retries:
         """
         if not may_be_event(run) or run.state is not RunState.FAILED:
             return ()
-        text = f"{EVENT_REPEATED}{successor}"
-        if any(entry.what.endswith(text) for entry in run.audit):  # a repeated request has left the note already
+        closing = ParsedAudit(Action.EVENT_REPEATED, successor)
+        if any(entry.parse() == closing for entry in run.audit):  # a repeated request has left the note already
             return ()
         try:
-            await RunActions(self._context, self._queries).note(run.id, text, caller)
+            await RunActions(self._context, self._queries).close_failure(
+                run.id, Action.EVENT_REPEATED, successor, caller
+            )
         except Refusal as refusal:
             return (f"run {run.id} may show in `prime problems` again; dismiss it then ({refusal.message})",)
         return ()

@@ -2,22 +2,62 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from typing import Final, NamedTuple
 
 import msgspec
 
 AUDIT_MAX: Final = 100  # entries that `added` keeps (P12)
 MARK_ENDED: Final = "mark success: "  # begins the entry of an ended run that was marked successful
 MARK_FAILED: Final = "mark failed: "  # the same of a successful run that was marked failed
-EVENT_DISMISSED: Final = "dismissed: "  # begins the note that closes the failed run of an event
-EVENT_REPEATED: Final = "retried as run "  # the same, if a new run has taken its place
-EVENT_AWAITED: Final = "the task that started this run has got its result"  # the same, of such a run
-CALLBACK_DISMISSED: Final = "callback dismissed: "  # begins the note that closes the failed callback of a DAG
 BY_TASK: Final = "task:"  # begins the name of a caller that is a task
+BY_APPLY: Final = "job apply"  # who disables a new job that has `starts_disabled`
 CHANGES_MAX: Final = 1000  # entries that belong to no run, replay or event
 OVERRIDES_MAX: Final = 1000  # entries about overrides, in addition to these
+
+
+class Action(StrEnum):
+    """The actions that prime looks for in the audit log. The action of any other entry is its first word."""
+
+    RUN = "run"
+    CANCEL = "cancel"
+    MARK = "mark"
+    LIMITS = "limits"
+    NOTE = "note"
+    EVENT_DISMISSED = "event_dismissed"
+    EVENT_REPEATED = "event_repeated"
+    EVENT_AWAITED = "event_awaited"
+    CALLBACK_DISMISSED = "callback_dismissed"
+
+
+CLOSING_NOTES: Final = {
+    Action.EVENT_DISMISSED: "dismissed: ",
+    Action.EVENT_REPEATED: "retried as run ",
+    Action.EVENT_AWAITED: "the task that started this run has got its result",
+    Action.CALLBACK_DISMISSED: "callback dismissed: ",
+}
+"""The actions that close a failed event or callback. Each is stored as a note with this prefix."""
+
+_ESCAPE: Final = " "  # starts an operator's note that has such a prefix; every release strips all other notes
+_ON_INSTANCE: Final = re.compile(r"(?:decide|mark(?! all unfinished | success: | failed: )) (\S+) (.*)", re.DOTALL)
+
+
+class ParsedAudit(NamedTuple):
+    """The parts of an entry, such as `mark load failed: bad rows`.
+
+    Attributes:
+        argument: all that follows the action and the instance (`failed: bad rows`).
+        instance: the one that was marked or decided (`load`), or "".
+        reason: the end of the argument that says why (`bad rows`), or "".
+    """
+
+    action: str
+    argument: str
+    instance: str = ""
+    reason: str = ""
 
 
 class Audit(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -28,6 +68,50 @@ class Audit(msgspec.Struct, array_like=True, gc=False, frozen=True):
     via: str
     what: str
     address: str = ""
+
+    def parse(self) -> ParsedAudit:
+        """Split the stored text of any release into its parts. No other code may interpret `what`."""
+        first_word, _space, argument = self.what.partition(" ")
+        action = first_word.rstrip(":,")
+        if action == Action.NOTE:
+            return _parse_note(argument)
+        _before, _colon, reason = self.what.partition(": ")
+        if self.what.startswith("cancel, as "):
+            reason = argument.removeprefix("as ")
+        instance = ""
+        if match := _ON_INSTANCE.match(self.what):
+            instance, argument = match.groups()
+        return ParsedAudit(action, argument, instance, reason)
+
+    @property
+    def text(self) -> str:
+        """The entry for display, with an operator's note as it was typed."""
+        parsed = self.parse()
+        return because(Action.NOTE, parsed.argument) if parsed.action == Action.NOTE else self.what
+
+
+def _parse_note(note: str) -> ParsedAudit:
+    for action, prefix in CLOSING_NOTES.items():
+        if note.startswith(prefix):
+            return ParsedAudit(action, note.removeprefix(prefix))
+    return ParsedAudit(Action.NOTE, note.removeprefix(_ESCAPE))
+
+
+def escape_note(note: str) -> str:
+    """Return the stored form of an operator's note, which no release mistakes for one of `CLOSING_NOTES`."""
+    return note if _parse_note(note).action == Action.NOTE else _ESCAPE + note
+
+
+def closing_actions(audit: Sequence[Audit]) -> set[str]:
+    """Return the actions in `CLOSING_NOTES` that still apply, because only notes follow them. A retry voids them."""
+    found = set[str]()
+    for entry in reversed(audit):
+        action = entry.parse().action
+        if action in CLOSING_NOTES:
+            found.add(action)
+        elif action != Action.NOTE:
+            break
+    return found
 
 
 class By(msgspec.Struct, array_like=True, gc=False, frozen=True):

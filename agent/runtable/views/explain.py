@@ -10,7 +10,7 @@ from typing import Final
 from agent.runtable.assignment.placement import adopts, fits, lasts_for, may_run, takes, user_refusal
 from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
 from agent.runtable.rows.agent_rows import Agent, Pause
-from agent.runtable.rows.audit import MARK_ENDED, MARK_FAILED
+from agent.runtable.rows.audit import Action
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import (
     Attempt,
@@ -171,12 +171,12 @@ def _stop_requested_ms(run: Run, instance: Instance, reason: Reason) -> int:
 
 def _operator_command(run: Run, instance: Instance, reason: Reason) -> Audit | None:
     """Return the last audit entry that cancelled or marked the instance, or None."""
-    verbs = (
-        ("cancel",)
-        if reason is Reason.CANCELLED
-        else (f"mark {instance.plan.name} ", "mark all unfinished ", MARK_ENDED, MARK_FAILED)
-    )
-    entries = (entry for entry in run.audit if entry.what.startswith(verbs))
+    action = Action.CANCEL if reason is Reason.CANCELLED else Action.MARK
+    entries = []
+    for entry in run.audit:
+        parsed = entry.parse()
+        if parsed.action == action and parsed.instance in ("", instance.plan.name):
+            entries.append(entry)
     return max(entries, key=lambda entry: entry.at_ms, default=None)
 
 

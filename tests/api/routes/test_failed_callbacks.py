@@ -70,6 +70,7 @@ async def test_it_fails_no_check_and_its_dismissal_lasts_until_the_next_failure(
         look, dismiss = (line.partition(" prime ")[2].split() for line in shown.splitlines() if " prime " in line)
         assert "log of callbacks" in await typed(*look)
         await typed(*dismiss, "--dry-run")
+        await typed("run", "note", newest, "callback dismissed: only a note")
         assert await listed(agent) == {"on_success_callback": newest}
         await typed(*dismiss)
         assert await listed(agent) == {}

@@ -5,8 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
+
+from agent.runtable.commands import NoteRun
 from agent.service.context import REASON_MAX
+from tests.api import webhooks
 from tests.api.harness import Prime, in_loop, job_yaml, prime
+from tests.api.incidents import problems
 
 DAYS = "schedule: {start_date: '2024-01-01', interval: '@daily'}\n"
 
@@ -90,3 +95,23 @@ async def test_pipelines_and_replays_are_changed_with_reasons_too(tmp_path: Path
         assert texts(replay) == ["create: new rates", "cancel: wrong rates", "resume: right rates"]
         await agent.ok("POST", f"{at}/cancel", {})
         await agent.ok("GET", f"{at}/wait?timeout=30")
+
+
+@pytest.mark.parametrize(
+    "note", ["dismissed: a test", "retried as run 7", "the task that started this run has got its result"]
+)
+@in_loop
+async def test_only_the_note_of_an_earlier_release_closes_a_failed_event(tmp_path: Path, note: str) -> None:
+    async with prime(tmp_path) as agent:
+        await webhooks.apply(agent, MOCK_EXIT_CODE="1")
+        run_id = (await webhooks.send(agent, b"1"))[1]["run_id"]
+        await agent.ended(run_id)
+        entry = (await agent.ok("POST", f"/api/v1/runs/{run_id}/note", {"note": note}))["run"]["audit"][-1]
+        assert (entry["what"], entry["action"], entry["argument"]) == (f"note: {note}", "note", note)
+        assert (await problems(agent))["failed_event_count"] == 1
+
+        context = agent.service.context
+        record, index = await agent.service.queries.record(run_id)
+        await context.propose(NoteRun(context.now_ms(), run_id, record, index, note, "ann", context.agent))
+        await agent.ok("POST", f"/api/v1/runs/{run_id}/note", {"note": "a later note"})
+        assert (await problems(agent))["failed_event_count"] == 0

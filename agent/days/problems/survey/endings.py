@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from http import HTTPStatus
 from typing import Final, Literal
@@ -22,6 +21,7 @@ from agent.days.problems.survey.error_lines import LENGTH_MAX, ErrorLines, excep
 from agent.days.problems.survey.run_causes import first_failed, how_it_failed, is_unapproved, why_failed
 from agent.errors import Refusal
 from agent.lineage.job_keys import path_in
+from agent.runtable.rows.audit import Action
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan, GateState
 from agent.runtable.rows.model import Attempt, Instance, InstanceKind, Reason, Run, RunState
 from agent.runtable.rows.workspace_rows import Workspace
@@ -130,6 +130,14 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         """The line of its log that best says why it failed."""
         return self.exception or self.output
 
+    def is_within(self, reach: Reach) -> bool:
+        """Return whether a caller may read the run. It stays in its namespace when its job moves."""
+        return self.scope is None or reach.has(*self.scope)
+
+    def redacted(self) -> Ending:
+        """Return only the ticks that the run waited for, without its ID, messages or log lines."""
+        return replace(Ending.because(Cause.MOVED.fill()), awaited=self.awaited, previous_ms=self.previous_ms)
+
     def why_with(self, day_of: TickName) -> str:
         """Return why the run has ended. If a gate has ended it, `day_of` gives the words for the awaited tick."""
         return self.why if self.shut_by is None else gate_sentence(self.shut_by, day_of).text
@@ -169,10 +177,7 @@ class Endings:
         if ending.read_again_at_s is not None and ending.read_again_at_s < loop_time():
             self._known[run] = replace(ending, read_again_at_s=None)
             self._enqueue([run])
-        # The job has moved, and the run is in a namespace that the caller may not read.
-        if ending.scope is not None and not reach.has(*ending.scope):
-            return replace(Ending.because(Cause.MOVED.fill()), awaited=ending.awaited, previous_ms=ending.previous_ms)
-        return ending
+        return ending if ending.is_within(reach) else ending.redacted()
 
     async def read(self, runs: Sequence[EndedRun], most: int, patience_s: float) -> None:
         """Queue the unread ones of some runs, and wait for the first `most` of them, for at most `patience_s`."""
@@ -317,7 +322,9 @@ def _recorded_cause(run: Run) -> Ending:
     """Return what has ended a run: a cancel, a failed instance, a dependency, or else whatever its record says."""
     if run.state is RunState.CANCELLED:
         why = Cause.CANCELLED_BY.fill(who=run.cancelled_by) if run.cancelled_by else Cause.CANCELLED.fill()
-        reason = _given_reason(run, "cancel").removesuffix(f" ({run.cancelled_by})")  # a repair names itself there too
+        reason = _given_reason(run, Action.CANCEL).removesuffix(
+            f" ({run.cancelled_by})"
+        )  # a repair names itself there too
         return _with_reason(why, reason)
     failed = first_failed(run)
     if failed is not None:
@@ -336,7 +343,7 @@ def _cause_in_instance(run: Run, failed: Instance) -> Ending:
     """Return the cause of a run whose instance was marked as failed, was not approved, or has failed at its work."""
     name = failed.plan.name
     if failed.reason is Reason.MARKED:
-        return replace(_with_reason(Cause.MARKED_FAILED.fill(), _given_reason(run, "mark")), instance=name)
+        return replace(_with_reason(Cause.MARKED_FAILED.fill(), _given_reason(run, Action.MARK)), instance=name)
     how = how_it_failed(failed)
     if failed.plan.kind is InstanceKind.APPROVAL:
         guarded = run.instance(step_of(failed.plan))  # the task or step that needed the approval
@@ -378,11 +385,10 @@ def _with_reason(what: Sentence, reason: str) -> Ending:
     return Ending.because(Cause.WITH_MESSAGE.fill(what=what, message=reason) if reason else what)
 
 
-def _given_reason(run: Run, action: str) -> str:
+def _given_reason(run: Run, action: Action) -> str:
     """Return the reason from the last entry for an action in the stored audit trail of a run, or "" without one."""
     for entry in reversed(run.audit):
-        if entry.what.startswith(action):
-            text = re.sub(r"^cancel, as ", "cancel: ", entry.what)  # a cancel can also be stored as "cancel, as REASON"
-            _action, _colon, reason = text.partition(": ")
-            return reason[:REASON_MAX]
+        parsed = entry.parse()
+        if parsed.action == action:
+            return parsed.reason[:REASON_MAX]
     return ""

@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
 
 from agent.days.repair.selection.request import Selection
 from agent.jobspec.reads import Reader
 from agent.lineage.job_keys import job_of, path_of
 from agent.lineage.times import Stretch
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.audit import BY_APPLY
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.jobs.catalog import Catalog
-
-_NEW_JOB_DISABLED_BY: Final = "job apply"  # `Off.who` after `starts_disabled`, as `runtable/ticks/schedules.py` sets it
 
 
 def needs_first_load(table: Table, key: JobKey) -> bool:
@@ -32,7 +30,7 @@ def needs_first_load(table: Table, key: JobKey) -> bool:
 def is_stopped_by_operator(table: Table, key: JobKey) -> bool:
     """Return whether `job disable` has stopped a scheduled job. A new job with `starts_disabled` does not count."""
     off = table.rows.schedules[path_of(key)].off
-    return off is not None and off.reason is OffReason.OPERATOR and off.who != _NEW_JOB_DISABLED_BY
+    return off is not None and off.reason is OffReason.OPERATOR and off.who != BY_APPLY
 
 
 def gates_on_first_loads(table: Table, reader: Reader) -> Iterator[GatePlan]:
