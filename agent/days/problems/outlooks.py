@@ -81,7 +81,8 @@ class Outlooks:
             graph = WaitGraph(finder, endings, within)
             awaited, starts = await paced(_first_nodes(graph, run))
             reached = await paced(reachable(starts, graph.above))
-            ended_runs = {graph.nodes[number].run_to_read for number in reached}
+            upstream = await paced(reachable(starts, graph.awaited))  # their endings decide which are at fault
+            ended_runs = {graph.nodes[number].run_to_read for number in upstream}
             unread = [ended for ended in unread_runs(graph) if ended in ended_runs]
             if not unread or loop_time() > until_s:
                 break

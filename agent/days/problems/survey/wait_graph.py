@@ -24,7 +24,6 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.util.pacing import Steps
 
 AHEAD_MAX: Final = 10  # nodes of an upstream, the newest, that ticks without a run can wait for (P12)
-_ENDED_FOR_INPUT: Final = frozenset({TickState.UPSTREAM_FAILED, TickState.FOLLOWED_FAILED, TickState.BLOCKED})
 
 
 class Edges(NamedTuple):
@@ -52,6 +51,7 @@ class WaitGraph(WaitNodes):
         node = self.nodes[number]
         if node.awaited is None:
             node.awaited, faulty = self._edges_of(node)
+            node.has_faulty_input = bool(faulty)
             if not self.is_hidden_from_caller(node.ticks.path):
                 node.at_fault = faulty
             for above in node.at_fault:
@@ -111,32 +111,16 @@ class WaitGraph(WaitNodes):
 
         The rebuild of 4 March fails, and that of 5 March succeeds. The report of 4 March then needs only its own run.
         """
-        ticks = self.nodes[number].ticks
-        if not self._is_rebuilt(ticks):
+        node = self.nodes[number]
+        if not self._is_rebuilt(node.ticks):
             return False
-        if self.is_hidden_from_caller(ticks.path):
-            return not self._still_lacks_input(ticks)
-        return not self.above(number)
+        self.awaited(number)
+        return not node.has_faulty_input
 
     def _is_rebuilt(self, ticks: Ticks) -> bool:
         """Return whether some ticks belong to a written build that has succeeded since."""
         is_build = job_links.is_written_build(self.finder.table, ticks.key)
         return is_build and self.finder.records.is_superseded(ticks.path, ticks.last_ms)
-
-    def _still_lacks_input(self, ticks: Ticks) -> bool:
-        """Return whether hidden ticks were blocked by an input that is still missing.
-
-        Hidden ticks have no edges to follow, so their inputs are taken to be the upstream ticks since the previous one.
-        """
-        if ticks.state not in _ENDED_FOR_INPUT:
-            return False
-        previous_ms = self.finder.timelines.span_start_ms(ticks.path, ticks.first_ms)
-        for upstream in job_links.across_builds(self.finder.table, ticks.key, job_links.upstreams):
-            inputs = self.finder.records.unsuccessful(path_of(upstream), previous_ms + 1, ticks.last_ms)
-            awaited, _faulty = self.of_waits(filterfalse(self._is_rebuilt, inputs), run=None)
-            if any(_still_blocks(self.nodes[number]) for number in awaited):
-                return True
-        return False
 
     def _edges_behind_catch_up(self, ticks: Ticks) -> Edges:
         """Return the edges of undecided ticks: to the tick that a catch-up has reached, and to their future inputs.
@@ -170,8 +154,6 @@ class WaitGraph(WaitNodes):
 
         If the window reaches back two days, the tick of 5 March will await the load of 3 March, but not of 2 March.
         """
-        if self.is_hidden_from_caller(upstream):
-            return
         timelines = self.finder.timelines
         for number in self._newest_open(upstream, ticks.last_ms):
             input_ms = min(self.last_ms(number), ticks.last_ms)

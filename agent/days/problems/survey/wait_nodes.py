@@ -42,18 +42,22 @@ class Node(msgspec.Struct, gc=False):
     Attributes:
         why_open: None = they are not open.
         run_id: of the last tick; "" = none is known.
+        run_scope: the project and the namespace of that run, if known.
         ending: how that run ended. If it is unknown, that of the next known run.
         run_to_read: the key by which `Endings` finds how that run ended.
         awaited: what they wait for, or have ended for. None = not looked at yet.
-        at_fault: those of `awaited` that are at fault. A node without any is a root.
+        has_faulty_input: one of `awaited` is at fault.
+        at_fault: these nodes, unless its job is hidden. A node without any is a root.
     """
 
     ticks: Ticks
     why_open: OpenKind | None
     run_id: str = ""
+    run_scope: tuple[str, str] | None = None
     ending: Ending | None = None
     run_to_read: EndedRun | None = None
     awaited: tuple[int, ...] | None = None
+    has_faulty_input: bool = False
     at_fault: tuple[int, ...] = ()
 
     @property
@@ -65,7 +69,7 @@ class Node(msgspec.Struct, gc=False):
 class WaitNodes:
     """The nodes of one graph. They are created on demand, and a node's number is its index in `nodes`.
 
-    The ticks of a job that the caller may not read are *hidden*. Their nodes have neither a run nor its cause.
+    A job that the caller may not read is *hidden*. Its nodes are built like any others, and then redacted.
 
     Attributes:
         unread: the runs whose endings are lacking, each with the number of newer ticks in its range.
@@ -136,8 +140,17 @@ class WaitNodes:
 
     def _add(self, node: Node) -> int:
         """Add a node, and return its number."""
+        self._redact(node)
         self.nodes.append(node)
         return len(self.nodes) - 1
+
+    def _redact(self, node: Node) -> None:
+        """Remove the run ID, messages and log lines that the caller may not read (P8). Every node passes here."""
+        is_hidden = self.is_hidden_from_caller(node.ticks.path)
+        if is_hidden or (node.run_scope is not None and not self.reach.has(*node.run_scope)):
+            node.run_id = ""
+        if node.ending is not None and (is_hidden or not node.ending.is_within(self.reach)):
+            node.ending = node.ending.redacted()
 
     def _add_unfinished(self, ticks: Ticks) -> int:
         """Add the node of a tick that runs or waits.
@@ -146,9 +159,9 @@ class WaitNodes:
         """
         tick = self.finder.traced_tick(ticks)
         run = tick.run
-        if run is None or not self.reach.has(run.project, run.namespace):  # it has no run that the caller may read
+        if run is None:
             return self._add(Node(ticks, tick.why_open))
-        node = Node(ticks, tick.why_open, run.id)
+        node = Node(ticks, tick.why_open, run.id, (run.project, run.namespace))
         failed = first_failed(run) if tick.why_open is OpenKind.FAILED else None
         if failed is not None:
             node.run_to_read = RunEnd(run.id, failed.since_ms)
@@ -207,8 +220,7 @@ class WaitNodes:
         """
         path = ticks.path
         state = ticks.state
-        # The state itself is the cause, as for missed ticks, or the caller may not see it.
-        if state not in _WITH_OWN_CAUSE or self.is_hidden_from_caller(path):
+        if state not in _WITH_OWN_CAUSE:  # the state itself is the cause, as for missed ticks
             return [self._add(Node(part, why_open)) for part in split_by_exclusion(self.finder, ticks)]
 
         newest_first = self.finder.timelines.newest(ticks, self._own_nodes_max + 1) or (ticks.last_ms,)
@@ -245,8 +257,9 @@ class WaitNodes:
         else:
             node.run_to_read = RunEnd(run_id, finished.finished_at_ms)
         node.ending = self._known_ending(node.run_to_read, newer_count)
-        if not run_id and node.ending is not None:
-            run_id = node.ending.run_id
+        if node.ending is not None:
+            run_id = run_id or node.ending.run_id
+            node.run_scope = node.ending.scope
         node.run_id = run_id
 
     def _known_ending(self, run: EndedRun, newer_count: int) -> Ending | None:
@@ -254,7 +267,7 @@ class WaitNodes:
 
         `newer_count` is the number of newer ticks in the run's range. Runs with fewer are read first.
         """
-        ending = self._endings.get(run, self.reach)
+        ending = self._endings.get(run)
         if ending is None:
             self.unread[run] = newer_count
         return ending
