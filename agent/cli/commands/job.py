@@ -100,7 +100,7 @@ def job() -> None:
 @job.command()
 @click.argument("name", required=False, shell_complete=applied_jobs)
 @day_option
-@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME_OR_EMPTY)
+@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME)
 @click.option("--request-id", help="Idempotency key: repeating the request returns the same run.", metavar="ID")
 @click.option(
     "-s",
@@ -564,7 +564,9 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
 @job.command("compile")
 @click.argument("name", shell_complete=folder_jobs)
 @day_option
-@click.option("--at", help="Scheduled time (RFC 3339). Required without --day or --from. Default: now.", type=TIME)
+@click.option(
+    "--at", help="Scheduled time (RFC 3339). Required without --day or --from. Default: now.", type=TIME_OR_EMPTY
+)
 @click.option("--instance", help="Name of a step, hook or command dependency. Default: the task.")
 @data_options
 @config_option
@@ -594,7 +596,8 @@ def compile_(
     from agent.project.checks import offline_checks
 
     folder, job, bundle = local_run(name, since, until, asset, config, param)
-    if at is None and day is None and bundle.interval is None:
+    has_at = click.get_current_context().get_parameter_source("at") is click.core.ParameterSource.COMMANDLINE
+    if not has_at and day is None and bundle.interval is None:
         fail("expected --day DAY, --at TIME, or a data window with --from and --to", USAGE)
     moment = local_time(bundle, at, day)
     data = local_data(bundle, moment)
