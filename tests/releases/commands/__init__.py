@@ -1,0 +1,1 @@
+"""Compares what the same command lines do in the previous release and in this one."""
