@@ -5,16 +5,16 @@ An endpoint hears of the roots that affect a job which names it, and sees them a
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from agent.days.alerts import day_sets
 from agent.days.alerts.announcements import Subscribers, announcement_key, subscriber_of
+from agent.days.alerts.missing_inputs import backfilled_ticks, missing_ticks, reads_any, repaired_ticks
 from agent.days.alerts.open_alerts import told_of
 from agent.days.alerts.problem_messages import oldest_root, problem_facts
-from agent.days.alerts.source import Draft, Finding, Source, needs_of
+from agent.days.alerts.source import PATIENCE_MS, Draft, Finding, Source, needs_of
 from agent.days.problems.census.open_kinds import OpenKind
-from agent.days.problems.census.queued_ticks import is_of_backfill
 from agent.days.problems.report.remedies import remedy_of
 from agent.days.problems.report.reports import Reports
 from agent.days.problems.scopes import ALL_JOBS, JOBS_MAX
@@ -68,9 +68,11 @@ class MissingSource(Source[_Missing]):
             group = self._survey.group_of[nodes[0]]
             jobs = yield from affected_jobs(graph, group, nodes)
             days = {root: day_sets.of_ticks(self._finder.timelines, graph.ticks_of(nodes))}
-            found.append(
-                _Missing(cause=cause, root=root, jobs=jobs, wrong=days, idle=days, group=group.id, nodes=nodes)
-            )
+            finding = _Missing(cause=cause, root=root, jobs=jobs, wrong=days, idle=days, group=group.id, nodes=nodes)
+            never_ran = group.kind in (OpenKind.UPSTREAM_FAILED, OpenKind.MISSED)
+            if never_ran and reads_any(self._finder, days, repaired_ticks):
+                finding.patience_ms = PATIENCE_MS  # they cannot run until their input has been loaded
+            found.append(finding)
             yield
         self.findings = found
 
@@ -91,16 +93,17 @@ class MissingSource(Source[_Missing]):
 
     def in_progress(self, job: str, _days: Periods) -> Periods:
         """Return the days in a repair or backfill, and those whose cause is still being read."""
-        finder = self._finder
-        runs = ((ticks, finder.run_of(ticks)) for ticks in finder.unfinished_ticks(job))
-        backfilled = (ticks for ticks, run in runs if run and is_of_backfill(finder.table, run))
-        ranges = (*self._undecided.get(job, ()), *finder.queued_ticks(job), *backfilled)
-        return day_sets.of_ticks(finder.timelines, ranges)
+        ranges = (*self._undecided.get(job, ()), *backfilled_ticks(self._finder, job))
+        return day_sets.of_ticks(self._finder.timelines, ranges)
 
     def unfixed(self, job: str, days: Periods) -> Periods:
         """Return the days that are missing for any reason, or in progress."""
         missing = day_sets.of_ticks(self._finder.timelines, self._survey.census.open.get(job, ()))
         return union(missing, self.in_progress(job, days))
+
+    def is_blocked(self, days_by_job: Mapping[str, Periods]) -> bool:
+        """Return whether an input of the days is missing."""
+        return reads_any(self._finder, days_by_job, missing_ticks)
 
     def follows_up(self, row: Announcement) -> bool:
         """Return whether the job has `on: stale`. Other receivers have never seen a key opened twice."""

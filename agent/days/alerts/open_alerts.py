@@ -27,7 +27,7 @@ class OpenAlert(Generic[F]):
 
     Attributes:
         is_spent: its command has been used, or no longer works.
-        is_in_repair: it is spent, but some of its days are still running again.
+        is_in_repair: it is spent, but some of its days are still running again or waiting for their input.
     """
 
     row: Announcement
@@ -52,6 +52,8 @@ class Comparison(Generic[F]):
         source = self._source
         stored = row.told or self._adopted(row)
         before = [replace(one, root=meant(self._table, one.root), job=meant(self._table, one.job)) for one in stored]
+        if any(old.root != new.root for old, new in zip(stored, before, strict=True)):
+            row = replace(row, needs=())  # the command refers to a job that has been renamed
         findings = self._findings_of(before)
         now = _by_job(told_of(findings))
         is_spent = False

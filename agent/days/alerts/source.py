@@ -59,6 +59,7 @@ class Source(ABC, Generic[F]):
     findings: Sequence[F]
     is_exact = False  # a message needs no second look to confirm it
     causes_change = False  # a retry can give the same day another cause
+    repeats_commands = True  # running the same command again can fix more
 
     @abstractmethod
     async def draft(self, endpoint: str, findings: Sequence[F]) -> Draft:
@@ -82,6 +83,10 @@ class Source(ABC, Generic[F]):
         An earlier command still works if it was made for all of these needs.
         """
         return set()
+
+    def is_blocked(self, _days_by_job: Mapping[str, Periods], /) -> bool:
+        """Return whether a command would leave out some of these days, because their input is missing."""
+        return False
 
     def follows_up(self, _row: Announcement, /) -> bool:
         """Return whether an alert's recipient accepts a second message with the same key."""

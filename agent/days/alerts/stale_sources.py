@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
 
 from agent.days.alerts import day_sets, stale_messages
 from agent.days.alerts.alert_causes import reach_of_alerts
 from agent.days.alerts.announcements import announcement_key
+from agent.days.alerts.missing_inputs import missing_ticks, reads_any
 from agent.days.alerts.open_alerts import told_of
 from agent.days.alerts.pending_work import PendingWork
 from agent.days.alerts.source import NAMED_MAX, TEXT_MAX, Draft, Source
@@ -97,6 +98,10 @@ class _StaleTicks(StaleSource):
         marks = record_of(self._finder.table, job_of(job)).stale
         return self._work.days_of(job, [*self._finder.stale_ticks(job), *self._work.reruns(job, marks)])
 
+    def is_blocked(self, days_by_job: Mapping[str, Periods]) -> bool:
+        """Return whether an input of the days is missing."""
+        return reads_any(self._finder, days_by_job, missing_ticks)
+
     async def needs(self, findings: Sequence[Cause]) -> set[str]:
         """Return the options of the repair, and the jobs whose dismissed ticks it must name."""
         stale = list(chain.from_iterable(cause.stale_ticks for cause in findings))
@@ -110,6 +115,8 @@ class _StaleTicks(StaleSource):
 
 class _Gaps(StaleSource):
     """Gaps. Their days are periods of data, which the job's window maps to ticks."""
+
+    repeats_commands = False
 
     def __init__(self, sources: Sources, work: PendingWork, causes: Sequence[Cause], windows: JobWindows) -> None:
         super().__init__(sources, work, causes)

@@ -1,6 +1,7 @@
 """Measures the CPU time of idle leaders that are scraped every 15 seconds. All run at once, so they share any load.
 
 Every job has a window, a table and `on: problem`, and every fifth has a successful day. No tick is due.
+With `--alerts`, further jobs keep that many alerts open: half have failed, each for its own reason, and half are stale.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from pathlib import Path
 import urllib3
 
 from agent.client.client import Client
+from tests.e2e.endpoint import taking
 from tests.framework.waiting import until
 
 SCRAPE_S = 15
@@ -44,17 +46,30 @@ class Leader:
         for number in range(0, jobs, 5):
             client.post(f"/api/v1/projects/p/jobs/job-{number}/imported", success)
 
-    def _file(self, number):
+    def open_alerts(self, count, receiver):
+        client = Client([self._url])
+        hooks = [{"on": on, "endpoints": [{"url": receiver.url}]} for on in self._events]
+        behavior = {"catch_up": True, "needs_ticks": "all", "webhook": hooks}
+        schedule = {"start_date": "2024-01-02", "end_date": "2024-01-02T12:00:00Z", "interval": "0 2 * * *"}
+        codes = [number // 2 + 1 if number % 2 else 0 for number in range(count)]
+        for revision in (1, 2):
+            keys = {"behavior": behavior, "schedule": schedule, "revision": revision}
+            specs = [self._file(f"a{number}", f"exit {code}", **keys) for number, code in enumerate(codes)]
+            client.post("/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
+            until(lambda: len(receiver.taken) >= count // 2, "the failures are announced", 300)
+        until(lambda: len(receiver.taken) == count, "all alerts are open", 300)
+
+    def _file(self, number, script="true", **keys):
         spec = {
             "version": 3,
             "name": f"job-{number}",
             "owner": "me",
             "writes": [f"shop.table_{number}"],
             "schedule": {"start_date": "2024-01-02", "end_date": "2024-01-03", "interval": "0 2 * * *"},
-            "task": {"name": "shell", "window": {"size": "1d"}, "config": {"SCRIPT": "true"}},
+            "task": {"name": "shell", "window": {"size": "1d"}, "config": {"SCRIPT": script}},
             "behavior": {"notify": [{"on": on, "channels": ["slack://#data"]} for on in self._events]},
         }
-        return {"path": f"{number}/job.yaml", "yaml": json.dumps(spec)}
+        return {"path": f"{number}/job.yaml", "yaml": json.dumps(spec | keys)}
 
     def scrape(self):
         assert urllib3.request("GET", f"{self._url}/metrics", timeout=60).status == 200
@@ -77,13 +92,20 @@ def main():
     parser.add_argument("--beside", metavar="PRIME", help="the program of another installation")
     parser.add_argument("--jobs", type=int, default=5000)
     parser.add_argument("--scrapes", type=int, default=60)
+    parser.add_argument("--alerts", type=int, default=0, help="open alerts, up to 120")
     options = parser.parse_args()
     own = str(Path(sys.executable).with_name("prime"))
     setups = [(options.beside, ["problem"])] if options.beside else []
     setups += [(own, ["problem"]), (own, ["problem", "stale", "doubtful"])]
+    if options.alerts:
+        setups = [(program, ["problem", "stale", "doubtful"]) for program in (options.beside, own) if program]
     with tempfile.TemporaryDirectory(prefix="bench-idle-") as root, ExitStack() as stack:
         leaders = [Leader(*setup, Path(root, str(number)), stack) for number, setup in enumerate(setups)]
         for leader in leaders:
+            if options.alerts:
+                receiver = stack.enter_context(taking())
+                receiver.opened.set()
+                leader.open_alerts(options.alerts, receiver)
             leader.fill(options.jobs)
         scrape(leaders, WARM_UP_SCRAPES)
         before_s = [leader.cpu_s() for leader in leaders]
