@@ -202,6 +202,7 @@ def jobs_applied(done: Accepted) -> c.JobsAppliedView:
         jobs=list(done.names),
         unused_state=list(done.unused_state),
         cross_job_warnings=problems(done.cross_job_warnings),
+        grouped_notes=list(done.grouped_notes),
         warnings=problems(done.warnings),
         notes=list(done.notes),
     )

@@ -888,6 +888,7 @@ class JobsAppliedView(TypedDict, closed=True):
     jobs: list[str]
     unused_state: list[UnusedStateView]
     cross_job_warnings: list[ProblemView]
+    grouped_notes: list[str]
 
 class JobsBody(TypedDict):
     specs: Sequence[JobSpecFile]
@@ -1490,6 +1491,9 @@ class ProblemsAnswer(TypedDict, closed=True):
     counts: dict[str, int]
     findings: list[FindingView]
     offers_repair_all: bool
+    stale_jobs: int
+    grouped_stale: list[StaleGroupView]
+    grouped_stale_count: int
     meta: MetaView
     backup_failure: str | None
 
@@ -1971,6 +1975,8 @@ class StaleGroupView(TypedDict, closed=True):
     command_project: str | None
     remedy: SuggestedCommand | None
     automatic_advice: list[str]
+    revised_jobs: list[str]
+    revised_job_count: int
 
 class StartedRepairAnswer(TypedDict, closed=True):
     plan: RepairPlanView

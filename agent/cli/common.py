@@ -490,5 +490,7 @@ def _placed(problem: api.ProblemView, folder: Folder) -> api.ProblemView:
 def show_applied(response: Mapping[str, Any], folder: Folder | None = None) -> None:
     """Print the warnings and notes of any response to stderr."""
     show_problems(response.get("warnings", ()), folder)
-    for text in response.get("notes", ()):
+    is_for_reader = sys.stdout.isatty() and sys.stderr.isatty() and not formatting.wants_document()
+    grouped = response.get("grouped_notes") if is_for_reader else None
+    for text in grouped or response.get("notes", ()):
         formatting.note(text if text.startswith("warning: ") else f"note: {text}")

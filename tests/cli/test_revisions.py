@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.project import Prime
+from tests.cli.terminal import on_terminal
 from tests.framework.waiting import until
 
 pytestmark = pytest.mark.e2e
@@ -158,3 +159,24 @@ def test_a_python_job_has_a_revision(shop: Shop, folder: Path) -> None:
     shop.do("job apply")
     spec = shop.ask("job", "show", "sums", "-o", "json").json()["spec"]
     assert (spec["revision"], spec["revision_since"]) == (2, "2024-01-03")
+
+
+def test_a_terminal_shows_one_entry_for_a_deployment_and_a_pipe_one_for_each_job(shop: Shop, agent, folder) -> None:
+    def revise(number: int) -> None:
+        shop.write("load", f"revision: {number}\n", script=f"echo {number}")
+        shop.write("daily", f"revision: {number}\ndependencies: [{{job: load}}]\n", script=f"echo {number}")
+
+    shop.load_three_days()
+    revise(2)
+    assert shop.do("job apply").count("code 1 -> 2") == 2
+    revise(3)
+    applied = on_terminal("--host", agent.url, "job", "apply", folder=folder)
+    assert (applied.count("code 2 -> 3"), applied.count("revision")) == (0, 1)
+
+    problems = f"problems --project {folder.parent.name}"
+    assert shop.do(problems).count("prime repair --problem") == 2
+    shown = on_terminal("--host", agent.url, *problems.split(), "--limit", "1", folder=folder)
+    assert "not shown" not in shown
+    (command,) = [line.partition("prime ")[2] for line in shown.splitlines() if "prime repair --problem" in line]
+    shop.do(f"{command} --yes --wait")
+    assert (shop.stale(), len(shop.written())) == ({}, 6)

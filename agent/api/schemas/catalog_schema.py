@@ -149,11 +149,13 @@ class JobsAppliedView(AppliedView, frozen=True):
     """The result of applying or deleting jobs. `jobs` has their names.
 
     `cross_job_warnings` repeats the `warnings` that depend on other jobs, which a later request may resolve.
+    `grouped_notes` is empty unless several jobs got a new revision. It is then `notes` without a line for each job.
     """
 
     jobs: list[str] = []
     unused_state: list[UnusedStateView] = []
     cross_job_warnings: list[ProblemView] = []
+    grouped_notes: list[str] = []
 
 
 class WarningPlanView(View, frozen=True):

@@ -177,6 +177,8 @@ def _without_ticks(response: api.ProblemsAnswer, names: _Names) -> Iterator[str]
 def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     """Print a report. whole: it is about one problem, whose jobs are all listed."""
     lines = [] if whole else [summary(response)]
+    if sys.stdout.isatty() and response.get("grouped_stale"):  # older agents do not send it
+        response = _with_grouped_revisions(response)
     entries = [entry for group in response["problems"] for entry in (*group["roots"], *group["blocks"])]
     entries += [entry for group in response["stale"] for entry in group["ticks"]]
     names = _Names(with_project=len({entry["project"] for entry in entries}) > 1)
@@ -210,6 +212,16 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     if response["unread"]:
         formatting.note(f"\nthe causes of {count(response['unread'], 'run')} are still being read; ask again soon")
     show_applied(response)
+
+
+def _with_grouped_revisions(response: api.ProblemsAnswer) -> api.ProblemsAnswer:
+    """Return the report with one stale entry for each deployment, instead of one for each revised job."""
+    grouped = response["grouped_stale"]
+    left_out = response["grouped_stale_count"] - len(grouped)
+    findings: list[api.FindingView] = [
+        {**finding, "left_out": left_out} if finding["kind"] == "stale" else finding for finding in response["findings"]
+    ]
+    return {**response, "stale": grouped, "findings": findings}
 
 
 def _groups_and_models(response: api.ProblemsAnswer, names: _Names, *, whole: bool) -> Iterator[str]:
@@ -309,9 +321,10 @@ def _stale_total(response: api.ProblemsAnswer) -> str:
     entries = [entry for group in response["stale"] for entry in group["ticks"]]
     unit = _unit(entries, response["stale_ticks"])
     total = count(response["stale_ticks"], f"stale {unit}")
-    jobs = {(entry["project"], entry["job"]) for entry in entries}
-    is_sum_of_days = unit == "day" and len(jobs) > 1
-    return f"{total} in {len(jobs)} jobs" if is_sum_of_days else total
+    listed_jobs = {(entry["project"], entry["job"]) for entry in entries}
+    jobs = response.get("stale_jobs", len(listed_jobs))  # older agents do not send it
+    is_sum_of_days = unit == "day" and jobs > 1
+    return f"{total} in {jobs} jobs" if is_sum_of_days else total
 
 
 def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
@@ -353,7 +366,10 @@ def _stale_period(stale: api.StaleGroupView) -> str:
 
 
 def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.ProblemGroupView]) -> Iterator[str]:
-    if stale.get("revision"):
+    revised = stale.get("revised_job_count", 0)
+    if revised > 1:
+        why = f"written before the new revisions of {revised} jobs"
+    elif stale.get("revision"):
         why = f"written before revision {stale['revision']} of {names.one(stale)}"
     elif stale.get("lookback"):
         why = f"{names.one(stale)} reloads these days (lookback)"
@@ -363,6 +379,9 @@ def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.Prob
     jobs = names.some(stale["ticks"], stale["stale_jobs"])
     subject = jobs if alone else count(stale["stale_jobs"], "job")
     yield headline(f"{subject} ({_stale_period(stale)})", "stale", why)
+    if revised > 1:
+        more = f" and {revised - NAMES_MAX} more" if revised > NAMES_MAX else ""
+        yield _line("revised", formatting.cell(", ".join(stale["revised_jobs"][:NAMES_MAX])) + more)
     if not alone:
         yield _line("jobs", jobs)
     yield from _tables(stale, "" if names.with_project else stale["project"])

@@ -29,7 +29,7 @@ import { firstOf, tableLink } from "./table-names.js";
 /** @typedef {Schemas["FailedEventView"]} FailedEvent */
 /** @typedef {Group["roots"][number]} Ticks */
 /** @typedef {Schemas["RepairAnswer"]["repair"]} Repair */
-/** @typedef {Answer & {repairs: Map<string, Repair>, project: unknown}} Problems */
+/** @typedef {Answer & {separate: Answer["stale"], repairs: Map<string, Repair>, project: unknown}} Problems */
 
 const NAMED = 3; // jobs and deadlines in a line
 
@@ -42,6 +42,11 @@ export async function readProblems(filters) {
   const answer = await getNewer("/problems", filters);
   if (!answer) return null;
   if (answer.unread) session.soon(); // their causes are being read
+  const separate = answer.stale;
+  if (answer.grouped_stale?.length) {
+    answer.stale = answer.grouped_stale;
+    answer.stale_count = answer.grouped_stale_count;
+  }
   // The lists of a group are cut, unless it is asked for by its id.
   for (const opened of document.querySelectorAll("details[open][data-problem]")) {
     const problem = opened.getAttribute("data-problem");
@@ -50,12 +55,13 @@ export async function readProblems(filters) {
       error.status === 404 ? null : Promise.reject(error),
     );
     answer.problems = answer.problems.map((one) => (one.id === problem && whole?.problems[0]) || one);
-    answer.stale = answer.stale.map((one) => (one.id === problem && whole?.stale[0]) || one);
+    const stale = whole?.grouped_stale?.[0] ?? whole?.stale[0];
+    answer.stale = answer.stale.map((one) => (one.id === problem && stale) || one);
   }
   const ids = [...new Set(answer.problems.flatMap((one) => one.replay ?? []))];
   const found = await Promise.all(ids.map((id) => getNewer(`/repairs/${id}`)));
   const repairs = new Map(ids.map((id, place) => [id, found[place]?.repair]));
-  return { ...answer, repairs, project: filters.project || undefined };
+  return { ...answer, separate, repairs, project: filters.project || undefined };
 }
 
 /** Whether each tick of an entry has the data of one whole day. @param {Ticks} ticks */
@@ -75,26 +81,17 @@ export function missingUnit({ problems, open_ticks }) {
   const all = problems.flatMap((one) => [...one.roots, ...one.blocks]);
   return unitOf(all, open_ticks);
 }
-/** The same for stale ticks. @param {Answer} answer */
-function staleUnit({ stale, stale_ticks }) {
-  const all = stale.flatMap((one) => one.ticks);
+/** The same for stale ticks. The ungrouped entries list more of them. @param {Problems} answer */
+function staleUnit({ separate, stale_ticks }) {
+  const all = separate.flatMap((one) => one.ticks);
   return unitOf(all, stale_ticks);
 }
-/** The heading of the stale ticks. It names their jobs if they are a sum over several. @param {Answer} answer */
+/** The heading of the stale ticks. It names their jobs if they are a sum over several. @param {Problems} answer */
 export function staleTitle(answer) {
   const unit = staleUnit(answer);
   const total = count(answer.stale_ticks, `stale ${unit}`);
-  const jobs = staleJobs(answer);
+  const jobs = answer.stale_jobs; // older agents do not send it
   return jobs > 1 ? `${total} in ${jobs} jobs` : total;
-}
-/** The number of stale jobs; 0 if it is unknown, because entries list only their first jobs. @param {Answer} answer */
-function staleJobs({ stale, stale_count }) {
-  if (stale.length < stale_count) return 0;
-  if (stale.length === 1) return stale[0].stale_jobs;
-  /** @param {Ticks[]} ticks */
-  const jobsOf = (ticks) => new Set(ticks.map((one) => `${one.project}/${one.job}`)).size;
-  const areAllListed = stale.every((one) => jobsOf(one.ticks) === one.stale_jobs);
-  return areAllListed ? jobsOf(stale.flatMap((one) => one.ticks)) : 0;
 }
 /**
  * An entry's share of the number in the heading, and how many of its ticks count for another entry or project.
@@ -310,10 +307,28 @@ export const problemLines = (answer) =>
 const followsRefresh = ({ first_command }, { outdated_models: models = [] }) =>
   models.some((model) => model.refreshable && model.command === first_command);
 
-/** The entries of a list of stale ticks, one for each root. @param {Problems} answer */
+/** Why the ticks of an entry are stale. @param {Schemas["StaleGroupView"]} one */
+function staleCause(one) {
+  /** @param {string} name */
+  const job = (name) => [
+    projectMark(one),
+    may("viewer", one) ? el("a", { href: jobPath({ ...one, name }) }, name) : name,
+  ];
+  if (one.revised_job_count > 1) {
+    const named = one.revised_jobs.slice(0, NAMED).map((name, place) => [place > 0 && ", ", job(name)]);
+    const more = one.revised_job_count - named.length;
+    return ["Written before the new revisions of ", named, more > 0 && ` and ${more} more`];
+  }
+  if (one.revision) return [`Written before revision ${one.revision} of `, job(one.job)];
+  if (one.lookback) return ["Reloaded by the lookback of ", job(one.job)];
+  return ["Used data from ", job(one.job), " that has since changed"];
+}
+
+/** The entries of a list of stale ticks, one for each root or deployment. @param {Problems} answer */
 export const staleLines = (answer) =>
   answer.stale.map((one) => {
-    const name = `the days downstream of ${fullName(one)}`;
+    const roots = one.revised_job_count > 1 ? `${one.revised_job_count} revised jobs` : fullName(one);
+    const name = `the days downstream of ${roots}`;
     const mend = (/** @type {string} */ title) => repair(title, { ...selection(one, answer), stale: true });
     const dismissal = guarded(lacksAll(one.ticks), {
       type: "button",
@@ -329,18 +344,7 @@ export const staleLines = (answer) =>
         "div",
         { class: "what" },
         el("p", {}, firstJobs(one.ticks, one.stale_jobs)),
-        el(
-          "p",
-          { class: "soft" },
-          one.revision
-            ? `Written before revision ${one.revision} of `
-            : one.lookback
-              ? "Reloaded by the lookback of "
-              : "Used data from ",
-          projectMark(one),
-          may("viewer", one) ? el("a", { href: jobPath({ ...one, name: one.job }) }, one.job) : one.job,
-          !one.revision && !one.lookback && " that has since changed",
-        ),
+        el("p", { class: "soft" }, staleCause(one)),
         tables(one),
         followsRefresh(one, answer) &&
           el(

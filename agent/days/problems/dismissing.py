@@ -12,13 +12,14 @@ from typing import Final
 import msgspec
 
 from agent.days.gaps.dismissed_gaps import DismissedGapsView, view_of, within_days
+from agent.days.problems import deployments
 from agent.days.problems.dismissed_ticks import Chosen, count_blocked, spans_of, stale_within, ticks_of_groups
 from agent.days.problems.failed_callbacks import FailedCallbacks
 from agent.days.problems.failed_events import FailedEvents
 from agent.days.problems.problem_views import JobTicksView, ticks_view
 from agent.days.problems.problems import Problems
 from agent.days.problems.scopes import Scope
-from agent.days.problems.survey.survey import Census, Survey, stale_id, total
+from agent.days.problems.survey.survey import Census, Survey, total
 from agent.days.problems.tick_ranges import LAST_MS, UNFINISHED, Ticks, one_tick
 from agent.days.stale.stale_ticks import StaleTicks
 from agent.errors import Refusal
@@ -161,7 +162,7 @@ class Dismissing:
         Open ticks are under the key NOT_STALE, and stale ones under the job that has outdated them.
         """
         census = survey.census
-        stale_roots = [root for root in census.stale_by if stale_id(root) in request.problems]
+        stale_roots = deployments.stale_roots(census, request.problems)
         names_open_ticks = any(group_id in survey.groups for group_id in request.problems)
         if request.stale and names_open_ticks and not stale_roots:
             raise Refusal("invalid", "stale: expected ids of stale ticks, got a problem with missing ticks", 422)

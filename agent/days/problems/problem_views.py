@@ -161,6 +161,8 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `first_command`, `command_project`: as in `ProblemGroupView`.
     - `remedy`: `command` in structured form.
     - `automatic_advice`: the part of `advice` that says that prime may repair the ticks by itself.
+    - `revised_jobs`: the first of the `revised_job_count` jobs whose new revision is the cause. Only an entry of
+      `grouped_stale` has several. Its `job` and `revision` are then those of the first.
     """
 
     id: str
@@ -183,6 +185,8 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     command_project: str | None = None
     remedy: SuggestedCommand | None = None
     automatic_advice: list[str] = []
+    revised_jobs: list[str] = []
+    revised_job_count: int = 0
 
 
 class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):
@@ -337,9 +341,11 @@ class FindingView(msgspec.Struct, frozen=True, kw_only=True):
 class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     """What is wrong.
 
-    - `open_ticks`, `open_jobs`, `stale_ticks`: of the selected jobs.
+    - `open_ticks`, `open_jobs`, `stale_ticks`, `stale_jobs`: of the selected jobs.
     - `problems`, `stale`: the groups that concern these jobs, the most urgent first, each as a whole. `problem_count`
       and `stale_count` are their numbers before the limit.
+    - `grouped_stale`: `stale` with one entry for the jobs that one apply revised; empty if that would be the same list.
+      `grouped_stale_count` is the number of these entries before the limit.
     - `unread`: failed ticks whose cause is still being read. Their groups can change; ask again.
     - `index`: the log index that the report includes.
     - `notes`: about lost or silent agents for which runs of the selected jobs wait, missing or not, and about
@@ -383,6 +389,9 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     counts: dict[str, int] = {}
     findings: list[FindingView] = []
     offers_repair_all: bool = False
+    stale_jobs: int = 0
+    grouped_stale: list[StaleGroupView] = []
+    grouped_stale_count: int = 0
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,6 +12,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 from agent.days.gaps.finder import GapFinder
 from agent.days.problems.census.job_needs import JobNeeds
 from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.problems.deployments import stale_roots
 from agent.days.problems.freshness import is_too_old
 from agent.days.problems.problem_views import ProblemReport
 from agent.days.problems.report.changed_jobs import ChangedJobs
@@ -287,10 +288,9 @@ class Problems:
             node = graph.nodes[number]
             if node.why_open is not None and not graph.is_hidden_from_caller(node.ticks.path):
                 by_job.setdefault(node.ticks.key, []).append(node.ticks)
-        for root in survey.census.stale_by:
-            if stale_id(root) in ids:
-                for ticks in survey.census.marked_and_stale(root):
-                    by_job.setdefault(ticks.key, []).append(ticks)
+        for root in stale_roots(survey.census, ids):
+            for ticks in survey.census.marked_and_stale(root):
+                by_job.setdefault(ticks.key, []).append(ticks)
         return by_job
 
 
@@ -318,7 +318,7 @@ def _selected_roots(survey: Survey, ids: Collection[str], text: str) -> Steps[Se
 def _are_all_stale(census: Census, ids: Collection[str]) -> bool:
     """Return whether there are ids, and each names a group of stale ticks."""
     stale_ids = set(map(stale_id, census.stale_by))
-    return bool(ids) and stale_ids.issuperset(ids)
+    return bool(ids) and all(stale_roots(census, [each]) for each in set(ids) - stale_ids)
 
 
 def _check_ids(survey: Survey, ids: Collection[str]) -> None:
@@ -328,7 +328,7 @@ def _check_ids(survey: Survey, ids: Collection[str]) -> None:
     known = set(map(stale_id, survey.census.stale_by))
     for group in survey.groups.values():
         known |= group.ids
-    for each in ids:
-        if each not in known:
+    for each in dict.fromkeys(ids):
+        if each not in known and not stale_roots(survey.census, [each]):
             text = f"there is no problem {each!r}: it is over, or has another id now; `prime problems` lists them"
             raise Refusal("unknown_problem", text, 404)

@@ -196,7 +196,8 @@ class OutdatedModels:
         """Return a report whose groups name the command for the out-of-date models that hold up their repair."""
         problems = await self._all_advised(report.problems, lambda group: group.roots, reach)
         stale = await self._all_advised(report.stale, lambda group: group.ticks, reach)
-        return replace(report, problems=problems, stale=stale)
+        grouped = await self._all_advised(report.grouped_stale, lambda group: group.ticks, reach)
+        return replace(report, problems=problems, stale=stale, grouped_stale=grouped)
 
     async def outlook_with_first_commands(self, outlook: OutlookView, reach: Reach) -> OutlookView:
         """Do as `with_first_commands` for the root causes of a run."""

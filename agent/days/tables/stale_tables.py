@@ -13,13 +13,13 @@ from agent.runtable.table import Table
 from agent.util.pacing import in_slices
 
 
-async def stale_tables(shared: Shared, table: Table, root: str, stale_jobs: Collection[str]) -> list[str]:
+async def stale_tables(shared: Shared, table: Table, roots: Collection[str], stale_jobs: Collection[str]) -> list[str]:
     """Return the tables of some stale jobs, each once. Of a dbt job, only the models below a changed table count.
 
-    `root` is the job whose data has changed. If it is stale itself, as after a revision, all its tables count.
+    `roots` are the jobs whose data has changed. If one is stale itself, as after a revision, all its tables count.
     """
-    listings = await shared.listings.of_jobs(path for path in stale_jobs if path != root)
-    changed_jobs = {root, *stale_jobs}
+    listings = await shared.listings.of_jobs(path for path in stale_jobs if path not in roots)
+    changed_jobs = {*roots, *stale_jobs}
     found: dict[str, None] = {}
     async for path in in_slices(sorted(stale_jobs)):
         names = list(written_by(table, job_of(path)))

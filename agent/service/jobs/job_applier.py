@@ -114,7 +114,7 @@ class JobApplier:
         datings = await self._ending_datings(project, {name: rows.blobs[name] for name in changed})
         windows = await self._catalog.ending_windows(project, {name: rows.blobs[name].job for name in changed}, presets)
         unused = await self._unused_state(project, [rows.blobs[name].job for name in changed])
-        codes, code_notes = await self._changes_of_code(project, rows, Reach.of(caller.rights))
+        codes, code_notes, grouped = await self._changes_of_code(project, rows, Reach.of(caller.rights))
         models = ModelChanges(context, self._catalog, project, Reach.of(caller.rights))
         warnings += await models.before_apply({name: rows.blobs[name] for name in changed})
         batch_readers = BatchReaders(context, project, rows.blobs, partial(self._catalog.applied_spec, project))
@@ -143,13 +143,13 @@ class JobApplier:
         notes += tuple(_window_notes(empty))
         scope = scope_of(context, project, namespace, self._catalog.plugins(project))
         notes += await memory_notes(self._table, scope, blobs)
-        notes = (*file_notes, *code_notes, *notes, *state_notes)
         return Accepted(
             index,
             names=tuple(names),
             warnings=warnings,
             cross_job_warnings=cross_job,
-            notes=notes,
+            notes=(*file_notes, *code_notes, *notes, *state_notes),
+            grouped_notes=() if grouped is None else (*file_notes, *grouped, *notes, *state_notes),
             unused_state=tuple(unused),
         )
 
@@ -180,11 +180,11 @@ class JobApplier:
 
     async def _changes_of_code(
         self, project: str, rows: JobRows, reach: Reach
-    ) -> tuple[dict[str, CodeChange | None] | None, tuple[str, ...]]:
-        """Return the `codes` of the command that stores these jobs, and the notes about them."""
+    ) -> tuple[dict[str, CodeChange | None] | None, tuple[str, ...], tuple[str, ...] | None]:
+        """Return the `codes` of the command that stores these jobs, and their plain and grouped notes."""
         code = self._catalog.code_changes(project)
         if not code.are_recorded:
-            return None, ()
+            return None, (), None
         replaced: dict[str, Job | None] = {}
         for name, new in rows.jobs.items():
             old = self._catalog.applied(project, name)
@@ -195,7 +195,8 @@ class JobApplier:
         async for name, old in in_slices(replaced.items()):
             old_blob = None if old is None else applied.get(old.spec)
             edits[name] = await code.of_applied(old, old_blob, rows.blobs[name], rows.jobs[name].namespace)
-        return {name: edit.change for name, edit in edits.items()}, await code.notes(edits, reach)
+        codes = {name: edit.change for name, edit in edits.items()}
+        return codes, await code.notes(edits, reach), await code.grouped_notes(edits, reach)
 
     async def _unused_state(self, project: str, changed: Sequence[JobSpec]) -> list[UnusedStateView]:
         """Return the stored state that these new versions of jobs drop, or that hides their first values."""

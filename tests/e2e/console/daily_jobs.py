@@ -19,6 +19,7 @@ def apply(
     chain: bool = False,
     project: str = "p",
     catch_up: bool = True,
+    **keys: object,
 ) -> None:
     """Apply daily jobs with ticks from Monday on. In a chain each depends on the one before it."""
     specs, above = [], ""
@@ -31,6 +32,7 @@ def apply(
             "behavior": {"catch_up": catch_up, "retry": {"count": 0}},
             "task": {"name": "shell", "window": {"size": "24h", "truncate_to": "d"}, "config": {"SCRIPT": script}},
             "dependencies": [{"job": above}] if chain and above else [],
+            **keys,
         }
         specs.append({"path": f"{name}/job.yaml", "yaml": json.dumps(job)})
         above = name

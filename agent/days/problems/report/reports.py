@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from agent.days.problems import deployments
 from agent.days.problems import problem_views as v
 from agent.days.problems.census.open_kinds import OpenKind
 from agent.days.problems.census.open_ticks import OpenTickFinder
@@ -34,7 +36,7 @@ from agent.days.problems.survey.endings import Ending
 from agent.days.problems.survey.excluded_ticks import EXCLUDED, Excluded
 from agent.days.problems.survey.groups import Group, kind_of
 from agent.days.problems.survey.root_causes import cause_of, general_cause, jobs_in_causes
-from agent.days.problems.survey.survey import Survey, stale_id, total
+from agent.days.problems.survey.survey import Survey, total
 from agent.days.problems.survey.wait_graph import WaitGraph, reachable
 from agent.days.problems.survey.wait_nodes import Node
 from agent.days.problems.tick_ranges import ByJob, Ticks
@@ -98,13 +100,13 @@ class Reports:
         stale_roots = [root for root in census.stale_by if concerns_scope(census, root, scope, stale_ticks)]
         if only is not None:
             groups = [group for group in groups if only in group.ids]
-            stale_roots = [root for root in stale_roots if stale_id(root) == only]
+            stale_roots = list(set(stale_roots).intersection(deployments.stale_roots(census, [only])))
 
         shown_groups = await paced(first_groups(survey.graph, groups, limit))
         problems = await self._problems(survey, shown_groups, list_length, scope, relevant, open_ticks)
-        # The changes that have made most jobs stale come first.
-        widest_roots = heapq.nsmallest(limit, stale_roots, key=lambda root: (-len(census.stale_by[root]), root))
-        stale = await self._stale_groups(survey, widest_roots, scope, list_length, stale_ticks)
+        entries_of = partial(self._stale_groups, survey, scope, limit, list_length, stale_ticks)
+        separate = [[root] for root in stale_roots]
+        grouped = await paced(deployments.by_deployment(census, stale_roots)) if len(separate) > 1 else separate
 
         doubts = await doubts_in_scope(census, scope, self._days) if only is None else []
         doubtful = [await doubt_entry(census.finder, path, doubt, self._days) for path, doubt in doubts[:limit]]
@@ -114,8 +116,11 @@ class Reports:
             stale_ticks=sum(map(total, stale_ticks.values())),
             problems=problems,
             problem_count=len(groups),
-            stale=stale,
-            stale_count=len(stale_roots),
+            stale=await entries_of(separate),
+            stale_count=len(separate),
+            stale_jobs=len(stale_ticks),
+            grouped_stale=await entries_of(grouped) if len(grouped) < len(separate) else [],
+            grouped_stale_count=len(grouped),
             doubtful_ticks=doubtful,
             doubtful_tick_count=len(doubts),
             unread=survey.unread,
@@ -155,15 +160,20 @@ class Reports:
         return entries
 
     async def _stale_groups(
-        self, survey: Survey, roots: Sequence[str], scope: Scope, list_length: int, selected: ByJob
+        self, survey: Survey, scope: Scope, limit: int, list_length: int, selected: ByJob, groups: list[list[str]]
     ) -> list[v.StaleGroupView]:
-        """Return an entry for each job that has made ticks stale, with its share of the `selected` stale ticks."""
+        """Return entries for the first groups of stale roots, each with its share of the `selected` stale ticks."""
         census = survey.census
+
+        def widest_first(roots: list[str]) -> tuple[int, str]:
+            return -sum(len(census.stale_by[root]) for root in roots), roots[0]
+
         entries = []
         tally = Tally(census.finder.timelines, selected)
-        for root in roots:
-            entry = await stale_entry(survey, root, scope, list_length, self._days, self._stale_tables)
-            counted = await paced(tally.add_ranges(census.stale_by[root]))
+        for roots in heapq.nsmallest(limit, groups, key=widest_first):
+            by_job = await paced(deployments.stale_ticks_of(census, roots))
+            entry = await stale_entry(survey, roots, by_job, scope, list_length, self._days, self._stale_tables)
+            counted = await paced(tally.add_ranges(by_job))
             entries.append(replace(entry, counted_ticks=counted))
         return entries
 

@@ -1,11 +1,12 @@
-"""The entry of a report for the ticks that are stale because of one job."""
+"""The entry of a report for the ticks that are stale because of one job or one deployment."""
 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Sequence
 
 from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.problems.deployments import deployment_id
 from agent.days.problems.problem_views import StaleGroupView, ticks_view
 from agent.days.problems.report.closed_remedies import add_dismissed_inputs
 from agent.days.problems.report.lost_inputs import dismissed_inputs
@@ -24,32 +25,40 @@ from agent.service.data_days import DataDayFinder
 from agent.util import text
 from agent.util.pacing import Steps, in_slices, paced
 
-StaleTables = Callable[[Table, str, Collection[str]], Awaitable[list[str]]]
-"""Takes a job and those that are stale because of it, and returns their stale tables (`tables/stale_tables.py`)."""
+StaleTables = Callable[[Table, Collection[str], Collection[str]], Awaitable[list[str]]]
+"""Takes the roots and the jobs that they made stale, and returns their stale tables (`tables/stale_tables.py`)."""
 
 
 async def stale_entry(
-    survey: Survey, root: str, scope: Scope, list_length: int, days: DataDayFinder, tables_of: StaleTables
+    survey: Survey,
+    roots: Sequence[str],
+    by_job: ByJob,
+    scope: Scope,
+    list_length: int,
+    days: DataDayFinder,
+    tables_of: StaleTables,
 ) -> StaleGroupView:
     """Return the ticks that are stale because of a job, with the command that repairs them.
 
     Args:
-        root: the job whose data has changed.
+        roots: the job whose data has changed, or the revised jobs of one deployment.
+        by_job: the ticks that are stale because of them.
         scope: the jobs for which the command is.
         list_length: how many jobs and tables are listed.
     """
     census = survey.census
     table = census.finder.table
-    by_job = census.stale_by[root]
+    root = roots[0]
+    group_id = stale_id(root) if len(roots) == 1 else deployment_id(census, root)
     to_repair = await paced(_jobs_to_repair(table, by_job, scope))
     shown = heapq.nsmallest(list_length, by_job)
     windows = await days.of_jobs([root, *shown, *to_repair[:JOBS_MAX]])
 
-    starts = census.marked_as_failed(root)
+    starts = [ticks for path in roots for ticks in census.marked_as_failed(path)]
     for path in to_repair:
         starts += by_job[path]
     repairs_all = len(to_repair) == len(by_job)
-    selected = selection(table, stale_id(root), scope, starts, windows, whole=repairs_all)
+    selected = selection(table, group_id, scope, starts, windows, whole=repairs_all)
     remedy = await paced(stale_remedy(census.finder, selected.arguments, starts))
     dismissed = {tick async for ticks in in_slices(starts) for tick in dismissed_inputs(survey.graph, ticks)}
     if dismissed:
@@ -63,10 +72,10 @@ async def stale_entry(
         names = text.listed(automatic)
         automatic_advice.append(f"prime usually repairs recent days of {names} by itself; see `prime backfill list`")
 
-    tables = await tables_of(table, root, by_job)
+    tables = await tables_of(table, set(roots), by_job)
     project, job = job_of(root)
     return StaleGroupView(
-        id=stale_id(root),
+        id=group_id,
         project=project,
         namespace=namespace_of(table, (project, job)),
         job=job,
@@ -82,6 +91,8 @@ async def stale_entry(
         advice=remedy.advice + automatic_advice,
         automatic_advice=automatic_advice,
         revision=table.rows.schedules[root].terms.revision if is_revised else None,
+        revised_jobs=[job_of(path)[1] for path in roots[:list_length] if is_revised],
+        revised_job_count=len(roots) if is_revised else 0,
         lookback=cause is StaleCause.LOOKBACK,
         data=await _stale_days(census.finder, by_job, days),
     )

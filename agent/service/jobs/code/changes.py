@@ -279,6 +279,16 @@ class CodeChanges:
             notes.append(keeping_their_code(keeping))
         return tuple(notes)
 
+    async def grouped_notes(self, edits: Mapping[str, Edit], reach: Reach) -> tuple[str, ...] | None:
+        """Return shorter `notes` if several jobs are revised, else None. The note about revisions covers these jobs."""
+        others = {name: edit for name, edit in edits.items() if not edit.is_revised}
+        if len(edits) - len(others) <= 1:
+            return None
+        changed = [name for name, edit in others.items() if edit.difference and edit.change]
+        if len(changed) <= 1:
+            return await self.notes(others, reach)
+        return (f"the code of {listed(changed)} changed without a new revision; `prime job code` lists their old days",)
+
     def _readers(self, key: JobKey, reach: Reach) -> list[str]:
         table = self._table
         _itself, *below = reached(reach.edges(table, partial(job_links.downstreams, table)), key, sys.maxsize)
