@@ -81,6 +81,7 @@ async def test_an_entry_has_the_cause_the_readers_and_the_commands_and_fails_onl
     report = await listed(p)
     (entry,) = report["uncovered"]
     days = "--from 2026-03-16 --to 2026-03-18"
+    assert entry.pop("remedy")["verb"] == "backfill"
     assert entry | {"why": ""} == {
         "project": PROJECT,
         "namespace": "n",
