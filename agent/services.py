@@ -49,6 +49,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.graph import Graphs
 from agent.service.jobs.job_applier import JobApplier
 from agent.service.jobs.job_plans import JobPlans
+from agent.service.jobs.partitions.sets import PartitionSets
 from agent.service.jobs.schedules import Schedules
 from agent.service.notifications import Notifications
 from agent.service.pipelines import Pipelines
@@ -78,6 +79,7 @@ class Service:
         self.notifications = Notifications(context)
         self.catalog = Catalog(context)
         self.applier = JobApplier(context, self.catalog)
+        self.partition_sets = PartitionSets(context, self.catalog)
         self.states = States(context, self.catalog)
         self.access = AccessFiles(context, self.catalog)
         self.job_plans = JobPlans(context, self.catalog)

@@ -16,7 +16,7 @@ import msgspec
 from aiohttp import web
 
 from agent.api import views
-from agent.api.routes import runs, values
+from agent.api.routes import partitions, runs, values
 from agent.api.schemas import run_schema as r
 from agent.api.schemas import schema as s
 from agent.api.server import auth, problems, sse
@@ -59,7 +59,7 @@ _OF_RUN_IDS: Final = ("run-id:", "reset:")  # before keys with which a DAG claim
 _EVER: Final = 2**62  # milliseconds
 _OWN: Final[ContextVar[Run]] = ContextVar("own run")
 CHECKED: Final = web.RequestKey[AttemptKey]("checked attempt")  # set by `task_port.py`
-_PUBLIC: Final = {route.name: route for route in (*runs.ROUTES, *values.ROUTES)}
+_PUBLIC: Final = {route.name: route for route in (*runs.ROUTES, *values.ROUTES, *partitions.ROUTES)}
 
 
 class StartBody(s.Request, frozen=True):
@@ -201,6 +201,8 @@ def _handler(route: Route) -> problems.Handler:
         auth.admit_as(request, _caller(own, Role.VIEWER))
         if request.match_info.get("project", own.project) != own.project:
             raise _beyond(f"the project {request.match_info['project']!r}")
+        if request.match_info.get("namespace", own.namespace) != own.namespace:
+            raise _beyond(f"the namespace {request.match_info['namespace']!r}")
         sent = await route.read(request, await read_query(request, route.query))
         if route.method not in READS:
             await _catch_up(request)
@@ -284,7 +286,7 @@ async def _check_run(request: web.Request) -> None:
 def _job(request: web.Request) -> Job:
     name = request.match_info["job"]
     project = _OWN.get().project
-    job = context_of(request).service.catalog.applied(project, name)
+    job = context_of(request).service.catalog.defined(project, name)
     if job is None:
         raise not_found("unknown_job", f"job in project {project} called", name, (), project)
     return job
@@ -465,8 +467,13 @@ async def _write_asset(request: web.Request, sent: AssetStateBody) -> AssetState
     return AssetStateAnswer(value=service.states.of_asset(_OWN.get(), sent.asset))
 
 
+async def _change_partitions(request: web.Request, sent: partitions.PartitionsBody) -> partitions.PartitionsChangedView:
+    return await partitions.change_as(_caller(_own_run(request), Role.OPERATOR), request, sent)
+
+
 ROUTES: Final = (
-    *(_PUBLIC[name] for name in ("showRun", "runOutputs", "runValue")),
+    *(_PUBLIC[name] for name in ("showRun", "runOutputs", "runValue", "showPartitions")),
+    replace(_PUBLIC["changePartitions"], handler=_change_partitions),
     replace(_PUBLIC["waitForRun"], handler=_wait),
     replace(_PUBLIC["listRuns"], handler=_list),
     replace(_PUBLIC["submitRun"], handler=_start, body_bytes_max=BODY_BYTES_MAX),

@@ -43,6 +43,8 @@ def run(row: Run, reports: Iterable[Report] = ()) -> r.RunView:
     reported = {report.instance: _provisional_state(report) for report in reports}
     return r.RunView(
         id=row.id,
+        family=row.job.removesuffix(f".{row.partition}") if row.partition else None,
+        partition=row.partition or None,
         project=row.project,
         namespace=row.namespace,
         job=row.job,
@@ -239,6 +241,8 @@ def job(project: str, name: str, row: Job, schedules: Schedules) -> c.JobView:
         schedule=schedules.state(project, name, row),
         dag=schedules.is_dag(project, name),
         paused=pause(schedules.pause(project, name)),
+        family=row.family or None,
+        partition=row.partition or None,
     )
 
 

@@ -51,6 +51,7 @@ def named_by_rows(rows: TableImage) -> Iterator[Root]:
     for jobs in rows.jobs.values():
         for job in jobs.values():
             yield "job", job.spec
+    yield from (("job", family.job.spec) for family in rows.families.values())
     for replay in rows.replays.values():
         yield from (("bundle", job.bundle) for job in replay.plan.jobs)
     yield from (("bundle", row.bundle) for row in rows.announced.values())

@@ -79,6 +79,11 @@ class ActiveRunView(TypedDict, closed=True):
     agent: str | None
     data: DataDays | None
 
+AddedKeyBody = TypedDict("AddedKeyBody", {
+    "key": str,
+    "from": NotRequired[str | None],
+})
+
 class AffectedJobView(TypedDict, closed=True):
     project: str
     namespace: str
@@ -616,6 +621,13 @@ class FailedJobView(TypedDict, closed=True):
     data: DataDays | None
     exception: str
 
+class FamilyView(TypedDict, closed=True):
+    name: str
+    namespace: str
+    set: str | None
+    keys: list[PartitionKeyView]
+    unlisted: list[str]
+
 class FileRunBody(TypedDict):
     spec: JobSpecFile
     scheduled_at: NotRequired[str | None]
@@ -879,6 +891,8 @@ class JobView(TypedDict, closed=True):
     dag: bool
     paused: PauseView | None
     zones: dict[str, str]
+    family: str | None
+    partition: str | None
 
 class JobsAppliedView(TypedDict, closed=True):
     index: int
@@ -895,6 +909,7 @@ class JobsBody(TypedDict):
     dry_run: NotRequired[bool]
     move: NotRequired[bool]
     unchanged: NotRequired[Mapping[str, str]]
+    prune_partitions: NotRequired[bool]
 
 class JobsView(TypedDict, closed=True):
     jobs: list[JobView]
@@ -1232,6 +1247,36 @@ class OverviewAnswer(TypedDict, closed=True):
     outdated: bool
     meta: MetaView
 
+PartitionKeyView = TypedDict("PartitionKeyView", {
+    "key": str,
+    "from": str | None,
+    "to": str | None,
+    "active": bool,
+}, closed=True)
+
+class PartitionSetView(TypedDict, closed=True):
+    name: str
+    namespace: str
+    families: list[str]
+    keys: list[PartitionKeyView]
+
+class PartitionsBody(TypedDict):
+    add: NotRequired[Sequence[AddedKeyBody]]
+    remove: NotRequired[Sequence[RemovedKeyBody]]
+    forget: NotRequired[Sequence[str]]
+    reactivate: NotRequired[bool]
+
+class PartitionsChangedView(TypedDict, closed=True):
+    index: int
+    added: list[str]
+    removed: list[str]
+    forgotten: list[str]
+    notes: list[str]
+
+class PartitionsView(TypedDict, closed=True):
+    sets: list[PartitionSetView]
+    families: list[FamilyView]
+
 class PauseView(TypedDict, closed=True):
     reason: str
     message: str
@@ -1533,6 +1578,10 @@ class RecordAnswer(TypedDict, closed=True):
     former_names: list[FormerNameView]
     meta: MetaView
 
+class RemovedKeyBody(TypedDict):
+    key: str
+    to: str
+
 class RenameBody(TypedDict):
     name: str
 
@@ -1553,6 +1602,7 @@ RepairBody = TypedDict("RepairBody", {
     "ranges": NotRequired[Sequence[RepairRangeBody]],
     "ticks": NotRequired[Sequence[RepairTickBody]],
     "except": NotRequired[Sequence[str]],
+    "partitions": NotRequired[Sequence[str]],
     "stale": NotRequired[bool],
     "older": NotRequired[bool],
     "parallel": NotRequired[int],
@@ -1869,6 +1919,8 @@ class RunView(TypedDict, closed=True):
     data: DataDays | None
     replay_kind: str | None
     unchanged: bool
+    family: str | None
+    partition: str | None
 
 class RunWindowView(TypedDict, closed=True):
     start: str
@@ -2139,7 +2191,7 @@ class TickRangeView(TypedDict, closed=True):
     asking: int
     data: DataDays | None
 
-TickState: TypeAlias = Literal["blocked", "cancelled", "cancelled_after_task", "disabled", "dismissed", "due", "earlier", "failed", "failed_after_task", "failed_elsewhere", "failures", "followed_failed", "followed_skipped", "following", "forgotten", "input_skipped", "invalid", "late", "lost", "marked_failed", "none", "outage", "overlap_cancelled", "overlap_skipped", "restored", "running", "skipped", "stale", "started_late", "success", "upstream_failed"]
+TickState: TypeAlias = Literal["blocked", "cancelled", "cancelled_after_task", "disabled", "dismissed", "due", "earlier", "failed", "failed_after_task", "failed_elsewhere", "failures", "followed_failed", "followed_skipped", "following", "forgotten", "input_skipped", "invalid", "late", "lost", "marked_failed", "new_partition", "none", "outage", "overlap_cancelled", "overlap_skipped", "restored", "running", "skipped", "stale", "started_late", "success", "upstream_failed"]
 
 class TickView(TypedDict, closed=True):
     first: str
@@ -2352,6 +2404,7 @@ ListProjectJobsQuery = TypedDict("ListProjectJobsQuery", {
     "except": NotRequired[str | None],
     "upstream": NotRequired[bool | None],
     "downstream": NotRequired[bool | None],
+    "partitions": NotRequired[str | None],
     "zones": NotRequired[bool | None],
 })
 
@@ -2578,6 +2631,7 @@ ListProblemsQuery = TypedDict("ListProblemsQuery", {
     "except": NotRequired[str | None],
     "upstream": NotRequired[bool | None],
     "downstream": NotRequired[bool | None],
+    "partitions": NotRequired[str | None],
     "project": NotRequired[str | None],
     "job": NotRequired[str | None],
     "problem": NotRequired[str | None],
@@ -2601,6 +2655,14 @@ class ListPoolsQuery(TypedDict):
 
 class ResetPoolQuery(TypedDict):
     pass
+
+class ListPartitionsQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+
+class ShowPartitionsQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
 
 class ShowJobStateQuery(TypedDict):
     min_index: NotRequired[int | None]
@@ -2794,6 +2856,10 @@ class Client(client.Client):
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["pools"]], **query: Unpack[ListPoolsQuery]) -> PoolsAnswer: ...
     @overload
+    def get(self, path: tuple[Literal["projects"], str, Literal["partitions"]], **query: Unpack[ListPartitionsQuery]) -> PartitionsView: ...
+    @overload
+    def get(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["partitions"], str], **query: Unpack[ShowPartitionsQuery]) -> PartitionSetView: ...
+    @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["state"]], **query: Unpack[ShowJobStateQuery]) -> StateValueAnswer: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["old-code"]], **query: Unpack[ListOldCodeQuery]) -> OldCodeAnswer: ...
@@ -2907,6 +2973,8 @@ class Client(client.Client):
     def post(self, path: tuple[Literal["repairs"]], body: RepairBody | None = None, *, key: str = ..., read_s: float | None = ...) -> StartedRepairAnswer: ...
     @overload
     def post(self, path: tuple[Literal["repair-plans"]], body: RepairBody | None = None, *, key: str = ..., read_s: float | None = ...) -> RepairPlanAnswer: ...
+    @overload
+    def post(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["partitions"], str], body: PartitionsBody, *, key: str = ..., read_s: float | None = ...) -> PartitionsChangedView: ...
     @overload
     def post(self, path: tuple[Literal["runs"], str, Literal["instances"], str, Literal["decision"]], body: DecisionBody, *, key: str = ..., read_s: float | None = ...) -> AcceptedAnswer: ...
     @overload

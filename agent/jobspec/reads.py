@@ -9,7 +9,7 @@ Times are milliseconds since the epoch. All functions raise ValueError if a wind
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from graphlib import TopologicalSorter
 from itertools import chain, islice
@@ -45,6 +45,14 @@ class Link(NamedTuple):
     windows: DataWindows | None = None
     strict: bool = True
     idle: Periods = ()
+
+    @property
+    def unlimited(self) -> Link:
+        """The link to a member as if its key had no dates. Ticks are chosen from it, so that all keys agree."""
+        if not self.timeline.limits:
+            return self
+        timeline = self.timeline.unlimited
+        return self._replace(timeline=timeline, windows=self.windows and replace(self.windows, timeline=timeline))
 
 
 @dataclass(frozen=True)
@@ -389,7 +397,8 @@ def _ticks_by_time(
     own = reader.own
     added = own.timeline.added_at(tick_ms)
     if added is None:
-        regular = awaited_ticks(own.bundle, link.timeline.regular, tick_ms, at_most)
+        regular = awaited_ticks(own.bundle, link.timeline.unlimited.regular, tick_ms, at_most)
+        regular = _within_key_dates(own, link, tick_ms, regular)
         if not link.timeline.added:
             return regular
         return tuple(sorted({*regular, *filter(link.timeline.added_at, of_window)}))
@@ -400,6 +409,35 @@ def _ticks_by_time(
     return awaited_ticks(own.bundle, link.timeline.regular, added.usual_ms, at_most)
 
 
+def _within_key_dates(own: DataWindows, link: Link, tick_ms: int, ticks: tuple[int, ...]) -> tuple[int, ...]:
+    """Return those of some upstream ticks that a member has, if its key's dates overlap the reader's window.
+
+    A member without a window runs once more after its key's last load, and reads that load however old it is.
+    """
+    limits = link.timeline.limits
+    if limits is None:
+        return ticks
+    if own.bundle.job.partition and not own.has_length:
+        return awaited_ticks(own.bundle, link.timeline.regular, tick_ms, len(ticks))
+    period = _key_period(own, link)
+    if period is not None and not overlaps(period, *own.at(tick_ms)):
+        return ()
+    return tuple(at_ms for at_ms in ticks if limits[0] < at_ms <= limits[1])
+
+
+def _key_period(own: DataWindows, link: Link) -> Periods | None:
+    """Return the time of a member's data, or None if its key has no dates or the windows cannot be compared."""
+    upstream = _comparable(own, link.windows)
+    limits = link.timeline.limits
+    if limits is None or upstream is None or upstream.latest or own.latest:
+        return None
+    first_ms = link.timeline.next_ms(_BEFORE_ALL_MS)
+    if first_ms is None:
+        return ()
+    last_ms = link.timeline.latest_ms(END_MS) if limits[1] < END_MS else None
+    return ((upstream.at(first_ms)[0], END_MS if last_ms is None else upstream.at(last_ms)[1]),)
+
+
 def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
     """Return the time up to which a tick reads the ticks of a direct dependency.
 
@@ -408,6 +446,7 @@ def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
     """
     own = reader.own
     due_ms = own.timeline.due_ms(tick_ms)
+    link = link.unlimited
     upstream = _comparable(own, link.windows)
     # `all_rules` is False only while some agent has a release without rule 2.
     may_await_later_tick = reader.all_rules and reader.waits_for_window
@@ -457,7 +496,12 @@ def _with_late(reader: Reader, tick_ms: int, read: Read) -> Read:
 def _readers_by_time(reader: Reader, link: Link, after_ms: int, through_ms: int, until_ms: int) -> list[Bounds]:
     """Return the ticks up to `until_ms` that await a span of upstream ticks because of their times."""
     timeline = reader.own.timeline
-    bounds = affected_ticks(reader.own.bundle, link.timeline.regular, after_ms, through_ms, until_ms)
+    reads_last_load = reader.own.bundle.job.partition and not reader.own.has_length  # see `_within_key_dates`
+    upstream = link.timeline if reads_last_load else link.timeline.unlimited
+    bounds = affected_ticks(reader.own.bundle, upstream.regular, after_ms, through_ms, until_ms)
+    if bounds is not None and (period := _key_period(reader.own, link)) is not None:
+        dated = _ticks_with_data_of(reader.own, period, bounds[1])
+        bounds = timeline.bounds(max(bounds[0], dated[0][0]) - 1, dated[-1][1]) if dated else None
     if bounds is not None:
         first_ms, last_ms = bounds
         last_awaits_later_tick = _until_ms(reader, link, last_ms) > last_ms
@@ -571,7 +615,7 @@ def _by_time_after_ms(reader: Reader, link: Link, tick_ms: int, until_ms: int) -
     That is one length of the reader's window before the source's last tick up to `until_ms`. With a window of one day
     and a last tick on 6 March at 02:00, the result is 5 March at 02:00.
     """
-    last_ms = link.timeline.latest_ms(until_ms)
+    last_ms = link.timeline.unlimited.latest_ms(until_ms)
     if last_ms is None:
         return _BEFORE_ALL_MS
     return awaited_after_ms(reader.own.bundle, tick_ms, last_ms)

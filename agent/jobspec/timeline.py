@@ -11,6 +11,8 @@ from itertools import islice, pairwise
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from msgspec import UNSET, UnsetType
+
 from agent.jobspec.jobspec import ScheduleSpec, WindowSpec
 from agent.jobspec.ticks import latest_tick, next_tick
 from agent.jobspec.timing import schedules
@@ -79,11 +81,22 @@ class AddedTick(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A timetable with an interval, which is in force after one time and up to another."""
+    """A timetable with an interval, which is in force after one time and up to another.
+
+    `limits` keeps only the ticks after one time and up to another: those that overlap a partition key's dates.
+    """
 
     spec: ScheduleSpec
     after_ms: int = BEGINNING_MS
     through_ms: int = END_MS
+    limits: tuple[int, int] | UnsetType = UNSET
+
+    @property
+    def span(self) -> tuple[int, int]:
+        """The times after which and up to which it has ticks."""
+        if not self.limits:
+            return self.after_ms, self.through_ms
+        return max(self.after_ms, self.limits[0]), min(self.through_ms, self.limits[1])
 
     @property
     def schedule(self) -> Schedule:
@@ -92,13 +105,15 @@ class Part:
 
     def first_ms(self, after_ms: int) -> int | None:
         """Return its first tick later than a time, or None."""
-        found = next_tick(self.spec, moment(max(after_ms, self.after_ms))) if after_ms < self.through_ms else None
-        return None if found is None or milliseconds(found) > self.through_ms else milliseconds(found)
+        begin_ms, end_ms = self.span
+        found = next_tick(self.spec, moment(max(after_ms, begin_ms))) if after_ms < end_ms else None
+        return None if found is None or milliseconds(found) > end_ms else milliseconds(found)
 
     def last_ms(self, at_ms: int) -> int | None:
         """Return its latest tick at or before a time, or None."""
-        found = latest_tick(self.spec, moment(min(at_ms, self.through_ms))) if at_ms > self.after_ms else None
-        return None if found is None or milliseconds(found) <= self.after_ms else milliseconds(found)
+        begin_ms, end_ms = self.span
+        found = latest_tick(self.spec, moment(min(at_ms, end_ms))) if at_ms > begin_ms else None
+        return None if found is None or milliseconds(found) <= begin_ms else milliseconds(found)
 
     def bounds(self, after_ms: int, through_ms: int) -> tuple[int, int] | None:
         """Return the first and the last of its ticks after one time and up to another, or None."""
@@ -174,6 +189,22 @@ class Timeline:
     def regular(self) -> Timeline:
         """The timeline without its added ticks."""
         return Timeline(self.parts, (), self.windows) if self.added else self
+
+    @property
+    def limits(self) -> tuple[int, int] | None:
+        """The limits of a member whose key has dates, or None."""
+        return (self.parts and self.parts[-1].limits) or None
+
+    @property
+    def unlimited(self) -> Timeline:
+        """The ticks that a member would have if its key had no dates."""
+        return replace(self, parts=tuple(replace(part, limits=UNSET) for part in self.parts)) if self.limits else self
+
+    def limited(self, after_ms: int, through_ms: int) -> Timeline:
+        """Return the timeline with only the regular ticks after one time and up to another."""
+        old_after_ms, old_through_ms = self.limits or (BEGINNING_MS, END_MS)
+        limits = max(after_ms, old_after_ms), min(through_ms, old_through_ms)
+        return replace(self, parts=tuple(replace(part, limits=limits) for part in self.parts))
 
     def added_within(self, after_ms: int, through_ms: int) -> tuple[AddedTick, ...]:
         """Return the added ticks after one time and up to another."""
@@ -298,7 +329,7 @@ class Timeline:
         """Yield its parts as far as they are in force after one time and up to another."""
         for part in self.parts:
             if max(after_ms, part.after_ms) < min(through_ms, part.through_ms):
-                yield Part(part.spec, max(after_ms, part.after_ms), min(through_ms, part.through_ms))
+                yield Part(part.spec, max(after_ms, part.after_ms), min(through_ms, part.through_ms), part.limits)
 
     def overlaid(self, part: Part) -> Timeline:
         """Return the timeline in which another timetable is in force for its time."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from agent.lineage.job_keys import path_of, schedule_of
+from agent.lineage.job_keys import path_of, record_of, schedule_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER, FinishedRow
 from agent.runtable.rows.schedule_rows import OffReason, OnStale
@@ -63,8 +63,10 @@ def repeats_skips(table: Table, key: JobKey) -> bool:
     """Return whether the skipped ticks of a job become stale like its successes.
 
     They do with `lookback` or `on_stale: run`, because a day that had no rows can get some later. A build needs no
-    skipped tick, since its newest success serves all days.
+    skipped tick, since its newest success serves all days. A fan-in that was skipped can get a key later.
     """
+    if record_of(table, key).lacked_keys:
+        return can_be_stale(table, key, TickState.SUCCESS)
     schedule = schedule_of(table, key)
     if schedule is None or schedule.terms.on_stale is not OnStale.RUN:
         return False

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Final
 
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.catalog_rows import Job
+from agent.runtable.rows.catalog_rows import Job, tested_project
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import FinishedRow, Run
 from agent.runtable.rows.schedule_rows import Schedule
@@ -30,6 +30,17 @@ def job_of(path: str) -> JobKey:
     """Return the key of a job for its path."""
     project, _, name = path.partition("/")
     return project, name
+
+
+def job_named(project: str, name: str) -> JobKey:
+    """Return the job that a file in `project` names as `job` or `project/job`.
+
+    A test runs in a copy of its project. There, `shop/orders` refers to the job in the copy of `shop`.
+    """
+    if "/" not in name:
+        return project, name
+    named_project, name = job_of(name)
+    return (project if named_project == tested_project(project) else named_project), name
 
 
 def path_in(row: Run | FinishedRow | GatePlan) -> str:

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable
 
 from agent.jobspec.needed_ticks import PastKind, ReadThrough
+from agent.lineage import partitions
 from agent.lineage.job_keys import applied_job, job_of, key_meant, path_of, present_key, record_of, schedule_of
 from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey, reached
@@ -99,6 +100,7 @@ def across_builds(table: Table, key: JobKey, edges: Callable[[Table, JobKey], li
     for job in found:  # grows in the loop
         if may_be_build(table, job):
             beyond = [other for other in edges(table, job) if other not in seen]
+            beyond = partitions.without_other_keys(table, key, beyond, are_upstream=edges is upstreams)
             seen.update(beyond)
             found += beyond
     return found

@@ -11,11 +11,10 @@ from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.jobspec import DependencySpec
 from agent.jobspec.reads import STRICT, Link, Reader, takes_whole
 from agent.jobspec.timeline import Timeline
-from agent.lineage import job_links
-from agent.lineage.job_keys import job_of, path_of, record_of, schedule_of
+from agent.lineage import job_links, partitions
+from agent.lineage.job_keys import job_named, path_of, record_of, schedule_of
 from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.catalog_rows import tested_project
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.util.time_sets import Periods, union
@@ -68,7 +67,9 @@ class Readers:
         if own is None:
             return None
         inferred = tuple(map(path_of, self._table.graph.inferred(key)))
-        bundle = replace(own.bundle, upstreams=inferred)
+        bundle = partitions.resolved(self._table, replace(own.bundle, upstreams=inferred))
+        if bundle.job is not own.bundle.job:
+            own = replace(own, bundle=bundle)
         reader = await self._with_links(own, bundle, upstream_keys(self._table, bundle))
         self._without_builds[key] = reader
         return reader
@@ -113,9 +114,19 @@ class Readers:
                     continue
                 build = await self._applied_with_links(key)
                 if build is not None:
+                    build = self._for_own_key(reader, build)
                     builds[key] = build
                     queue.append(build)
         return replace(reader, builds=builds) if builds else reader
+
+    def _for_own_key(self, reader: Reader, build: Reader) -> Reader:
+        """Return a build as a member reads it: without the other keys of the families behind it."""
+        bundle = reader.own.bundle
+        if not bundle.job.partition:
+            return build
+        member = (bundle.project, bundle.job.name)
+        sources = partitions.without_other_keys(self._table, member, list(build.links), are_upstream=True)
+        return replace(build, links={key: build.links[key] for key in sources})
 
     def _is_build(self, key: JobKey, dependent: Reader, reader: Reader) -> bool:
         """Return whether a reader treats the job `key` as a build, whose newest run has all data.
@@ -147,13 +158,5 @@ def upstream_keys(table: Table, bundle: Bundle, read_ms: int | None = None) -> d
 
 
 def job_key(project: str, dependency: DependencySpec) -> JobKey:
-    """Return the job that a dependency names as `job` or `project/job`. `project` is that of the dependent job.
-
-    A test runs in a copy of its project. There, `shop/orders` refers to the job in the copy of `shop`.
-    """
-    if "/" not in dependency.job:
-        return project, dependency.job
-    named_project, name = job_of(dependency.job)
-    if named_project == tested_project(project):
-        return project, name
-    return named_project, name
+    """Return the job that a dependency names. `project` is that of the dependent job."""
+    return job_named(project, dependency.job)

@@ -293,6 +293,7 @@ class Housekeeper:
         """Return the roots of the rows that the table has now. Use it on the event loop's thread, also in slices."""
         rows = self._replica.table.rows
         jobs = [job for of_project in rows.jobs.values() for job in of_project.values()]
+        jobs += (family.job for family in rows.families.values())
         replays = list(rows.replays.values())  # an ended replay may be resumed
         events = [*rows.events.values(), *rows.given_up.values()]  # an abandoned event may be retried
         return chain(

@@ -47,6 +47,7 @@ from agent.runtable.rows.model import (
     tick_key,
 )
 from agent.runtable.rows.notification_rows import Endpoint, Event
+from agent.runtable.rows.partition_rows import Family, PartitionSet
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Schedule, shared
 from agent.runtable.rows.state_rows import StoredState
@@ -188,7 +189,7 @@ class Table:
     def _update_graph(self, at_most: int | None = None) -> JobGraph:
         alone = {name for name, project in self.rows.projects.items() if project.for_tests}
         if self._graph is None:
-            self._graph = JobGraph(self.rows.jobs, self.rows.resources, alone, self.claims)
+            self._graph = JobGraph(self.rows.jobs, self.rows.resources, alone, self.claims, self.rows.families)
             self._graph_changes = {}
         else:
             changed = list(islice(self._graph_changes, at_most))
@@ -484,6 +485,25 @@ class Table:
         self.job_changes += 1
         self._graph_changes[project, job] = None
 
+    def put_family(self, project: str, name: str, row: Family | None) -> None:
+        """Store a family, or delete it with None."""
+        path = f"{project}/{name}"
+        old = self.rows.families.pop(path, None)
+        if row is not None:
+            self.rows.families[path] = row = replace(row, index=self.rows.index)
+        self.size(f"family/{path}", row)
+        self.job_changes += 1
+        for one in (name, *(old.former_names if old else ())):
+            self._graph_changes[project, one] = None
+
+    def put_partition_set(self, path: str, row: PartitionSet | None) -> None:
+        """Store a partition set, or delete it with None."""
+        if row is None:
+            del self.rows.partition_sets[path]
+        else:
+            self.rows.partition_sets[path] = row
+        self.size(f"partitions/{path}", row)
+
     def put_access(self, access: Access) -> None:
         """Replace the access file. Another policy changes what instances need, and which jobs count as writers."""
         before, self.rows.access = self.rows.access, access
@@ -513,7 +533,7 @@ class Table:
         With the row's own key, 100,000 schedules need less memory.
         """
         size = 0 if row is None else len(_encoder.encode(row)) + len(key) - later_fields.OF_SCHEDULE
-        self.schedule_changes.follow(key, row.terms.after if row is not None else "")
+        self.schedule_changes.follow(key, "" if row is None or row.terms.of_family else row.terms.after)
         self._bytes_used += size - self._schedule_sizes.pop(key, 0)
         if size:
             self._schedule_sizes[key] = size
@@ -627,6 +647,10 @@ class Table:
             self.deadlines.add_finished(run_id, row)
             self._index_family(run_id, row)
         self._size_catalog()
+        for path, family in rows.families.items():
+            self.size(f"family/{path}", family)
+        for path, keys in rows.partition_sets.items():
+            self.size(f"partitions/{path}", keys)
         for replay in rows.replays.values():
             self.put_replay(replay)
         self._rebuild_events()

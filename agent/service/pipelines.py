@@ -13,7 +13,7 @@ from typing import Final
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.data_windows import data_of
-from agent.lineage import job_links
+from agent.lineage import job_links, partitions
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
@@ -164,9 +164,11 @@ class Pipelines:
         above = partial(job_links.upstreams, table)
         below = partial(job_links.downstreams, table)
         is_test = table.is_test(requested[0])
+        own_key = partitions.removed_key(table, requested)
 
         def in_reach(found: Sequence[JobKey]) -> Sequence[JobKey]:
-            """Leave out other projects in a test, which must not run their jobs."""
+            """Leave out other projects in a test, which must not run their jobs, and other removed keys."""
+            found = [key for key in found if partitions.removed_key(table, key) in ("", own_key)]
             return [key for key in found if key[0] == requested[0]] if is_test else found
 
         if scope is not Scope.DOWNSTREAM:
@@ -211,6 +213,7 @@ class Pipelines:
 
     async def _check_inputs(self, bundle: bundles.Bundle, keys: Sequence[JobKey], at_ms: int) -> None:
         """Raise Refusal if a job reads the values of several ticks of another one, which has only one run here."""
+        bundle = partitions.resolved(self._catalog.table, bundle)
         inputs = [name for name in bundle.job.inputs or () if (bundle.project, name) in keys]
         upstreams = await upstreams_of(self._catalog, bundle) if inputs else None
         for name in inputs:

@@ -21,6 +21,7 @@ _NOT_LOADED: Final = frozenset(
         TickState.NONE,
         TickState.EARLIER,
         TickState.OUTAGE,
+        TickState.NEW_PARTITION,
         TickState.DISABLED,
         TickState.FAILURES,
         TickState.INVALID,

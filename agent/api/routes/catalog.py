@@ -169,7 +169,7 @@ async def _show_job(request: web.Request, _parameters: s.ReadQuery) -> c.JobDeta
     catalog = service.catalog
     project = request.match_info["project"]
     name = request.match_info["job"]
-    row = catalog.job(project, name)
+    row = catalog.definition(project, name)
     blob = await catalog.job_blob(row)
     names = await catalog.config_names(project, blob)
     status = service.schedules.status(project, name)
@@ -198,6 +198,7 @@ async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView
         dry_run=sent.dry_run,
         move=sent.move,
         unchanged=sent.unchanged,
+        prune_partitions=sent.prune_partitions,
     )
     return views.jobs_applied(done)
 

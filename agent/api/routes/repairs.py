@@ -51,6 +51,7 @@ def _repair_request(request: web.Request, sent: r.RepairBody) -> RepairRequest:
             excepted=sent.excepted,
             upstream=sent.upstream,
             downstream=sent.downstream,
+            partitions=sent.partitions,
         ),
         backfill=None if days is None else Backfill(days.first, days.last, days.again),
         since_ms=None if sent.since is None else milliseconds(sent.since),

@@ -30,12 +30,14 @@ class JobsBody(Request, frozen=True):
     - `move`: they can come from other namespaces of the project.
     - `unchanged`: further jobs of this apply that need no files: the `digest` of each by its name, from
       `findUnchangedJobs`. If one has changed meanwhile, the request is refused with `jobs_changed`.
+    - `prune_partitions`: end the keys that are no longer in the fixed `partitions` lists of these jobs.
     """
 
     specs: Annotated[list[JobSpecFile], msgspec.Meta(max_length=10_000)]
     dry_run: bool = False
     move: bool = False
     unchanged: Annotated[dict[str, str], msgspec.Meta(max_length=10_000)] = {}
+    prune_partitions: bool = False
 
 
 class UnchangedBody(Request, frozen=True):
@@ -207,6 +209,7 @@ class JobView(View, frozen=True):
     - `dag`: whether it is a DAG of Airflow, which can be paused also without a schedule.
     - `paused`: null unless it is a paused DAG.
     - `zones`: if requested, the time zones of its days of `data`, of a run's `window` and of its `schedule`.
+    - `family`, `partition`: the partitioned job that it belongs to, and its key. Both are null for other jobs.
     """
 
     name: str
@@ -221,6 +224,8 @@ class JobView(View, frozen=True):
     dag: bool = False
     paused: PauseView | None = None
     zones: dict[str, str] = {}
+    family: str | None = None
+    partition: str | None = None
 
 
 class JobsView(View, frozen=True):

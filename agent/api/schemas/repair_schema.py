@@ -78,6 +78,7 @@ class RepairBody(Request, frozen=True):
     - `old_code`: also run the successes of `jobs` that other code than the applied one has written. It implies `stale`,
       and excludes `all` and `backfill`. With `full_refresh`, it also rebuilds their dbt models that have old code.
     - `parallel`: how many runs may be active at a time.
+    - `partitions`: only the jobs for these partition keys, before `upstream` and `downstream` add others.
     - `reason`: why, for the audit log of its replays.
     """
 
@@ -91,6 +92,7 @@ class RepairBody(Request, frozen=True):
     ranges: Annotated[list[RepairRangeBody], _LIST] = []
     ticks: Annotated[list[RepairTickBody], _LIST] = []
     excepted: Annotated[list[JobName], _LIST] = msgspec.field(default_factory=list, name="except")
+    partitions: Annotated[list[Name], _LIST] = []
     stale: bool = False
     older: bool = False
     parallel: Annotated[int, msgspec.Meta(ge=1, le=PARALLEL_MAX)] = PARALLEL

@@ -306,6 +306,7 @@ class RunView(View, frozen=True):
     - `data`: the days of its window, null if it has none.
     - `replay_kind`: whether `replay` is a `backfill`, a `repair` or a `replay`. Null if that is forgotten.
     - `unchanged`: its job has `compare_data`, and it has left the data of its tick as it was.
+    - `family`, `partition`: the partitioned job that it belongs to, and its key. Both are null for other jobs.
     """
 
     id: str
@@ -333,6 +334,8 @@ class RunView(View, frozen=True):
     data: DataDays | None = None
     replay_kind: str | None = None
     unchanged: bool = False
+    family: str | None = None
+    partition: str | None = None
 
 
 class RunAnswer(View, frozen=True):

@@ -209,6 +209,7 @@ class JobChoiceQuery(ReadQuery, frozen=True):
 
     - `jobs`, `except`: names or patterns such as `ingest.*`, with commas between them.
     - `upstream`, `downstream`: also the jobs above or below `jobs`.
+    - `partitions`: only the jobs for these partition keys, with commas between them.
     """
 
     namespace: str | None = None
@@ -216,11 +217,15 @@ class JobChoiceQuery(ReadQuery, frozen=True):
     excepted: str = msgspec.field(default="", name="except")
     upstream: bool = False
     downstream: bool = False
+    partitions: str = ""
 
     def choice(self, project: str | None) -> JobChoice | None:
         """Return the chosen jobs; None = all of the project and the namespace."""
-        if not (self.jobs or self.excepted or self.upstream or self.downstream):
+        if not (self.jobs or self.excepted or self.upstream or self.downstream or self.partitions):
             return None
-        jobs, excepted = ([name for name in text.split(",") if name] for text in (self.jobs, self.excepted))
+        lists = (self.jobs, self.excepted, self.partitions)
+        jobs, excepted, keys = ([name for name in text.split(",") if name] for text in lists)
         directions = {"upstream": self.upstream, "downstream": self.downstream}
-        return JobChoice(project=project, namespace=self.namespace, jobs=jobs, excepted=excepted, **directions)
+        return JobChoice(
+            project=project, namespace=self.namespace, jobs=jobs, excepted=excepted, partitions=keys, **directions
+        )

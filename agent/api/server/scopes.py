@@ -95,7 +95,7 @@ def _require_visible(project: str, *, visible: bool) -> None:
 def _check_job(service: Service, rights: Rights, role: Role, project: str, name: str) -> None:
     """Check the role for a job. If the job is not applied, the role is needed for the whole project."""
     service.catalog.project(project)
-    job = service.catalog.applied(project, name)
+    job = service.catalog.defined(project, name)
     namespace = "" if job is None else job.namespace
     if not rights.sees(project, namespace):
         raise not_found("unknown_job", f"job in project {project} called", name, (), project)

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from agent.days.problems.survey.survey import stale_id
 from agent.days.stale.examination import Examination
 from agent.days.stale.tick_links import TickLinks, parts
+from agent.lineage import partitions
 from agent.lineage.job_keys import path_of, schedule_of
 from agent.lineage.older_ticks import needs_older
 from agent.lineage.times import Tick
+from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import Ranges, Span, TickState
 from agent.runtable.table import Table
@@ -50,12 +53,14 @@ async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes]
         if not revisions.has_effect(row, terms):  # the job has state, or another scheduler runs it
             plan.warnings.append(f"{name}: {NO_EFFECT}")
             continue
-        outdated = await examination.outdate(key, terms.revision_since, table.rows.time_ms)
+        outdated: dict[JobKey, Ranges] = {}
+        for member in families.expanded(table.rows, project, [name]):
+            found = await examination.outdate((project, member), terms.revision_since, table.rows.time_ms)
+            _merge_into(outdated, found)
         outdated = {job: ticks for job, ticks in outdated.items() if reach.has_job(table, job)}
         plan.revisions.append(await _view(table, links, key, outdated))
         _merge_into(all_outdated, outdated)
-    for job, ticks in all_outdated.items():
-        count = await _count(links, job, ticks)
+    for job, count in (await _counts(table, links, all_outdated)).items():
         plan.restates.append(RestatedView(path_of(job), count))
     return plan
 
@@ -70,10 +75,10 @@ def _merge_into(all_outdated: dict[JobKey, Ranges], outdated: Mapping[JobKey, Ra
 
 async def _view(table: Table, links: TickLinks, key: JobKey, outdated: Mapping[JobKey, Ranges]) -> PlannedRevisionView:
     """Return how many ticks the new revision of a job outdates, of its own and below it, and how to repair them."""
-    own_count = await _count(links, key, outdated.get(key, Ranges()))
-    counts_below = [await _count(links, job, ticks) for job, ticks in outdated.items() if job != key]
+    below = await _counts(table, links, outdated)
+    own_count = below.pop(key, 0)
     command = await _repair_command(table, links, key, outdated) if outdated else ""
-    return PlannedRevisionView(path_of(key), own_count, sum(counts_below), len(counts_below), command)
+    return PlannedRevisionView(path_of(key), own_count, below.total(), len(below), command)
 
 
 async def _repair_command(table: Table, links: TickLinks, key: JobKey, outdated: Mapping[JobKey, Ranges]) -> str:
@@ -89,6 +94,14 @@ async def _repair_command(table: Table, links: TickLinks, key: JobKey, outdated:
         if await _first_needs_older(table, links, other, ticks):
             return f"{command} --older"
     return command
+
+
+async def _counts(table: Table, links: TickLinks, outdated: Mapping[JobKey, Ranges]) -> Counter[JobKey]:
+    """Count the outdated ticks by job, with all members under their family."""
+    counts = Counter[JobKey]()
+    for key, ticks in outdated.items():
+        counts[partitions.family_key(table, key)] += await _count(links, key, ticks)
+    return counts
 
 
 async def _count(links: TickLinks, key: JobKey, ticks: Ranges) -> int:

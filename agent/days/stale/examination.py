@@ -90,6 +90,8 @@ class Examination:
                 await self.outdate(key, result.outdated_since, result.at_ms)
             elif result.restated:  # no run, but a dbt job has corrected models
                 await self._examine_corrections(key, result)
+            elif result.lost_input:  # no run, but a key that these ticks read was forgotten
+                await self._outdate_fan_in(JobSpan(key, result.after_ms, result.tick_ms))
             else:
                 await self._examine_run(key, result)
             await self._inherited.end_result()
@@ -138,6 +140,14 @@ class Examination:
             self._draft.make_final(revised_key, kept_ms, through_ms)
         await self._links.walk(starts, self._candidates.any_after, visit)
         return found
+
+    async def _outdate_fan_in(self, span: JobSpan) -> None:
+        """Make some ticks and their readers stale. The job is its own root, because the member is gone."""
+        if await self._links.job(span.key) is not None:
+            visit = partial(self._make_candidates_stale, roots={span.key: StaleCause.INPUT})
+            starts = [JobSpan(span.key, *times) for times in await visit(span)]
+            self._draft.make_final(*span)
+            await self._links.walk(starts, self._candidates.any_after, visit)
 
     # -- corrected dbt models ----------------------------------------------------------------------------------------
 

@@ -77,6 +77,12 @@ class Upcoming:
         return next_ms
 
 
+def next_of(row: Schedule, timetable: Timetable, after_ms: int, upcoming: Upcoming) -> int | None:
+    """Return a timetable's first tick later than a time, within the limits of a member's schedule."""
+    tick_ms = upcoming.next_ms(timetable, max(after_ms, row.terms.ticks.after_ms))
+    return tick_ms if tick_ms is not None and row.terms.has_tick(tick_ms) else None
+
+
 def _gap(interval: str, location: str, start_date: str, after_ms: int) -> tuple[int, int] | None:
     """Return the last tick up to a time and the next one, whatever the dates. None: one of them is missing."""
     schedule = schedules.schedule_of(interval, location, start_date)
@@ -115,7 +121,7 @@ def due_ms(row: Schedule, mark_ms: int, upcoming: Upcoming) -> int | None:
         return None
     if row.pending or _changed_ms(row) > mark_ms:
         return 0
-    return upcoming.next_ms(row.terms.timetable, mark_ms)
+    return next_of(row, row.terms.timetable, mark_ms, upcoming)
 
 
 def _changed_ms(row: Schedule) -> int:
@@ -164,7 +170,8 @@ def decide(row: Schedule, mark_ms: int, now_ms: int, upcoming: Upcoming) -> Deci
 
 def _spans(row: Schedule, mark_ms: int, now_ms: int) -> Iterator[tuple[Timetable, int, int]]:
     """Yield the timetables of a schedule with the time in which each counts: after one time, up to another."""
-    after_ms = mark_ms
+    after_ms = max(mark_ms, row.terms.ticks.after_ms)
+    now_ms = min(now_ms, row.terms.ticks.through_ms)
     for stretch in row.earlier:
         until_ms = min(stretch.until_ms, now_ms)
         if until_ms > after_ms:

@@ -22,6 +22,7 @@ from agent.jobspec.timeline import (
     reaching_back,
 )
 from agent.leader.schedules.due_ticks import spec_of
+from agent.runtable.rows.schedule_rows import ALL_TICKS
 from agent.runtable.rows.tick_rows import Period, TickRecord
 from agent.runtable.rows.window_rows import Added, WindowTerms, WindowUntil
 from agent.runtable.table import Table
@@ -88,7 +89,8 @@ def _timeline(table: Table, key: str, after_ms: int, through_ms: int, followers:
             followed = job_names.known_as(table, period.after, period.until_ms)
             parts += _timeline(table, followed, first_ms, last_ms, (*followers, key)).cut(first_ms, last_ms)
         begun_ms = period.until_ms
-    return reaching_back(parts)
+    timeline = reaching_back(parts)
+    return timeline if row.terms.ticks == ALL_TICKS else timeline.limited(*row.terms.ticks)
 
 
 def previous_ms(table: Table, project: str, job: str, tick_ms: int) -> int | None:

@@ -42,6 +42,7 @@ class Awaiting:
         passed: by job, the gates for it whose runs may have done work: they no longer wait, or the run was retried.
             Gates for a run are under its id.
         beside: by tick, the runs that stand for it besides the schedule's, with finished ones.
+        touched: the jobs whose waiters the current command has looked up, because their gates may be decided.
     """
 
     def __init__(self, rows: TableImage) -> None:
@@ -51,6 +52,7 @@ class Awaiting:
         self.of_jobs: dict[JobKey, dict[GateKey, Sequence[int]]] = {}
         self.passed: dict[JobKey | str, set[GateKey]] = {}
         self.beside: dict[Tick, tuple[str, ...]] = {}
+        self.touched: set[JobKey] = set()
         self._polls: list[Poll] = []  # a heap; outdated entries are removed as in `deadlines.py`
         self._aside: list[Poll] = []  # a heap of gates that were found to be slow
         self._polls_max = SPARE
@@ -85,6 +87,7 @@ class Awaiting:
         if plan.kind is GateKind.RUN:
             self.of_runs.setdefault(plan.run_id, set()).add(key)
         if plan.ticks_ms:
+            self.touched.add((plan.project, plan.job))
             self.of_jobs.setdefault((plan.project, plan.job), {})[key] = sorted(plan.ticks_ms)
         if plan.kind is GateKind.HTTP:
             heapq.heappush(self._polls, (gate.next_ms, run_id, number))
@@ -133,11 +136,14 @@ class Awaiting:
 
     def waiters_within(self, job: JobKey, after_ms: int, through_ms: int) -> list[str]:
         """Return the runs that wait for a tick of a job after one time and up to another, in order."""
+        self.touched.add(job)
         later = [(key[0], ticks) for key, ticks in self.of_jobs.get(job, {}).items() if ticks[-1] > after_ms]
         return sorted({run_id for run_id, ticks in later if ticks[bisect_right(ticks, after_ms)] <= through_ms})
 
     def waiters_of_jobs(self, jobs: Iterable[JobKey]) -> list[str]:
         """Return the runs that wait for ticks of these jobs, in the same order on every replica."""
+        jobs = set(jobs)
+        self.touched |= jobs
         return sorted({run_id for job in jobs for run_id, _number in self.of_jobs.get(job, ())})
 
     def polls_due(

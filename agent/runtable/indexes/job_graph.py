@@ -8,6 +8,7 @@ jobs are examined.
 from __future__ import annotations
 
 import copy
+import sys
 from bisect import insort
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -16,11 +17,13 @@ from enum import Enum, auto
 from itertools import pairwise
 from typing import Final, NamedTuple, TypeVar
 
+from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, Jobs, awaited_jobs
+from agent.runtable.indexes.families import Families
 from agent.runtable.indexes.table_claims import Claims
 from agent.runtable.indexes.writers import Readers, Writers
 from agent.runtable.rows.access_rows import Access
-from agent.runtable.rows.catalog_rows import JobResources
+from agent.runtable.rows.catalog_rows import Job, JobResources
 from agent.util.table_names import WILDCARD
 
 _Group = tuple[str, bool]  # of jobs: the project if it shares its resources with no other, else ""; whether scheduled
@@ -69,11 +72,14 @@ class _Match(Enum):
 
 
 class _Facts(NamedTuple):
-    """What the graph uses of a job. named: the upstreams in its spec."""
+    """What the graph uses of a job. named: the upstreams in its spec, with members in place of families."""
 
     named: tuple[JobKey, ...] = ()
     resources: JobResources = _NONE
     group: _Group = ("", False)
+    family: str = ""
+    partition: str = ""
+    declared: tuple[JobKey, ...] = ()  # as the spec names them
 
     @property
     def written(self) -> tuple[str, ...]:
@@ -93,9 +99,9 @@ _NO_FACTS: Final = _Facts()  # for a job that is not applied, or has no dependen
 class _Destinations:
     """What a group of jobs writes."""
 
-    def __init__(self) -> None:
+    def __init__(self, at_most: int = 2 * INFERRED_MAX) -> None:  # enough also for a reader that names half of them
         self._by_text: dict[str, list[JobKey]] = {}
-        self._by_rules = Writers(2 * INFERRED_MAX)  # enough also for a reader that names half of them
+        self._by_rules = Writers(at_most)
 
     def add(self, key: JobKey, row: JobResources) -> None:
         """Add a job."""
@@ -141,6 +147,7 @@ class JobGraph:
         resources: Mapping[str, Mapping[str, JobResources]],
         alone: Collection[str] = (),
         claims: Claims = _ANY_CLAIM,
+        family_rows: Families | None = None,
     ) -> None:
         """Derive the graph from the rows of the jobs and their resources, both by project and name.
 
@@ -148,6 +155,10 @@ class JobGraph:
         """
         self._jobs = jobs
         self._resources = resources
+        self._families = {} if family_rows is None else family_rows
+        self._family_names: set[JobKey] = set()
+        self._of_members: defaultdict[_Group, _Destinations] = defaultdict(lambda: _Destinations(sys.maxsize))
+        self._found_members: dict[tuple[_Group, JobResources, _Match], dict[JobKey, dict[JobKey, str]]] = {}
         self.dropped: set[Edge] = set()
         self.circles: tuple[Circle, ...] = ()
         self.entangled: set[JobKey] = set()
@@ -185,6 +196,10 @@ class JobGraph:
         """Return the jobs on which a job depends only because of the resources that it reads."""
         return self.upstreams(key)[len(self._of(key).named) :]
 
+    def is_member(self, key: JobKey) -> bool:
+        """Return whether a job belongs to a family."""
+        return bool(self._of(key).family)
+
     def unscheduled(self, key: JobKey) -> Sequence[JobKey]:
         """Return the jobs without a schedule that write what a job reads. It does not wait for them."""
         if key not in self._facts:
@@ -211,9 +226,32 @@ class JobGraph:
         """Yield the jobs with or without a schedule that write what a job reads, each with the resource."""
         facts = self._of(key)
         destinations = self._destinations.get((facts.group[0], scheduled))
-        if destinations is not None:
-            for match in matches:
+        for match in matches:
+            if destinations is not None:
                 yield from destinations.writers(facts.resources, match)
+            yield from self._member_writers(key, match, (facts.group[0], scheduled))
+
+    def _member_writers(self, key: JobKey, match: _Match, group: _Group) -> Iterator[tuple[JobKey, str]]:
+        """Yield the members that write what a job reads. Of a family with the same keys, only the job's key counts."""
+        if group not in self._of_members:
+            return
+        facts = self._of(key)
+        for read in _single_reads(facts.resources, match):
+            for family, writers in self._by_family(group, read, match).items():
+                own = (family[0], f"{family[1]}.{facts.partition}")
+                if not families.are_paired(self._families, (key[0], facts.family), family):
+                    yield from writers.items()
+                elif own in writers:
+                    yield own, writers[own]
+
+    def _by_family(self, group: _Group, read: JobResources, match: _Match) -> dict[JobKey, dict[JobKey, str]]:
+        """Return the members that write a table, by family. It is cached, because hundreds can share the table."""
+        if (group, read, match) not in self._found_members:
+            found: dict[JobKey, dict[JobKey, str]] = {}
+            for writer, resource in self._of_members[group].writers(read, match):
+                found.setdefault((writer[0], self._of(writer).family), {})[writer] = resource
+            self._found_members[group, read, match] = found
+        return self._found_members[group, read, match]
 
     # -- deriving --------------------------------------------------------------------------------------------------
 
@@ -221,16 +259,20 @@ class JobGraph:
         """Take the present rows of these jobs."""
         affected: set[JobKey] = set()
         written: list[str] = []
-        for key in sorted(changed):
+        self._found_members = {}
+        for key in sorted(self._with_dependents(set(changed))):
             old = self._of(key)
             new = self._from_rows(key, alone, claims)
             if old != new:
                 affected.add(key)
                 self._index(key, old, new)
-                if (old.written, old.group) != (new.written, new.group):
+                if (old.written, old.group, old.family) != (new.written, new.group, new.family):
                     written += (*old.written, *new.written)
+            elif new.family:  # its family's list may have changed, and with it the families that it pairs with
+                affected.add(key)
+                written += new.written
         if not affected.issuperset(self._facts):
-            affected |= self._readers.of(written)
+            affected |= self._readers.of(set(written))
         for key in affected:
             upstreams = self._of(key).named
             for match in _Match:
@@ -245,24 +287,49 @@ class JobGraph:
             self._untangle(tangle)
         self._reverse(before)
 
+    def _with_dependents(self, changed: set[JobKey]) -> set[JobKey]:
+        """Add the jobs that name a changed family, or a name that a family has had."""
+        self._family_names.update(families.for_cycles(self._families))
+        names = changed & self._family_names
+        if not names:
+            return changed
+        return changed.union(key for key, facts in self._facts.items() if not names.isdisjoint(facts.declared))
+
+    def _resolved(self, job: Job) -> Iterator[JobKey]:
+        """Yield the upstream jobs that a job declares, with members in place of their families."""
+        for project, name in awaited_jobs(job):
+            family = "" if name in self._jobs.get(project, ()) else families.named(self._families, (project, name))
+            if family:
+                keys = families.awaited_keys(self._families[f"{project}/{family}"], job.partition)
+                yield from ((project, f"{family}.{key}") for key in keys)
+            else:
+                yield project, name
+
     def _from_rows(self, key: JobKey, alone: Collection[str], claims: Claims) -> _Facts:
         project, name = key
         job = self._jobs.get(project, {}).get(name)
         if job is None:
             return _NO_FACTS
-        named = tuple(awaited_jobs(job))
+        declared = tuple(awaited_jobs(job))
+        named = tuple(dict.fromkeys(self._resolved(job))) if self._families else declared
         row = self._resources.get(project, {}).get(name, _NONE)
         row = row if project in alone else claims.granted(project, job.namespace, row)
         group = (project if project in alone else "", bool(job.interval))
-        return _Facts(named, row, group) if named or row != _NONE else _NO_FACTS
+        return (
+            _Facts(named, row, group, job.family, job.partition, declared)
+            if declared or job.family or row != _NONE
+            else _NO_FACTS
+        )
 
     def _index(self, key: JobKey, old: _Facts, new: _Facts) -> None:
         if old.written:
-            self._destinations[old.group].remove(key, old.resources)
-            if not self._destinations[old.group]:
-                del self._destinations[old.group]
+            groups = self._of_members if old.family else self._destinations
+            groups[old.group].remove(key, old.resources)
+            if not groups[old.group]:
+                del groups[old.group]
         if new.written:
-            self._destinations[new.group].add(key, new.resources)
+            groups = self._of_members if new.family else self._destinations
+            groups[new.group].add(key, new.resources)
         self._readers.remove(key, old.read)
         self._readers.add(key, new.read)
         if new is _NO_FACTS:
@@ -275,12 +342,16 @@ class JobGraph:
     ) -> tuple[JobKey, ...]:
         """Return the upstreams of a job with those that are found in one way. The `known` ones stay."""
         writers = self._writers(key, (match,), scheduled=True)
-        found = _first((writer for writer, _resource in writers if (key, writer) not in dropped), {key, *known})
+        reads_family = any(any(self._member_writers(key, one, (self._of(key).group[0], True))) for one in _Match)
+        at_most = sys.maxsize if reads_family else INFERRED_MAX  # a project's members are limited
+        found = _first(
+            (writer for writer, _resource in writers if (key, writer) not in dropped), {key, *known}, at_most
+        )
         if not found:
             return known
         named = self._of(key).named
         inferred = known[len(named) :]
-        return (*named, *sorted((*inferred, *found[: INFERRED_MAX - len(inferred)])))
+        return (*named, *sorted((*inferred, *found[: at_most - len(inferred)])))
 
     def _reverse(self, before: Mapping[JobKey, Sequence[JobKey]]) -> None:
         """Update the downstreams. before: the former upstreams of all jobs whose upstreams may have changed."""
@@ -361,6 +432,12 @@ class JobGraph:
         return self.resource(key, upstream) if upstream in self.inferred(key) else ""
 
 
+def _single_reads(row: JobResources, match: _Match) -> list[JobResources]:
+    if match is _Match.TEXT:
+        return [JobResources(sources=(source,)) for source in row.sources]
+    return [JobResources(reads=(read,)) for read in row.reads]
+
+
 def _put(edges: dict[JobKey, _Keys], key: JobKey, others: _Keys) -> None:
     """Set the edges of a job. A job without any needs no memory."""
     if others:
@@ -369,13 +446,13 @@ def _put(edges: dict[JobKey, _Keys], key: JobKey, others: _Keys) -> None:
         edges.pop(key, None)
 
 
-def _first(jobs: Iterable[JobKey], without: Collection[JobKey]) -> list[JobKey]:
-    """Return the first INFERRED_MAX different jobs, sorted."""
+def _first(jobs: Iterable[JobKey], without: Collection[JobKey], at_most: int = INFERRED_MAX) -> list[JobKey]:
+    """Return the first different jobs, sorted."""
     found: set[JobKey] = set()
     for key in jobs:
         if key not in without:
             found.add(key)
-            if len(found) == INFERRED_MAX:
+            if len(found) == at_most:
                 break
     return sorted(found)
 

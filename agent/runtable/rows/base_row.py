@@ -16,6 +16,7 @@ Level = Annotated[int, msgspec.Meta(ge=1, le=127)]
 Weight = Annotated[int, msgspec.Meta(ge=-(2**31), le=2**31)]
 
 NEVER: Final = -1  # a time before all times
+FOR_EVER: Final = 2**62  # a time after all times
 
 
 class Row(msgspec.Struct, array_like=True, gc=False):

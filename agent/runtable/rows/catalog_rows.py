@@ -91,6 +91,7 @@ class Job(FrozenRow, frozen=True):
         spec: hash of the blob with the JobSpec and the hashes of its assets. Most other fields are for listings.
         dependencies: those of its spec, to find circles whenever jobs are applied (`dependencies.py`).
         verdict: the result of its checks, which only the service reads (`unchanged_jobs.py`); empty = there is none.
+        family, partition: of a member, its family's name and its key. It shares `spec` with the family.
     """
 
     namespace: str
@@ -102,6 +103,8 @@ class Job(FrozenRow, frozen=True):
     updated_at_ms: int
     dependencies: tuple[Dependency, ...] = ()
     verdict: bytes = b""
+    family: str = ""
+    partition: str = ""
 
 
 class TableRead(FrozenRow, frozen=True):

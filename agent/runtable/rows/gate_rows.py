@@ -54,6 +54,7 @@ class GatePlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
             disabled. None = it waits for a run of every tick, as replays and manual runs do.
         on_build: of a ticks gate: a later success stands for its ticks, also without `ScheduleTerms.supersedes`.
         on_source: of a ticks gate: the run reads its ticks through a build, and does without the dismissed ones.
+        fan_in: the run reads all keys of the awaited member's family, and can omit this one.
     """
 
     kind: GateKind
@@ -70,6 +71,7 @@ class GatePlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
     disabled: WhenDisabled | None = None
     on_build: bool = False
     on_source: bool = False
+    fan_in: bool = False
 
 
 class Gate(msgspec.Struct, array_like=True, gc=False):

@@ -35,6 +35,7 @@ from agent.runtable.rows.gate_rows import TriggerRule as TriggerRule
 from agent.runtable.rows.grant_rows import Token
 from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.rows.notification_rows import Announcement, Endpoint, Event, NotificationRule, Unsent
+from agent.runtable.rows.partition_rows import Family, PartitionSet
 from agent.runtable.rows.question_rows import Question
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Dag, MissedReason, Schedule
@@ -539,6 +540,7 @@ class Run(Row):
         begun_index: the log index of its first attempt, apart from sensors and approvals; 0 = it has had none.
         hashes: with `compare_data`: those of its instances by name, until it ends (`unchanged_runs.py`).
         unchanged: at its last end, it had the hash of its tick's previous run.
+        partition: the key of its job, if that is a member of a family.
     """
 
     id: str
@@ -595,6 +597,7 @@ class Run(Row):
     begun_index: Count = 0
     hashes: dict[str, DataHash] | None = None
     unchanged: bool = False
+    partition: str = ""
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""
@@ -828,6 +831,8 @@ class TableImage(Row):
     states: dict[str, StoredState] = {}  # of jobs by `project/job`, and of assets by `asset_key`
     task_runs_since_ms: Count = 0  # the upgrade from which failed runs that tasks have started are problems
     doubts_since_ms: Count = 0  # the upgrade from which the row counts of successes are judged
+    families: dict[str, Family] = {}  # by `project/family`
+    partition_sets: dict[str, PartitionSet] = {}  # by `project/namespace/set`
 
 
 def first_image(cluster: str = "", agents: Mapping[str, Agent] | None = None) -> TableImage:

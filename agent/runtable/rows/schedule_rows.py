@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from enum import IntEnum, StrEnum
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
 
-from agent.runtable.rows.base_row import NEVER, Count, FrozenRow
+from agent.runtable.rows.base_row import FOR_EVER, NEVER, Count, FrozenRow
 
 MISSED_MAX: Final = 20  # rows of missed ticks of one schedule (P12)
 
@@ -38,6 +38,16 @@ class OnStale(IntEnum):
     IGNORE = 2
 
 
+class TickLimits(NamedTuple):
+    """The ticks that overlap a partition key's dates: those after one time and up to another."""
+
+    after_ms: int = NEVER
+    through_ms: int = FOR_EVER
+
+
+ALL_TICKS: Final = TickLimits()
+
+
 class ScheduleTerms(FrozenRow, frozen=True):
     """What a job file says about its schedule.
 
@@ -55,6 +65,8 @@ class ScheduleTerms(FrozenRow, frozen=True):
         whole_function: it is a function without a window and `needs_ticks`, and so a build for readers with a window.
         lookback_ms: a new tick outdates the ticks that are at most so much earlier; 0 = none.
         compare_data: a run whose data has the hash of its tick's previous run is unchanged (`unchanged_runs.py`).
+        limits: the ticks of a member; None for any other job.
+        of_family: the schedule belongs to a family, which gets no runs itself.
     """
 
     timetable: Timetable
@@ -73,6 +85,17 @@ class ScheduleTerms(FrozenRow, frozen=True):
     on_stale: OnStale = OnStale.WAIT
     lookback_ms: Count = 0
     compare_data: bool = False
+    limits: TickLimits | None = None
+    of_family: bool = False
+
+    @property
+    def ticks(self) -> TickLimits:
+        """The limits of the job's ticks."""
+        return self.limits or ALL_TICKS
+
+    def has_tick(self, tick_ms: int) -> bool:
+        """Return whether a tick is within the job's limits."""
+        return self.limits is None or self.limits.after_ms < tick_ms <= self.limits.through_ms
 
     @property
     def can_build(self) -> bool:

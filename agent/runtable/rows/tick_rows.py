@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from enum import IntEnum, StrEnum
 from typing import Final, NamedTuple
 
+from agent.runtable.rows.base_row import FOR_EVER as FOR_EVER
 from agent.runtable.rows.base_row import NEVER, Count, FrozenRow
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.window_rows import Added, ReplacedWindow, WindowUntil
@@ -26,7 +27,6 @@ RESULTS_MAX: Final = 100_000  # that are not examined yet; older ones are droppe
 LEDGER_BYTES_MAX: Final = 512 * 1024  # of one job (P12)
 DOUBTS_MAX: Final = 32  # doubtful ticks of one job, the newest (P12)
 REPEATED_MAX: Final = 1000  # ticks of one job that are known to have had a success, the newest (P12)
-FOR_EVER: Final = 2**62  # a time after all times
 
 
 class TickState(StrEnum):
@@ -60,6 +60,7 @@ class TickState(StrEnum):
     INVALID = "invalid"
     FAILURES = "failures"
 
+    NEW_PARTITION = "new_partition"  # it was due before its partition key was added
     BLOCKED = "blocked"  # it has never had a run, and a backfill or repair could not start one
 
     # Of a job with `schedule.after`, by the tick that it follows.
@@ -77,7 +78,15 @@ class TickState(StrEnum):
 
 
 MISSED: Final = frozenset(
-    {TickState.OUTAGE, TickState.LATE, TickState.DISABLED, TickState.RESTORED, TickState.INVALID, TickState.FAILURES}
+    {
+        TickState.OUTAGE,
+        TickState.LATE,
+        TickState.DISABLED,
+        TickState.RESTORED,
+        TickState.INVALID,
+        TickState.FAILURES,
+        TickState.NEW_PARTITION,
+    }
 )
 FOLLOWED: Final = frozenset({TickState.FOLLOWING, TickState.DUE, TickState.FOLLOWED_FAILED, TickState.FOLLOWED_SKIPPED})
 WITHOUT_RUN: Final = MISSED | FOLLOWED | {TickState.NONE, TickState.BLOCKED}
@@ -248,6 +257,7 @@ class TickResult(FrozenRow, frozen=True):
         read_ms: as in `FinishedRow`.
         end_index: the log index of the end; 0 = that was before feature level 22.
         unchanged_since: of an unchanged run: the log index at which it began. `changed` then says that it has written.
+        lost_input: no run ended, but the ticks of this span read a member whose key was forgotten.
     """
 
     key: str
@@ -264,6 +274,7 @@ class TickResult(FrozenRow, frozen=True):
     read_ms: Count = 0
     end_index: Count = 0
     unchanged_since: Count = 0
+    lost_input: bool = False
 
 
 class Doubt(FrozenRow, frozen=True):
@@ -311,6 +322,8 @@ class TickRecord(FrozenRow, frozen=True):
         distrusted_index: the hash of a run that began before this log index may no longer describe its data.
         replaced_windows: those with which ticks had succeeded before a correction, oldest first.
         excluded: missed ticks that `backfill --except` left out, until they get a run.
+        key_history: of a member: the ticks that it gained after they were due (`key_history.py`).
+        lacked_keys: a run was once skipped because a fan-in had no key, so skipped ticks can become stale.
     """
 
     states: Ranges = Ranges()
@@ -340,6 +353,8 @@ class TickRecord(FrozenRow, frozen=True):
     distrusted_index: Count = 0
     replaced_windows: tuple[ReplacedWindow, ...] = ()
     excluded: Ranges = Ranges()
+    key_history: Ranges = Ranges()
+    lacked_keys: bool = False
 
     @property
     def at_limit(self) -> bool:

@@ -12,17 +12,20 @@ from typing import Final
 
 from agent.runtable import commands as c
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
-from agent.runtable.rows.gate_rows import FIRST_GATES, Gate, GateKind, GatePlan, GateState, OnFailure
-from agent.runtable.rows.model import RUN_FINAL, InstanceState, Reason, Run, RunState
+from agent.runtable.rows.gate_rows import FIRST_GATES, Gate, GateKind, GatePlan, GateState, OnFailure, TriggerRule
+from agent.runtable.rows.model import RUN_FINAL, RUN_UNSUCCESSFUL, InstanceState, Reason, Run, RunState
 from agent.runtable.runs.lifecycle import give_up, set_state
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
+from agent.runtable.ticks import fan_in
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states, may_be_superseded
 from agent.runtable.ticks.claims import is_claimed
 from agent.runtable.ticks.tick_runs import replayed_state, run_state
 
 GATES_MAX: Final = 100  # per run (P12)
 TICKS_MAX: Final = 10_000  # that one run waits for: a bit more than a year of hours (P12)
+FAN_IN_GATES_MAX: Final = 2000  # the same limits for a run that waits for a family
+FAN_IN_TICKS_MAX: Final = 50_000
 MESSAGE_CHARACTERS_MAX: Final = 500
 MISSING: Final = "missing"  # the state of a tick without a run; not final, so the gate waits
 
@@ -34,7 +37,8 @@ def awaited_states(table: Table, gate: Gate) -> list[str]:
     """Return the states of everything that a gate waits for."""
     plan = gate.plan
     if plan.kind is GateKind.RUN:
-        return [run_state(table, plan.run_id) or RunState.FAILED]  # a forgotten run cannot succeed any more
+        state = run_state(table, plan.run_id) or RunState.FAILED  # a forgotten run cannot succeed any more
+        return [] if plan.fan_in and state is RunState.SKIPPED else [state]
     if plan.kind is GateKind.TICKS:
         return awaited_tick_states(table, plan)
     return [MISSING]  # a 2xx response opens the gate at once
@@ -52,6 +56,8 @@ def verdict(table: Table, gate: Gate) -> GateState:
     decision = _decide(plan.rule, frozenset(awaited_states(table, gate)))
     if decision is Decision.RUN:
         return GateState.OPEN
+    if fan_in.awaits_history(table, plan):
+        return GateState.SKIPPED
     if decision is not Decision.WAIT and may_be_superseded(table, plan):
         return GateState.WAITING
     if decision is Decision.SKIPPED:
@@ -87,9 +93,15 @@ def await_repair(table: Table, run: Run) -> bool:
 # -- gates of a run ----------------------------------------------------------------------------------------------------
 
 
+def limits(*, is_fan_in: bool) -> tuple[int, int]:
+    """Return how many gates a run may have, and for how many ticks they may wait together."""
+    return (FAN_IN_GATES_MAX, FAN_IN_TICKS_MAX) if is_fan_in else (GATES_MAX, TICKS_MAX)
+
+
 def refuse(table: Table, plans: Sequence[GatePlan], beside: Collection[str] = ()) -> str | None:
     """Return why a run with these gates must be refused, or None. beside: ids of earlier runs of the same command."""
-    if len(plans) > GATES_MAX or sum(len(plan.ticks_ms) for plan in plans) > TICKS_MAX:
+    gates_max, ticks_max = limits(is_fan_in=any(plan.fan_in for plan in plans))
+    if len(plans) > gates_max or sum(len(plan.ticks_ms) for plan in plans) > ticks_max:
         return "too_many_gates"
     if not all(map(_well_formed, plans)):
         return "invalid"
@@ -196,16 +208,35 @@ def settle(table: Table, run: Run) -> None:
     """
     if run.begun or run.ending or run.behind:
         return
+    touched = table.awaiting.touched
     for number, gate in enumerate(run.gates):
-        if gate.waits:
+        plan = gate.plan
+        is_unchanged = plan.fan_in and plan.ticks_ms and (plan.project, plan.job) not in touched
+        if not is_unchanged and gate.waits:
             set_gate_state(table, run, number, verdict(table, gate))
+    _skip_without_keys(table, run)
     shut_by = run.shut_by
     if shut_by is not None:
         skips = shut_by.state is GateState.SKIPPED
+        if skips:
+            fan_in.note_skip(table, run, shut_by.plan)
         _end(table, run, InstanceState.SKIPPED if skips else InstanceState.UPSTREAM_FAILED)
     elif not run.held and all(gate.state is GateState.OPEN for gate in run.gates):
         start_time(run, table.rows.time_ms)
         table.deadlines.add_run(run)
+
+
+def _skip_without_keys(table: Table, run: Run) -> None:
+    """Skip a fan-in whose gates have all opened, if it has omitted every key."""
+    if any(gate.state is not GateState.OPEN for gate in reversed(run.gates)):
+        return
+    direct = {number: gate for number, gate in enumerate(run.gates) if gate.plan.fan_in and not gate.plan.on_source}
+    for gate in direct.values():
+        states = set(awaited_states(table, gate))
+        if states - RUN_UNSUCCESSFUL if gate.plan.rule is TriggerRule.ALL_DONE else states:
+            return
+    if direct:
+        set_gate_state(table, run, min(direct), GateState.SKIPPED)
 
 
 def set_gate_state(table: Table, run: Run, number: int, state: GateState) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
+from agent.runtable.indexes import families
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.code_rows import CODE_RANGES_MAX, CODES_MAX, EARLIER, Code, CodeChange, Codes, CodeSpan
@@ -48,7 +49,9 @@ def jobs_applied(
         return
     for name, old in replaced.items():
         old_spec = "" if old is None else old.spec
-        spec = table.rows.jobs[project][name].spec
+        job = families.definition(table.rows, project, name)
+        assert job is not None
+        spec = job.spec
         change = changes.get(name, CodeChange(spec))  # without an entry, the proposer saw this very job applied
         if change is None:
             continue
@@ -60,7 +63,7 @@ def jobs_applied(
 def variables_applied(table: Table, project: str, changes: Mapping[str, CodeChange]) -> None:
     """Record the codes of the jobs whose templates name a variable that has just changed."""
     for name, change in changes.items():
-        job = table.rows.jobs.get(project, {}).get(name)
+        job = families.definition(table.rows, project, name)
         if job is not None:
             _apply(table, f"{project}/{name}", change, job.spec)
 

@@ -53,7 +53,7 @@ def move(table: Table, key: str, to_ms: int) -> None:
 
 def _drop_oldest(table: Table) -> None:
     rows = table.rows
-    applied = {f"{project}/{job}" for project, jobs in rows.jobs.items() for job in jobs}
+    applied = {f"{project}/{job}" for project, jobs in rows.jobs.items() for job in jobs} | rows.families.keys()
     deleted = sorted((at_ms, key) for key, at_ms in rows.high_water.items() if key not in applied)
     surplus = len(rows.high_water) - MARKS_MAX * KEPT_PERCENT // 100
     for at_ms, key in deleted[: max(0, surplus)]:

@@ -8,6 +8,7 @@ from agent.runtable.rows.gate_rows import GateKind, TriggerRule
 from agent.runtable.rows.model import FinishedRow, Instance, InstanceState, Origin, Past, Reason, Run, RunState
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
+from agent.runtable.ticks import fan_in
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
 from agent.runtable.ticks.tick_runs import counting_run
 
@@ -38,6 +39,8 @@ def result_of(table: Table, run: Run, row: FinishedRow) -> TickState:
     state = state_of_row(row)
     if state is TickState.FAILED and any(map(_was_lost, run.instances)):
         return TickState.LOST
+    if state is TickState.SKIPPED and run.shut_by is not None and fan_in.awaits_history(table, run.shut_by.plan):
+        return TickState.NEW_PARTITION
     if state is TickState.SKIPPED and _drops_data(table, run):
         return TickState.INPUT_SKIPPED
     if row.past is not Past.IGNORED or run.state is RunState.SUCCESS:

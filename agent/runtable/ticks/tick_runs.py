@@ -52,7 +52,10 @@ def tick_run(table: Table, project: str, job: str, tick_ms: int) -> tuple[str, R
     The id is "" if the table has forgotten the run. Manual runs and runs of pipelines never count, whatever their time.
     """
     newest = _newest(table, table.awaiting.runs_of(project, job, tick_ms))
-    recorded = ENDED_AS.get(state_of(table, project, job, tick_ms))
+    state = state_of(table, project, job, tick_ms)
+    if state is TickState.NEW_PARTITION:  # any run was skipped for lack of history, or cancelled with its key
+        return None
+    recorded = ENDED_AS.get(state)
     if newest is not None and (isinstance(newest[1], Run) or recorded in {None, newest[1].state}):
         return newest[0], newest[1].state
     return None if recorded is None else ("", recorded)

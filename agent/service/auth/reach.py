@@ -6,10 +6,12 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import Edges, JobKey
 from agent.runtable.rows.catalog_rows import Job, Role, tested_project
 from agent.runtable.rows.grant_rows import Grant
 from agent.runtable.table import Table
+from agent.service import family_hints
 from agent.service.auth.rights import Rights
 from agent.service.context import not_found
 from agent.store.history.history import Namespaces
@@ -98,10 +100,17 @@ class Reach:
         namespaces = {namespace for _project, namespace in within}
         return {name: job for name, job in jobs.items() if job.namespace in namespaces}
 
+    def definitions_of(self, table: Table, project: str) -> dict[str, Job]:
+        """Return `jobs_of` with each family in place of its members."""
+        defined = families.definitions(table.rows, project)
+        return {name: job for name, job in defined.items() if self.has(project, job.namespace)}
+
     def job(self, table: Table, project: str, name: str) -> Job:
         """Return one of its jobs. Raises Refusal("unknown_project", "unknown_job")."""
         self.require_project(table, project)
         job = table.rows.jobs.get(project, {}).get(name)
+        if self.has_job(table, (project, name)):
+            family_hints.refuse_family(table.rows, project, name)
         if job is None or not self.has(project, job.namespace):
             raise not_found(
                 "unknown_job", f"job in project {project} called", name, self.jobs_of(table, project), project
@@ -114,7 +123,7 @@ UNLIMITED: Final = Reach(everywhere=True)
 
 def namespace_of(table: Table, job: JobKey) -> str:
     """Return the namespace of a job; "" if it is not applied."""
-    row = table.rows.jobs.get(job[0], {}).get(job[1])
+    row = families.definition(table.rows, *job)
     return "" if row is None else row.namespace
 
 

@@ -15,6 +15,7 @@ from agent.jobspec.render.compile import spec_file
 from agent.jobspec.yaml_document import nearest_to_few
 from agent.lineage import job_links
 from agent.lineage.readers import job_key
+from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, awaited_jobs, circle, edges_of
 from agent.runtable.indexes.job_graph import Circle, JobGraph
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
@@ -58,7 +59,7 @@ def refuse_circle(table: Table, project: str, rows: Mapping[str, Job], blobs: Ma
     rows, blobs: the jobs to apply, by name.
     """
     new = {(project, name): row for name, row in rows.items()}
-    cycle = circle(edges_of(table.rows.jobs, new), new)
+    cycle = circle(edges_of(table.rows.jobs, families.for_cycles(table.rows.families) | new), new)
     if cycle is None:
         return
     at = next(index for index, key in enumerate(cycle) if key in new)  # applied jobs alone have no circle
@@ -80,18 +81,19 @@ def missing_jobs(
         for name, blob in blobs.items()
         if (row := jobs.get(project, {}).get(name)) is not None
         for key in awaited_jobs(row)
-        if key[1] not in jobs.get(key[0], {})
+        if families.definition(table.rows, *key) is None
     ]
     hints: dict[JobKey, str] = {}
     for upstream in {key[0] for _blob, key in missing}:
         names = {key[1] for _blob, key in missing if key[0] == upstream}
         hints |= {
-            (upstream, name): hint for name, hint in nearest_to_few(names, reach.jobs_of(table, upstream)).items()
+            (upstream, name): hint
+            for name, hint in nearest_to_few(names, reach.definitions_of(table, upstream)).items()
         }
 
     def text(blob: JobBlob, key: JobKey) -> str:
         meant = job_links.meant(table, (project, blob.job.name), key)
-        if meant[1] in jobs.get(meant[0], {}):
+        if families.definition(table.rows, *meant) is not None:
             until = "the old name works only until another job takes it"
             return f"the job {'/'.join(key)} was renamed: use {relative_name(project, meant)}; {until}"
         until = "until it is applied, only a run imported from another scheduler can satisfy this dependency"
@@ -149,8 +151,9 @@ def may_be_warned_of(table: Table, project: str, names: Iterable[str]) -> dict[s
 
 
 def is_crowded(graph: JobGraph, key: JobKey) -> bool:
-    """Return whether a job has more upstreams than a run can wait for."""
-    return len(graph.upstreams(key)) > GATES_MAX
+    """Return whether a job has more upstreams than a run can wait for. Fan-ins have their own check."""
+    upstreams = graph.upstreams(key)
+    return len(upstreams) > GATES_MAX and not any(map(graph.is_member, upstreams))
 
 
 def _warning(blob: JobBlob, text: str) -> Problem:

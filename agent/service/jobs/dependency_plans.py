@@ -18,6 +18,7 @@ from agent.jobspec.render.resources import tried_resources
 from agent.lineage.lost_writers import AbandonedTable, abandoned_tables, dropped_tables
 from agent.lineage.readers import job_key
 from agent.project.resource_rows import resource_row
+from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.job_graph import JobGraph
 from agent.runtable.indexes.table_claims import Claims
@@ -121,8 +122,8 @@ async def plan_dependencies(
 
     Jobs beyond the reach stay as they are, and appear only as the neighbours of other jobs.
     """
-    jobs = {name: dict(some) for name, some in rows.jobs.items()}  # copies, because the table changes meanwhile
-    resources = {name: dict(some) for name, some in rows.resources.items()}
+    jobs = {name: families.definitions(rows, name) for name in rows.jobs}  # copies, because the table changes meanwhile
+    resources = {name: _defined_resources(rows, name, some) for name, some in jobs.items()}
     alone = {name for name, row in rows.projects.items() if row.for_tests}
     claims = Claims(rows.access)
 
@@ -160,6 +161,12 @@ async def plan_dependencies(
         return DependencyPlanView(list(changes), warnings)
 
     return await asyncio.to_thread(compare)
+
+
+def _defined_resources(rows: TableImage, project: str, defined: Mapping[str, Job]) -> dict[str, JobResources]:
+    """Return what a project's jobs read and write. A plan shows each family once, with a sample key's tables."""
+    plain = {name: row for name, row in rows.resources.get(project, {}).items() if name in defined}
+    return plain | {name: family.resources for name, family in families.of_project(rows.families, project).items()}
 
 
 def abandoned_warnings(

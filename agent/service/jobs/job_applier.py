@@ -14,15 +14,17 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, WindowSpec
 from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.timing.window import NO_TRUNCATION
-from agent.lineage import job_links
+from agent.lineage import job_links, partitions
 from agent.runtable import commands as c
+from agent.runtable.indexes import families
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import (
     Job,
     Role,
 )
 from agent.runtable.rows.code_rows import CodeChange
 from agent.runtable.table import Table
-from agent.service import unused_state
+from agent.service import family_hints, unused_state
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Accepted, Context, JobFile, not_found
@@ -76,12 +78,14 @@ class JobApplier:
         dry_run: bool = False,
         move: bool = False,
         unchanged: Mapping[str, str] | None = None,
+        prune_partitions: bool = False,
     ) -> Accepted:
         """Apply jobs, all or none. With `dry_run` they are only checked. With `move` they can change their namespace.
 
         unchanged: further jobs of the same apply, by name, with the hashes that `unchanged_jobs` has confirmed. They
         stay as they are, and get their warnings and notes.
 
+        prune_partitions: end the keys that the fixed lists of all these jobs no longer have.
         Raises Refusal: "spec_invalid" with every problem of every file, "too_large" for assets beyond their limits,
         "jobs_changed" if one of `unchanged` is not.
         """
@@ -109,7 +113,7 @@ class JobApplier:
         presets = self._catalog.project(project).presets
         changes = await schedule_changes(self._catalog, project, jobs, presets, context.now_ms())
         changed = [
-            name for name, row in rows.jobs.items() if (self._catalog.applied(project, name) or row).spec != row.spec
+            name for name, row in rows.jobs.items() if (self._catalog.defined(project, name) or row).spec != row.spec
         ]
         datings = await self._ending_datings(project, {name: rows.blobs[name] for name in changed})
         windows = await self._catalog.ending_windows(project, {name: rows.blobs[name].job for name in changed}, presets)
@@ -123,11 +127,23 @@ class JobApplier:
         before = schedules_before(self._table, project, names)
         replaced = Replaced.of(self._table, project, rows.jobs)
         index = context.replica.applied_index
-        if files or not kept:
+        key_notes: list[str] = []
+        pruned = names if prune_partitions else []
+        if files or not kept or family_hints.unlisted_notes(self._table.rows, project, pruned):
             by = caller.by(context.agent)
             holders = caller.rights.namespaces(Role.USER, project)
-            index = await store_jobs(
-                context, project, rows, by, move=move, holders=holders, datings=datings, windows=windows, codes=codes
+            index, key_notes = await store_jobs(
+                context,
+                self._catalog,
+                project,
+                rows,
+                by,
+                move=move,
+                holders=holders,
+                datings=datings,
+                windows=windows,
+                codes=codes,
+                pruned=pruned,
             )
         state_notes = await batch_readers.keep_closed(closed, caller.by(context.agent))
         state_notes += tuple(one.note for one in unused)
@@ -143,6 +159,9 @@ class JobApplier:
         notes += tuple(_window_notes(empty))
         scope = scope_of(context, project, namespace, self._catalog.plugins(project))
         notes += await memory_notes(self._table, scope, blobs)
+        key_notes += family_hints.unlisted_notes(self._table.rows, project, names)
+        key_notes += family_hints.empty_set_notes(self._table.rows, [(project, name) for name in names])
+        notes += tuple(key_notes)
         return Accepted(
             index,
             names=tuple(names),
@@ -155,7 +174,8 @@ class JobApplier:
 
     async def delete_job(self, project: str, namespace: str, name: str, caller: Caller = ANONYMOUS) -> Accepted:
         """Delete a job. Its runs and their history are kept."""
-        job = self._catalog.job(project, name)
+        job = self._catalog.definition(project, name)
+        family_hints.refuse_member(self._table.rows, project, name)
         if job.namespace != namespace:
             raise not_found(
                 "unknown_job", f"job in namespace {namespace} called", name, self._catalog.jobs(project, namespace)
@@ -164,10 +184,11 @@ class JobApplier:
         spec = await self._catalog.applied_spec(project, name)
         window = None if spec is None else window_terms(spec, self._catalog.project(project).presets)
         now_ms = self._context.now_ms()
-        before = job_links.downstreams(self._table, (project, name))
-        unused = unused_state.of_deletion(self._table, project, name)
+        before = self._defined_below(project, families.sample(self._table.rows, project, name))
+        deleted = families.expanded(self._table.rows, project, [name])
+        unused = [one for member in deleted for one in unused_state.of_deletion(self._table, project, member)]
         applied = await self._context.propose(c.DeleteJob(now_ms, project, namespace, name, by, window))
-        after = job_links.downstreams(self._table, (project, name))  # without those that read what it wrote
+        after = self._defined_below(project, name)  # without those that read what it wrote
         notes = [one.note for one in unused]
         if dependents := [relative_name(project, key) for key in after]:
             notes.append(f"applied jobs still depend on it: {listed(dependents, NAMED_MAX)}")
@@ -178,6 +199,10 @@ class JobApplier:
         )
         return Accepted(applied.index, names=(name,), notes=tuple(notes), unused_state=tuple(unused))
 
+    def _defined_below(self, project: str, name: str) -> list[JobKey]:
+        below = job_links.downstreams(self._table, (project, name))
+        return list(dict.fromkeys(partitions.family_key(self._table, key) for key in below))
+
     async def _changes_of_code(
         self, project: str, rows: JobRows, reach: Reach
     ) -> tuple[dict[str, CodeChange | None] | None, tuple[str, ...], tuple[str, ...] | None]:
@@ -187,7 +212,7 @@ class JobApplier:
             return None, (), None
         replaced: dict[str, Job | None] = {}
         for name, new in rows.jobs.items():
-            old = self._catalog.applied(project, name)
+            old = self._catalog.defined(project, name)
             if old is None or (old.spec, old.namespace) != (new.spec, new.namespace):
                 replaced[name] = old
         applied = await self._catalog.job_blobs([old for old in replaced.values() if old is not None])
@@ -244,13 +269,13 @@ class JobApplier:
             if blob.job.behavior.needs_ticks is NeedsTicks.LATEST:  # it says that each run replaces all data
                 continue
             if blob.job.schedule.interval and blob.job.task.window == WindowSpec(truncate_to=NO_TRUNCATION):
-                row = self._catalog.applied(project, name)
+                row = self._catalog.defined(project, name)
                 if row is None or (await self._catalog.job_blob(row)).job.task.window != blob.job.task.window:
                     found[name] = blob
         return found
 
     def _refuse_other_namespace(self, project: str, namespace: str, names: Sequence[str]) -> None:
-        jobs = self._context.replica.table.rows.jobs.get(project, {})
+        jobs = families.definitions(self._table.rows, project)
         for name in names:
             if name in jobs and jobs[name].namespace != namespace:
                 existing = jobs[name].namespace

@@ -20,7 +20,7 @@ def parser_of(table: Table, project: str, files: Sequence[JobFile], caller: Call
     The command line sends the matches in its folder, because one apply can take several requests and delete jobs.
     Without them, patterns match the applied jobs that the caller may read, and the jobs of the request.
     """
-    applied = list(Reach.of(caller.rights).jobs_of(table, project))
+    applied = list(Reach.of(caller.rights).definitions_of(table, project))
 
     @cache
     def known() -> set[str]:

@@ -20,6 +20,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.tables import dbt_models
 from agent.leader.schedules.due_ticks import Upcoming
+from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Job, Namespace, Role
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.schedule_rows import ScheduleTerms
@@ -187,7 +188,7 @@ class JobPlans:
             blobs, previews = await self._context.renderer.in_thread(project, _read, namespace, batch, check)
             jobs += (blob.job for blob in blobs)
             drafts = await self._context.renderer.in_thread(project, _drafts, scope, batch, blobs, now)
-            rows = {blob.job.name: self._catalog.applied(project, blob.job.name) for blob in blobs}
+            rows = {blob.job.name: self._catalog.defined(project, blob.job.name) for blob in blobs}
             refuse_foreign_names(self._catalog.table, project, rows, caller.rights, Role.VIEWER)
             applied = await self._catalog.job_blobs([job for job in rows.values() if job is not None])
             for file, blob, draft, preview in zip(batch, blobs, drafts, previews, strict=True):
@@ -209,7 +210,8 @@ class JobPlans:
                 else:
                     plan = msgspec.structs.replace(plan, code=await code.view(edit, commands, Reach.of(caller.rights)))
                 if effect is Effect.CHANGED or plan.code is not None:
-                    kept = ticks_with_data(self._catalog.table, project, plan.name, terms_of(project, blob.job))
+                    sample = families.sample(self._catalog.table.rows, project, plan.name)
+                    kept = ticks_with_data(self._catalog.table, project, sample, terms_of(project, blob.job))
                     effects = await models.planned(old, blob, file.assets.get(LISTING))
                     plan = msgspec.structs.replace(
                         plan,
@@ -250,7 +252,7 @@ class JobPlans:
             f"{one.job[1]} will not run: {one.cause.text}" for one in found if changed.isdisjoint((one.job, one.source))
         ]
         unused = []
-        for name in sorted(reach.jobs_of(table, project).keys() & deleted):
+        for name in sorted(reach.jobs_of(table, project).keys() & families.expanded(table.rows, project, deleted)):
             unused += unused_state.of_deletion(table, project, name)
         return DependencyPlanView(plan.dependencies, [*plan.warnings, *warnings], unused_state=unused)
 
@@ -334,7 +336,7 @@ class JobPlans:
                 return None
         elif not terms.scheduled:
             return None
-        status = self._ticks.status(rows, project, name, now_ms)
+        status = self._ticks.status(rows, project, families.sample(rows, project, name), now_ms)
         before_ms = None if status is None else status.due_ms or status.next_ms
         key = key_of(project, name)
         waits = blob.job.behavior.starts_disabled if applied is None else paused_dags.off_of(rows, key)

@@ -17,16 +17,18 @@ from agent.errors import Refusal
 from agent.jobspec.files.job import JOB_NAME
 from agent.jobspec.files.node_reader import CHARACTERS
 from agent.jobspec.python_calls import is_dag
-from agent.lineage import job_links
+from agent.lineage import job_links, partitions
 from agent.runtable import commands as c
 from agent.runtable import levels
+from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Job, JobResources, Role
 from agent.runtable.rows.model import NEVER, Origin, Run
-from agent.runtable.rows.schedule_rows import Missed, Off, OffReason
+from agent.runtable.rows.schedule_rows import ALL_TICKS, Missed, Off, OffReason
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags
 from agent.runtable.ticks.schedules import is_elsewhere, key_of
+from agent.service import family_hints
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Accepted, Context, one_line
@@ -35,6 +37,7 @@ from agent.service.jobs.dependencies import refuse_circle, relative_name
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.notes.followed_jobs import follower_notes, stranded
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, first_ticks
+from agent.service.jobs.partitions.checks import refuse_collisions
 from agent.service.queries import Queries
 from agent.service.schedules.recorded_ticks import TickRange, newest_ranges
 from agent.service.schedules.statistics import ScheduleStatistics
@@ -109,7 +112,7 @@ class Schedules:
         """
         jobs = await self._switchable(project, names)
         replica = self._context.replica
-        offs = {name: off for name in jobs if (off := self._off(project, name)) is not None}
+        offs = {name: off for name in jobs if (off := next(filter(None, self._offs(project, name)), None))}
         terms = {}
         for name in offs:
             row = replica.table.rows.schedules.get(key_of(project, name))
@@ -149,7 +152,8 @@ class Schedules:
         offs = {name: self._off(project, name) for name in await self._switchable(project, names)}
         elsewhere = [name for name, off in offs.items() if is_elsewhere(off)]
         here = {name: off for name, off in offs.items() if not is_elsewhere(off)}
-        changed = [name for name, off in here.items() if external or off is None or off.text != reason]
+        reasons = {name: {off and off.text for off in self._offs(project, name)} for name in here}
+        changed = [name for name in here if external or reasons[name] != {reason}]
         index = self._context.replica.applied_index
         if changed:
             by = caller.by(self._context.agent)
@@ -166,7 +170,7 @@ class Schedules:
 
     async def _switchable(self, project: str, names: Sequence[str]) -> dict[str, Job]:
         """Return these jobs. Raises Refusal unless each is applied, and has a schedule or is a DAG."""
-        jobs = {name: self._catalog.job(project, name) for name in names}
+        jobs = {name: self._catalog.definition(project, name) for name in names}
         missing = [name for name, job in jobs.items() if not job.interval and not self.is_dag(project, name)]
         if not missing:
             return jobs
@@ -174,6 +178,10 @@ class Schedules:
         if is_dag((await self._catalog.job_blob(jobs[missing[0]])).job):
             text += "; a DAG from before the upgrade can be paused after its next `prime job apply`"
         raise Refusal("no_schedule", text, 422)
+
+    def _offs(self, project: str, name: str) -> list[Off | None]:
+        """Return `_off` for a job, or for a family and each of its members."""
+        return [self._off(project, one) for one in (name, *families.members(self._catalog.table.rows, project, name))]
 
     def _off(self, project: str, name: str) -> Off | None:
         """Return why a schedule or a DAG is disabled, or None. Another scheduler runs the jobs that 0.1.0 stored."""
@@ -187,22 +195,26 @@ class Schedules:
 
         Raises Refusal("unknown_job", "invalid_name", "exists", "spec_invalid", "job_in_replay", "name_in_use").
         """
-        row = self._catalog.job(project, name)
+        row = self._catalog.definition(project, name)
         if not JOB_NAME.fullmatch(new_name):
             raise Refusal("invalid_name", f"invalid name {new_name!r}: expected 3 to 220 {CHARACTERS}", 422)
         context = self._context
         table = self._context.replica.table
-        if self._catalog.applied(project, new_name) is not None:
+        if self._catalog.defined(project, new_name) is not None:
             raise Refusal("exists", f"the project {project} has a job {new_name!r} already", 409)
         refuse_foreign_names(table, project, [new_name], caller.rights, Role.USER)
+        for changed in (name, new_name):
+            family_hints.refuse_member(table.rows, project, changed)
         blob = await self._catalog.job_blob(row)
+        if blob.job.partitions:
+            refuse_collisions(new_name, families.definitions(table.rows, project))
         blob = msgspec.structs.replace(blob, job=replace(blob.job, name=new_name))
         (digest,) = await context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.blobs)
         now_ms = context.now_ms()
         new_row = msgspec.structs.replace(row, spec=digest, updated_at_ms=now_ms, verdict=b"")
         refuse_circle(table, project, {new_name: new_row}, {new_name: blob})
         resources = table.rows.resources.get(project, {}).get(name, JobResources())
-        if self._catalog.applied(project, name) is not row:
+        if self._catalog.defined(project, name) is not row:
             raise Refusal("stale", f"the job {name} was changed meanwhile; try again", 409)
         terms = terms_of(project, blob.job, builds=job_links.all_agents_track_builds(table))
         holders = caller.rights.namespaces(Role.USER, project)
@@ -211,7 +223,9 @@ class Schedules:
         )
         applied = await context.propose(command)
         notes = [f"change the name in its file too ({blob.path}), or `job apply` creates the job {name} again"]
-        if dependents := [relative_name(project, key) for key in table.graph.downstreams((project, name))]:
+        awaited = families.sample(table.rows, project, new_name) if blob.job.partitions else name
+        below = dict.fromkeys(partitions.family_key(table, key) for key in table.graph.downstreams((project, awaited)))
+        if dependents := [relative_name(project, key) for key in below]:
             known = key_of(project, new_name) in table.rows.records
             text = f"change these jobs too, because {'they have' if known else 'their runs wait for'} the old name"
             notes.append(f"{text}: {listed(dependents, NAMED_MAX)}")
@@ -353,7 +367,9 @@ class Schedules:
         past.sort(key=_newest_ms, reverse=True)
         next_ms: list[int] = []
         if status is not None and status.timetable is not None and status.state is State.ENABLED:
-            next_ms = list(islice(ticks_after(status.timetable, self._context.now_ms()), following))
+            after_ms, through_ms = ALL_TICKS if row is None else row.terms.ticks
+            upcoming = islice(ticks_after(status.timetable, max(after_ms, self._context.now_ms())), following)
+            next_ms = [tick_ms for tick_ms in upcoming if tick_ms <= through_ms]
         return JobTicks(status, past[:limit], next_ms)
 
 

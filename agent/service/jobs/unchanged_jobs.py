@@ -16,6 +16,7 @@ from agent.jobspec.errors import Problem
 from agent.jobspec.jobspec import JobSpec
 from agent.project.checks.task_inputs import lacks_inputs
 from agent.project.job_digests import job_digest, text_digest
+from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import awaited_jobs
 from agent.runtable.rows.catalog_rows import Job, Namespace, Project
 from agent.service.context import Context, JobFile
@@ -127,7 +128,7 @@ async def unchanged_jobs(
     rows = context.replica.table.rows
     if not {text_digest(plugin.yaml) for plugin in rows.plugins.get(project, {}).values()}.issuperset(plugins):
         return []
-    jobs = dict(rows.jobs.get(project, {}))
+    jobs = families.definitions(rows, project)
     surroundings = surroundings_of(context, project, namespace)
 
     def search() -> list[UnchangedJobView]:
@@ -163,7 +164,7 @@ async def kept_warnings(
     context: Context, project: str, namespace: str, digests: Mapping[str, str]
 ) -> Sequence[Problem]:
     """Return the warnings of the checks of unchanged jobs. digests: by name. Raises Refusal("jobs_changed")."""
-    jobs = dict(context.replica.table.rows.jobs.get(project, {}))
+    jobs = families.definitions(context.replica.table.rows, project)
     surroundings = surroundings_of(context, project, namespace)
 
     def collect() -> list[Problem]:

@@ -23,7 +23,7 @@ from agent.jobspec.state import why_not_repeated
 from agent.jobspec.timing import time_lists
 from agent.leader.replay_scheduler import ticks_after
 from agent.leader.schedules.timelines import previous_ms
-from agent.lineage import job_links
+from agent.lineage import job_links, partitions
 from agent.lineage.readers import upstream_keys
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.catalog_rows import Role
@@ -253,7 +253,8 @@ def upstream_positions(
 
     bundle: the bundle of the job at `position`. created_ms: as in `Replayed`.
     """
-    positions = {key: plan.position(*key) for key in upstream_keys(table, bundle, created_ms).values()}
+    keys = upstream_keys(table, partitions.resolved(table, bundle), created_ms)
+    positions = {key: plan.position(*key) for key in keys.values()}
     return {key: at for key, at in positions.items() if at is not None and at < position}
 
 
@@ -272,9 +273,10 @@ def replay_job(bundle: Bundle, stretches: Stretches) -> ReplayJob:
     spec = bundle.job.schedule
     parts = bundle.timeline.cut(stretches[0][0] - 1, stretches[-1][1]) if bundle.timetables else ()
     timetables = tuple(
-        (Timetable(each.interval, each.location, each.start_date, each.end_date), part.after_ms + 1, part.through_ms)
+        (Timetable(each.interval, each.location, each.start_date, each.end_date), part.span[0] + 1, part.span[1])
         for part in parts
         for each in (part.spec,)
+        if part.span[0] < part.span[1]
     )
     schedule = (spec.interval, spec.location, spec.start_date)
     timeline = bundle.timeline
@@ -292,6 +294,9 @@ def _requested_job(request: ReplayRequest, bundle: Bundle, now: datetime) -> tup
     period = past_period_of(request, job, bundle.timeline, now) if bundle.timetables else None
     if period is not None:
         return replay_job(bundle, ((milliseconds(period[0]), milliseconds(period[1])),)), ()
+    if bundle.timeline.limits:
+        text = f"{job.name} has no tick in this period; `prime partition list` shows the dates of its key"
+        raise Refusal("no_ticks", text, 422)
     if not job.schedule.interval:
         had = " and had none in this period" if bundle.timetables else ""
         text = f"the job {job.name} has no schedule.interval{had}, so it has no ticks"

@@ -36,6 +36,7 @@ MEANING: Final[dict[str, str]] = {
     TickState.OVERLAP_CANCELLED: "its run was cancelled for a later one (behavior.overlap)",
     TickState.INPUT_SKIPPED: "its run was skipped because a part of its input was, so the rest is not loaded",
     TickState.BLOCKED: "no run: its backfill ended before it could run, usually because its input had failed",
+    TickState.NEW_PARTITION: "not loaded: it belongs to the history of a new partition key",
     TickState.OUTAGE: "no run: the cluster could not create it in time",
     TickState.LATE: "no run: it would have started too late",
     TickState.DISABLED: "no run: the schedule was disabled",

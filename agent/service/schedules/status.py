@@ -9,7 +9,7 @@ from typing import Final
 
 from agent.jobspec.ticks import latest_tick
 from agent.jobspec.timing.schedules import schedule_of
-from agent.leader.schedules.due_ticks import Upcoming, spec_of
+from agent.leader.schedules.due_ticks import Upcoming, next_of, spec_of
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import NEVER, Origin, TableImage, tick_key
 from agent.runtable.rows.schedule_rows import OffReason, Schedule, Timetable
@@ -120,7 +120,7 @@ class TickFinder:
         due_ms = min(row.pending, default=None)
         next_ms = self.undecided_ms(row, mark_ms)
         if next_ms is not None and next_ms <= now_ms:
-            due_ms, next_ms = next_ms, self._next.next_ms(timetable, now_ms)
+            due_ms, next_ms = next_ms, next_of(row, timetable, now_ms, self._next)
         return ScheduleStatus(project, name, job, timetable, "", "", None, "", last_ms, run_id, due_ms, next_ms)
 
     def _last_ms(self, row: Schedule, mark_ms: int) -> int | None:
@@ -139,16 +139,16 @@ class TickFinder:
         """
         after_ms = max(mark_ms, row.skip_ms)
         for stretch in row.earlier:
-            found_ms = self._next.next_ms(stretch.timetable, after_ms)
+            found_ms = next_of(row, stretch.timetable, after_ms, self._next)
             if found_ms is not None and found_ms <= stretch.until_ms:
                 return found_ms
             after_ms = max(after_ms, stretch.until_ms)
-        return self._next.next_ms(row.terms.timetable, after_ms)
+        return next_of(row, row.terms.timetable, after_ms, self._next)
 
     def first_ms(self, row: Schedule, mark_ms: int) -> int | None:
         """Return the first tick of a schedule that is new, or was just changed or enabled. None = it has none."""
         changed_ms = max((stretch.until_ms for stretch in row.earlier), default=mark_ms)
-        return self._next.next_ms(row.terms.timetable, max(mark_ms, row.skip_ms, changed_ms))
+        return next_of(row, row.terms.timetable, max(mark_ms, row.skip_ms, changed_ms), self._next)
 
 
 def ticks_after(timetable: Timetable, after_ms: int) -> Iterator[int]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final
@@ -19,12 +19,15 @@ from agent.jobspec.given import HTTP
 from agent.jobspec.jobspec import DependencySpec
 from agent.jobspec.reads import Link, Reader, direct_read, sources, value_ticks
 from agent.jobspec.timeline import Part
+from agent.lineage import partitions
+from agent.lineage.job_keys import job_named, key_meant
 from agent.lineage.readers import Readers, upstream_keys
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.rows.gate_rows import POKE_MS, GateKind, GatePlan, TriggerRule, WhenDisabled
 from agent.runtable.rows.replay_rows import ReplayJob
-from agent.runtable.runs.gates import GATES_MAX, TICKS_MAX
+from agent.runtable.runs.gates import TICKS_MAX, limits
+from agent.runtable.table import Table
 from agent.service.jobs.catalog import Catalog
 from agent.util.timestamps import milliseconds
 
@@ -59,6 +62,8 @@ class Upstreams:
         reader: the job with those that its runs wait for.
         every_ms: the time between two requests of an HTTP dependency.
         replayed: the upstream jobs in the same replay.
+        fan_in: the members that it reads as a fan-in, directly or through builds.
+        without_keys: the gates for the families that it depends on, but that have no members.
     """
 
     bundle: Bundle
@@ -66,6 +71,8 @@ class Upstreams:
     reader: Reader
     every_ms: int
     replayed: Replayed
+    fan_in: frozenset[JobKey] = frozenset()
+    without_keys: tuple[GatePlan, ...] = ()
 
     def reads_several(self, upstream: JobKey, at_ms: int) -> bool:
         """Return whether a run gets the values of more than one tick of an upstream job."""
@@ -75,7 +82,7 @@ class Upstreams:
             return True
 
     def gates(
-        self, at: datetime, *, strict: bool = True, scheduled: bool = False, ticks_max: int = TICKS_MAX
+        self, at: datetime, *, strict: bool = True, scheduled: bool = False, ticks_max: int | None = None
     ) -> tuple[GatePlan, ...]:
         """Return the gates of a run: ticks of upstream jobs, and HTTP dependencies.
 
@@ -84,11 +91,11 @@ class Upstreams:
             strict: whether to raise Refusal("invalid") if a dependency has too many ticks. If not, the run waits only
                 for the upstream's run for the same time, as with a job without a schedule.
             scheduled: whether a schedule creates the run. It waits for its sources, but for no tick without a run.
-            ticks_max: how many ticks all gates may have together.
+            ticks_max: how many ticks all gates may have together, if fewer than a run may await.
         """
         gates: list[GatePlan] = []
         at_ms = milliseconds(at)
-        ticks_left = ticks_max
+        ticks_left = ticks_max or limits(is_fan_in=bool(self.fan_in))[1]
         for dependency in self.bundle.dependencies:
             if dependency.command is not None:  # an instance of the run, see `runtable.sensors`
                 continue
@@ -109,10 +116,13 @@ class Upstreams:
             if job is not None and self.replayed.alone:
                 ticks_ms = tuple(filter(job.has, ticks_ms))
             plan = _from_last_tick(_plan(GateKind.TICKS, dependency, key, ticks_ms=ticks_ms), at_ms)
+            plan = replace(plan, fan_in=True) if key in self.fan_in else plan
             plan = replace(plan, on_build=True) if key in self.reader.builds else plan
             plan = replace(plan, disabled=dependency.disabled) if scheduled else plan
             gates.append(plan if job is None else replace(plan, replay=self.replayed.replay))
-        return _check_count([*gates, *(self._of_sources(gates, at_ms) if scheduled and self.reader.builds else ())])
+        if scheduled and self.reader.builds:
+            gates += [*self._of_sources(gates, at_ms)]
+        return _check_count(_without_absent_keys([*gates, *self.without_keys]))
 
     def _awaited(self, key: JobKey, replayed: ReplayJob | None, at_ms: int, at_most: int) -> tuple[int, ...]:
         """Return the ticks that a run waits for. In a replay it also waits for the replayed ticks that it reads."""
@@ -122,8 +132,9 @@ class Upstreams:
     def _of_sources(self, gates: Sequence[GatePlan], at_ms: int) -> Iterator[GatePlan]:
         """Yield the gates for the ticks that a run reads through builds, as far as the limits of gates allow."""
         own = {(gate.project, gate.job): gate for gate in gates}
-        gates_left = GATES_MAX - len(gates)
-        ticks_left = TICKS_MAX - sum(len(gate.ticks_ms) for gate in gates)
+        gates_max, ticks_max = limits(is_fan_in=bool(self.fan_in))
+        gates_left = gates_max - len(_without_absent_keys(gates))
+        ticks_left = ticks_max - sum(len(gate.ticks_ms) for gate in gates)
         for read in sources(self.reader, at_ms, TICKS_MAX):
             ticks = tuple(sorted({*read.awaited} - {*(own[read.job].ticks_ms if read.job in own else ())}))
             if gates_left > 0 and 0 < len(ticks) <= ticks_left:
@@ -132,7 +143,25 @@ class Upstreams:
                 first = own[self.reader.blocking_upstreams[read.job]]
                 plan = GatePlan(GateKind.TICKS, *read.job, ticks_ms=ticks, rule=TriggerRule.NONE_FAILED, on_source=True)
                 terms = replace(plan, on_failure=first.on_failure, timeout_ms=first.timeout_ms)
-                yield _from_last_tick(replace(terms, disabled=WhenDisabled.MET), at_ms)
+                yield _from_last_tick(replace(terms, disabled=WhenDisabled.MET, fan_in=read.job in self.fan_in), at_ms)
+
+
+def _without_absent_keys(gates: Sequence[GatePlan]) -> list[GatePlan]:
+    """Drop the gates of keys whose dates lie outside the run's window. If no key is left, one stays to skip the run."""
+    kept = [gate for gate in gates if gate.ticks_ms or not gate.fan_in]
+    if any(gate.fan_in and not gate.on_source for gate in kept):
+        return kept
+    return kept + [gate for gate in gates if gate.fan_in and not gate.ticks_ms][:1]
+
+
+def _of_empty_families(table: Table, bundle: Bundle) -> tuple[GatePlan, ...]:
+    empty = (one for one in bundle.job.dependencies if partitions.members_read(table, bundle, one.job) == {})
+    return tuple(replace(_plan(GateKind.TICKS, one, job_named(bundle.project, one.job)), fan_in=True) for one in empty)
+
+
+def _fanned_in(table: Table, bundle: Bundle, upstreams: Iterable[JobKey]) -> frozenset[JobKey]:
+    own = key_meant(table, f"{bundle.project}/{bundle.job.name}")
+    return frozenset(key for key in upstreams if partitions.fans_in(table, own, key))
 
 
 def _from_last_tick(plan: GatePlan, at_ms: int) -> GatePlan:
@@ -149,13 +178,23 @@ async def upstreams_of(
     readers: those of a task that reads many jobs.
     """
     replayed = replayed or Replayed()
+    without_keys = _of_empty_families(catalog.table, bundle)
+    bundle = partitions.resolved(catalog.table, bundle)
     keys = upstream_keys(catalog.table, bundle, replayed.created_ms)
     outside = {name: key for name, key in keys.items() if not (replayed.alone or key in replayed.jobs)}
     reader = await (readers or catalog.readers()).of_bundle(bundle, outside)
     if replayed.jobs:
         inside = {key: replayed_link(*job) for key, job in replayed.jobs.items()}
         reader = dataclasses.replace(reader, links={**reader.links, **inside})
-    return Upstreams(bundle=bundle, keys=keys, reader=reader, every_ms=_every_ms(catalog, bundle), replayed=replayed)
+    return Upstreams(
+        bundle=bundle,
+        keys=keys,
+        reader=reader,
+        every_ms=_every_ms(catalog, bundle),
+        replayed=replayed,
+        fan_in=_fanned_in(catalog.table, bundle, (*reader.links, *reader.behind_builds)),
+        without_keys=without_keys,
+    )
 
 
 def replayed_link(job: ReplayJob, bundle: Bundle) -> Link:
@@ -193,13 +232,15 @@ def run_gates(catalog: Catalog, bundle: Bundle, runs: Mapping[JobKey, str]) -> t
 
     runs: the ids of the pipeline's runs, by job.
     """
-    gates: list[GatePlan] = []
+    gates = list(_of_empty_families(catalog.table, bundle))
+    bundle = partitions.resolved(catalog.table, bundle)
     keys = upstream_keys(catalog.table, bundle)
+    fan_in = _fanned_in(catalog.table, bundle, keys.values())
     for dependency in bundle.dependencies:
         if dependency.http is not None:
             gates += _http_of_pipeline(catalog, bundle, dependency)
         elif dependency.job and (key := keys[dependency.job]) in runs:
-            gates.append(_plan(GateKind.RUN, dependency, key, run_id=runs[key]))
+            gates.append(replace(_plan(GateKind.RUN, dependency, key, run_id=runs[key]), fan_in=key in fan_in))
     return _check_count(gates)
 
 
@@ -216,8 +257,9 @@ def _http_of_pipeline(catalog: Catalog, bundle: Bundle, dependency: DependencySp
 
 
 def _check_count(gates: list[GatePlan]) -> tuple[GatePlan, ...]:
-    if len(gates) > GATES_MAX:
-        raise Refusal("invalid", f"a run can wait for at most {GATES_MAX} dependencies, got {len(gates)}", 422)
+    gates_max, _ticks_max = limits(is_fan_in=any(gate.fan_in for gate in gates))
+    if len(gates) > gates_max:
+        raise Refusal("invalid", f"a run can wait for at most {gates_max} dependencies, got {len(gates)}", 422)
     return tuple(gates)
 
 

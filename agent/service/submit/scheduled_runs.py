@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.job_blob import JobBlob, member_blob
 from agent.jobspec.timeline import Timeline
 from agent.leader.schedules.scheduler import Tick, Unrunnable
 from agent.leader.schedules.tick_deadlines import without_superseded
@@ -188,6 +188,8 @@ class ScheduledRuns:
     async def _try(self, key: JobKey, origin: _Origin, blob: JobBlob | None) -> Prepared | Refusal:
         if blob is None:
             return Refusal("blob_missing", f"the content of the job {key[1]} is not on this agent", 503)
+        if origin.row.partition:
+            blob = member_blob(blob, origin.row.partition)
         try:
             return await self._runs.prepare_scheduled(origin.scope, blob)
         except Refusal as refusal:

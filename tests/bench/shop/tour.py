@@ -149,6 +149,9 @@ class Tour:
         self.call("deleteSecret", name="KEY")
         self.call("setPool", {"slots": 5, **WHY}, pool="warehouse")
         self.call("resetPool", pool="warehouse")
+        self.call("changePartitions", {"add": [{"key": "acme"}]}, namespace="extra", set="customers")
+        self.call("showPartitions", namespace="extra", set="customers")
+        self.call("listPartitions")
         spec = {"path": "extra/job.yaml", "yaml": project.job("extra", executor="mock") + "\nstate: {last: 0}\n"}
         planned = self.call("planJobs", {"specs": [spec]}, namespace="extra")["jobs"]
         self.call("planWarnings", {"previews": [job["preview"] for job in planned]})

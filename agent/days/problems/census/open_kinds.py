@@ -47,6 +47,7 @@ KIND_BY_ENDED_STATE: Final = {
     TickState.FOLLOWED_FAILED: OpenKind.UPSTREAM_FAILED,
     TickState.STARTED_LATE: OpenKind.MISSED,
     TickState.OUTAGE: OpenKind.MISSED,
+    TickState.NEW_PARTITION: OpenKind.MISSED,
     TickState.LATE: OpenKind.MISSED,
     TickState.RESTORED: OpenKind.MISSED,
     TickState.FAILURES: OpenKind.MISSED,

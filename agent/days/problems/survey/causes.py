@@ -41,6 +41,7 @@ class Cause(Phrase):
     OVERLAP_CANCELLED = "cancelled by behavior.overlap"
     INPUT_SKIPPED = "skipped, because a part of its input was skipped"
     BLOCKED = "its backfill ended before it could run"
+    NEW_PARTITION = "the history of a new partition key has not been loaded"
     OUTAGE = "prime was not running then, or could not keep up"
     DISABLED = "the schedule was disabled at that time"
     FAILURES = "the schedule had disabled itself after failures"

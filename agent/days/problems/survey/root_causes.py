@@ -39,6 +39,7 @@ _WHY_BY_STATE: Final = {
     TickState.INPUT_SKIPPED: Cause.INPUT_SKIPPED,
     TickState.BLOCKED: Cause.BLOCKED,
     TickState.OUTAGE: Cause.OUTAGE,
+    TickState.NEW_PARTITION: Cause.NEW_PARTITION,
     TickState.DISABLED: Cause.DISABLED,
     TickState.FAILURES: Cause.FAILURES,
     TickState.RESTORED: Cause.RESTORED,

@@ -18,7 +18,7 @@ from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
 from agent.runtable.ticks.tick_data import awaited
-from agent.runtable.ticks.tick_record import state_of
+from agent.runtable.ticks.tick_record import state_of, withheld
 from agent.service.schedules.undecided_ticks import stopped
 
 
@@ -117,6 +117,8 @@ class Planning:
             return False
         record = self.table.rows.records[tick.path]
         if tick.tick_ms <= record.begun_ms:  # the schedule did not exist yet
+            return False
+        if withheld(self.table, tick.path).covers(tick.tick_ms):
             return False
         state = record.states.at(tick.tick_ms)
         return state in WITHOUT_RUN and state is not TickState.DUE  # DUE: the followed tick has succeeded already

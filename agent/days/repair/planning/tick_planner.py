@@ -22,7 +22,9 @@ from agent.days.repair.reuse.partial_builds import NewRun, PartialBuilds
 from agent.days.repair.reuse.tick_inputs import inputs_at
 from agent.days.repair.selection.cursors import needs_first_load
 from agent.jobspec.bundle import Bundle, encode
+from agent.lineage import partitions
 from agent.lineage.changes import can_be_stale, has_data, ignores_changes
+from agent.lineage.job_keys import record_of
 from agent.lineage.stale_causes import causes_at
 from agent.lineage.times import Tick
 from agent.runtable.commands import KeptInstance
@@ -189,7 +191,8 @@ class TickPlanner:
             return False  # a retry without `--downstream` takes only the ticks that it has held up
         if tick.is_open:
             return True
-        if not has_data(self._table, tick.key, tick.tick_ms, state):
+        lacked_keys = state is TickState.SKIPPED and record_of(self._table, tick.key).lacked_keys
+        if not lacked_keys and not has_data(self._table, tick.key, tick.tick_ms, state):
             return False
         if not can_be_stale(self._table, tick.key, state):  # as with state, or `on_stale: ignore`
             return False
@@ -351,6 +354,8 @@ class TickPlanner:
             tick.covers_all_days = True
         self._describe_kept_steps(case, kept)
         tick.why += await self._words_on_models(case, kept)
+        if partitions.removed_key(self._table, tick.key):
+            tick.why += "; its key was removed"
         if tick.ends_stale:
             tick.why += "; it will be stale, because it reads stale data"
         tick.relies_on = self._input_left_to_other_work(case)

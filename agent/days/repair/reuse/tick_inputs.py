@@ -48,7 +48,7 @@ async def inputs_at(table: Table, upstreams: Upstreams, tick_ms: int, *, backfil
     # The newest run of each upstream build must have succeeded.
     required_gates += _gates_on_builds(table, reader, job_gates, backfill=backfill)
     if backfill:
-        required_gates += _gates_on_loads(reader, ticks_read, job_gates)  # each upstream tick with its data needs a run
+        required_gates += _gates_on_loads(upstreams, ticks_read, job_gates)  # each tick with its data needs a run
     state = state_of(table, upstreams.bundle.project, upstreams.bundle.job.name, tick_ms)
     if backfill or state is TickState.BLOCKED:  # a repair completes a backfill whose first load has failed
         required_gates += gates_on_first_loads(table, reader)  # an upstream job with state must have run once
@@ -75,20 +75,28 @@ def _gates_on_builds(table: Table, reader: Reader, gates: Sequence[GatePlan], *,
                 yield replace(gate, ticks_ms=(due_ms,), disabled=None)  # None insists on a run
 
 
-def _gates_on_loads(reader: Reader, ticks_read: Sequence[Read], gates: Sequence[GatePlan]) -> Iterator[GatePlan]:
+def _gates_on_loads(upstreams: Upstreams, ticks_read: Sequence[Read], gates: Sequence[GatePlan]) -> Iterator[GatePlan]:
     """Yield gates by which a tick of a backfill needs a run of each upstream tick that has a part of its data.
 
     If a load was first applied on March 10, scheduled readers do without its earlier ticks. But a backfill of the
     report of March 3 needs the load of March 3, also if a build lies between the two.
     """
+    reader = upstreams.reader
     if reader.own.latest:  # it needs only its latest tick, and so has no days of its own
         return
     first_gates = {(gate.project, gate.job): gate for gate in reversed(gates)}
     for read in ticks_read:
         if not read.direct:  # a job behind a build
             yield GatePlan(
-                GateKind.TICKS, *read.job, ticks_ms=read.awaited, rule=TriggerRule.NONE_FAILED, on_source=True
+                GateKind.TICKS,
+                *read.job,
+                ticks_ms=read.awaited,
+                rule=TriggerRule.NONE_FAILED,
+                on_source=True,
+                fan_in=read.job in upstreams.fan_in,
             )
+            continue
+        if read.job not in first_gates:  # a key without data for these days
             continue
         windows = reader.links[read.job].windows
         if windows is not None and not windows.latest:  # the upstream job needs all its ticks

@@ -14,11 +14,13 @@ from agent.days.repair.selection.cursors import (
 )
 from agent.days.repair.selection.gap_ticks import GapTicks
 from agent.days.repair.selection.request import Backfill, RepairRequest, Selection, named_jobs
+from agent.days.stale.tick_links import parts
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataWindows
-from agent.lineage.job_keys import has_record
+from agent.lineage.job_keys import has_record, path_of
 from agent.lineage.times import Stretch
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.ticks.tick_record import withheld
 from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
 from agent.service.schedules.windows import records_windows
@@ -61,7 +63,7 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
         except ValueError as error:
             raise Refusal("invalid", f"the gaps in these days cannot be computed: {error}", 422) from error
     await select_batch_readers(catalog, selection)  # the jobs that take the rows of a first load
-    selection.notes = ticks.notes(excepted)
+    selection.notes = ticks.notes(excepted) + choice.empty_set_notes(table, readable)
     return selection
 
 
@@ -83,6 +85,12 @@ async def _select_job(
     if not windows.has_length and not windows.latest:
         periods = await with_batches(catalog, key, periods)
     selection.periods[key] = periods
+    history = withheld(catalog.table, path_of(key))
+    if key not in selection.named_jobs and any(any(parts(history, *one.as_span())) for one in periods):
+        ticks.note(key, "a new key's history is left out, because of `on_stale: ignore`; to run it, name the job")
+        selection.narrow(
+            key, [Stretch(after_ms + 1, through_ms) for after_ms, through_ms in parts(history, inside=False)]
+        )
 
 
 @dataclass(slots=True)
@@ -102,8 +110,9 @@ class _DayTicks:
         if windows.latest and not windows.kind.is_dated:  # each logical date of a DAG runs
             return self.newest_due(key, windows)
         start_ms, end_ms = windows.period(self.days.first, self.days.last)
-        self._note_early_days(key, windows, start_ms)
-        self._note_late_days(key, windows, end_ms)
+        if not windows.timeline.limits:  # the days outside a key's dates are not wanted
+            self._note_early_days(key, windows, start_ms)
+            self._note_late_days(key, windows, end_ms)
         return [Stretch(*span) for span in windows.spans_of_days(self.days.first, self.days.last, self.now_ms)]
 
     def note(self, key: JobKey, reason: str) -> None:

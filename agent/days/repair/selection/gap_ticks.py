@@ -26,6 +26,7 @@ from agent.runtable.rows.tick_rows import RANGES_MAX
 from agent.runtable.rows.window_rows import ADDED_MAX, Added, NewTick
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.schedules import is_elsewhere
+from agent.runtable.ticks.tick_record import is_outside
 from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import in_slices
 from agent.util.time_sets import Periods, common, overlaps, union, without
@@ -143,6 +144,7 @@ class GapTicks:
         if is_selected and job.gaps is not None:
             for tick in await self._for_own_gaps(job, job.gaps):
                 wanted.setdefault(tick.usual_ms, tick)
+        wanted = {at_ms: tick for at_ms, tick in wanted.items() if not is_outside(self._table, path_of(job.key), at_ms)}
         is_unnamed_follower = bool(job.followed) and job.key not in self._selection.named_jobs
         if wanted and is_unnamed_follower and ignores_changes(self._table, job.key):
             self._note(job.key, "it gets no added tick, because of `on_stale: ignore`; to run it, name it")

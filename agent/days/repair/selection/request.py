@@ -20,7 +20,7 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.auth.rights import ALL, Rights
 from agent.service.data_days import DaySpan
-from agent.service.jobs.job_choice import JobChoice, jobs_called
+from agent.service.jobs.job_choice import JobChoice, job_called
 from agent.util.timestamps import timestamp
 
 PARALLEL: Final = 10
@@ -260,6 +260,9 @@ def _requested_times(
     selects_ticks = request.ranges or request.problems or request.ticks
     if choice.jobs or request.all_listed or not selects_ticks:  # a request that names nothing means all jobs
         times = {key: [limits] for key in choice.with_excepted(table, readable, reach)}
+    if choice.partitions:
+        chosen = set(choice.with_excepted(table, readable))
+        parts = [(key, periods) for key, periods in parts if key in chosen]
     for key, periods in parts:
         if choice.is_in_place(table, key):  # it is applied in the request's project and namespace
             times.setdefault(key, []).extend(_intersection(periods, [limits]))
@@ -308,7 +311,7 @@ def _single_job(table: Table, readable: Reach, project: str | None, name: str) -
     """Return the job with a name. Raises Refusal if the name is a pattern, or fits no visible job or several."""
     if is_pattern(name):
         raise Refusal("invalid", f"a tick is of one job, and {name!r} is a pattern", 422)
-    return jobs_called(table, readable, project, name)[0]
+    return job_called(table, readable, project, name)
 
 
 def _require_past_tick(timelines: Timelines, key: JobKey, tick_ms: int, now_ms: int) -> None:

@@ -21,11 +21,12 @@ from agent.jobspec.jobspec import JobSpec, OnStale
 from agent.jobspec.needed_ticks import PastKind
 from agent.jobspec.render.launch import TASK_IMAGE
 from agent.leader.schedules.timelines import timeline_of
-from agent.lineage import job_links
+from agent.lineage import job_links, partitions
 from agent.lineage.job_keys import has_record, path_of, record_of
 from agent.lineage.older_ticks import needs_older
 from agent.lineage.times import Stretch, Tick
 from agent.runtable import levels
+from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, reached
 from agent.runtable.rows.catalog_rows import Job, Namespace, Project
 from agent.runtable.rows.code_rows import CodeChange, Codes
@@ -186,7 +187,7 @@ class CodeChanges:
         if not self.are_recorded:
             return {}
         new_variables = cache(partial(variables_in, settings))
-        jobs = self._table.rows.jobs.get(self._project, {})
+        jobs = families.definitions(self._table.rows, self._project)
         namespaces = {job.namespace for job in jobs.values()}
         affected = {name for name in namespaces if _differ(self.variables(name), new_variables(name))}
         rows = {name: job for name, job in jobs.items() if job.namespace in affected}
@@ -236,7 +237,7 @@ class CodeChanges:
     async def view(self, edit: Edit, changes: Sequence[CodeChange], reach: Reach) -> CodeChangeView:
         """Return what an edit means for the ticks of a job. changes: the commands that are still to come for it."""
         job = edit.job
-        key = self._project, job.name
+        key = self._project, families.sample(self._table.rows, self._project, job.name)
         parts = [printable(part.label) for part in edit.difference.parts] if edit.difference else []
         words = [part.replace(f"config {CALL}", "the function's name or arguments") for part in parts]
         what = f": {listed(words, _PARTS_IN_LINE)}" if parts else ""
@@ -258,7 +259,7 @@ class CodeChanges:
             return CodeChangeView(before.present, after.present, parts[:PARTS_MAX], None, [], "", lines)
         old = days_of(ranges, timeline, windows)
         readers = self._readers(key, reach)
-        command = repair_command(self._table, key, kind_of(job, self._settings.presets), ranges)
+        command = repair_command(self._table, (self._project, job.name), kind_of(job, self._settings.presets), ranges)
         if not edit.is_revised:
             lines += [self._old_line(old, readers), _line_on_repair(job, old, command)]
         return CodeChangeView(before.present, after.present, parts[:PARTS_MAX], old, readers, command, lines)
@@ -292,7 +293,7 @@ class CodeChanges:
     def _readers(self, key: JobKey, reach: Reach) -> list[str]:
         table = self._table
         _itself, *below = reached(reach.edges(table, partial(job_links.downstreams, table)), key, sys.maxsize)
-        return sorted(path_of(job) for job in below if reach.has_job(table, job))
+        return sorted({path_of(partitions.family_key(table, job)) for job in below if reach.has_job(table, job)})
 
     def _old_line(self, old: WrittenDays, readers: Sequence[str]) -> str:
         days = f"1 {old.unit} was" if old.ticks == 1 else f"{old.ticks} {old.unit}s were"
@@ -314,8 +315,9 @@ def repair_command(table: Table, key: JobKey, kind: PastKind, old: Sequence[Stre
     """Return the command that runs some ranges of a job's old code again; "" if there are none."""
     if not old:
         return ""
-    _project, name = key
-    option = " --older" if needs_older(table, kind, Tick(*key, old[0].first_ms)) else ""
+    project, name = key
+    first = Tick(project, families.sample(table.rows, project, name), old[0].first_ms)
+    option = " --older" if needs_older(table, kind, first) else ""
     return f"prime repair {name} --old-code{option}"
 
 

@@ -16,6 +16,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.render.compile import spec_file
 from agent.leader.schedules.timelines import FOLLOWED_MAX
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.base_row import FOR_EVER
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
@@ -142,6 +143,8 @@ def stranded(table: Table, job: JobKey, finder: TickFinder) -> Stranded | None:
     """Return why an applied job with `after` gets no runs, in words that its own team may read. None: it gets some."""
     row = table.rows.schedules.get(key_of(*job))
     if row is None or not row.terms.after or not row.runs or not _is_applied(table, job):
+        return None
+    if row.terms.ticks.through_ms != FOR_EVER:  # its key was removed on purpose
         return None
     team = Reach(namespaces=frozenset({(job[0], namespace_of(table, job))}))
     source, cause = _stop(table, job[0], followed_key("", row.terms.after), finder, team)

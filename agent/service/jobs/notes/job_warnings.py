@@ -13,10 +13,11 @@ from functools import partial
 from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.job_blob import JobBlob, member_blob
 from agent.jobspec.render.compile import spec_file
 from agent.lineage.job_keys import record_of
 from agent.lineage.lost_writers import abandoned_tables, dropped_tables
+from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import JobResources
 from agent.runtable.rows.window_rows import WindowUntil
 from agent.runtable.table import Table
@@ -49,6 +50,7 @@ class Replaced:
     @classmethod
     def of(cls, table: Table, project: str, names: Collection[str]) -> Replaced:
         """Read the rows from a table that does not contain the new versions yet."""
+        names = [families.sample(table.rows, project, name) for name in names]
         stored = table.rows.resources.get(project, {})
         resources = {name: stored[name] for name in names if name in stored}
         windows = {name: record_of(table, (project, name)).windows for name in names}
@@ -77,6 +79,15 @@ class Deployment:
         """The run table after the deployment."""
         return self.catalog.table
 
+    def with_samples(self) -> Deployment:
+        """Return the deployment with one member in place of each family, so that a family is checked once."""
+        blobs = {}
+        for name, blob in self.blobs.items():
+            sample = families.sample(self.table.rows, self.project, name)
+            if row := self.catalog.applied(self.project, sample):
+                blobs[sample] = blob if sample == name else member_blob(blob, row.partition)
+        return replace(self, blobs=blobs)
+
 
 Check = Callable[[Deployment], Awaitable[Iterable[Problem]]]
 
@@ -85,13 +96,15 @@ async def cross_job_warnings(deployment: Deployment, unchanged: Collection[str])
     """Check how the deployed jobs, and the unchanged jobs of the same command, fit in with all other jobs."""
     await asyncio.sleep(0)  # applying the command has used up this turn of the event loop
     await paced(deployment.table.graph_steps())
+    deployment = deployment.with_samples()
+    unchanged = [families.sample(deployment.table.rows, deployment.project, name) for name in unchanged]
     blobs = {**deployment.blobs, **await _worth_checking(deployment, unchanged)}
     return await _run(CROSS_JOB_CHECKS, replace(deployment, blobs=blobs))
 
 
 async def edit_warnings(deployment: Deployment) -> tuple[Problem, ...]:
     """Compare the deployed jobs with the versions that they replace."""
-    return await _run(EDIT_CHECKS, deployment)
+    return await _run(EDIT_CHECKS, deployment.with_samples())
 
 
 async def _run(checks: Iterable[Check], deployment: Deployment) -> tuple[Problem, ...]:
@@ -182,8 +195,8 @@ async def _lost_writers(deployment: Deployment) -> Iterable[Problem]:
     abandoned = await asyncio.to_thread(abandoned_tables, project, dropped, resources, alone)
     found: list[Problem] = []
     for one, text in abandoned_warnings(project, abandoned, partial(deployment.reach.has_job, deployment.table)):
-        blob = deployment.blobs[one.writer]
-        found += placed([Problem(spec_file(blob.job), 1, 1, f"writes.{one.table}", text, Severity.WARNING)], blob)
+        if blob := deployment.blobs.get(one.writer):
+            found += placed([Problem(spec_file(blob.job), 1, 1, f"writes.{one.table}", text, Severity.WARNING)], blob)
     return found
 
 

@@ -14,6 +14,7 @@ from agent.jobspec.render.compile import spec_file
 from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing import time_lists
 from agent.leader.schedules.due_ticks import spec_of
+from agent.runtable.indexes import families
 from agent.runtable.rows.schedule_rows import OffReason, Schedule
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags, revisions, schedule_ticks
@@ -36,8 +37,11 @@ WindowsOf = Callable[[str, str], Awaitable[DataWindows | None]]
 
 def schedules_before(table: Table, project: str, names: Sequence[str]) -> Before:
     """Return the schedules of applied jobs."""
-    jobs = table.rows.jobs.get(project, {})
-    return {name: table.rows.schedules.get(key_of(project, name)) if name in jobs else None for name in names}
+    rows = table.rows
+    return {
+        name: rows.schedules.get(key_of(project, name)) if families.definition(rows, project, name) else None
+        for name in names
+    }
 
 
 async def schedule_notes(
@@ -105,7 +109,7 @@ def _of_changes(changes: Mapping[str, ScheduleChangeView]) -> Iterator[str]:
 async def _of_schedules(
     table: Table, project: str, before: Before, finder: TickFinder, changed: Container[str], windows_of: WindowsOf
 ) -> tuple[str, ...]:
-    jobs = table.rows.jobs.get(project, {})
+    jobs = families.definitions(table.rows, project)
     scheduled = [name for name in before if name in jobs and jobs[name].interval]
     if not scheduled:
         return ()
@@ -120,7 +124,9 @@ async def _of_schedules(
         )
     if disabled:
         notes.append(f"disabled schedules (resume them with `job enable`): {_named(disabled)}")
-    new = [name for name in rows if _is_new(before[name], rows[name])]
+    new = [
+        name for name in rows if _is_new(before[name], rows[name]) and families.expanded(table.rows, project, [name])
+    ]
     for text, names in groupby(sorted(_lists(rows)), itemgetter(0)):
         notes.append(f"{_named([name for _text, name in names])}: scheduled {text}")
     return (*await first_ticks(table, project, new, finder, windows_of, changed), *notes)
@@ -157,7 +163,10 @@ async def first_ticks(
             obstacles.setdefault(row.terms.obstacle, []).append(name)
     notes = [f"cannot schedule runs for {_named(jobs)}: {obstacle}" for obstacle, jobs in obstacles.items()]
     running = {name: row for name, row in rows.items() if row.runs and row.terms.timetable.interval}
-    marks = {name: schedule_ticks.mark_ms(table.rows, project, name) for name in running}
+    marks = {
+        name: schedule_ticks.mark_ms(table.rows, project, families.sample(table.rows, project, name))
+        for name in running
+    }
 
     def first_ms(name: str) -> int | None:
         return finder.first_ms(running[name], marks[name])

@@ -16,9 +16,9 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.job_blob import JobBlob
-from agent.runtable import codec
-from agent.runtable.apply import apply
-from agent.runtable.indexes.job_graph import JobGraph
+from agent.lineage import partitions
+from agent.runtable import levels
+from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import JobResources, Project, Role
 from agent.runtable.rows.model import TableImage
 from agent.runtable.table import Table
@@ -29,12 +29,14 @@ from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dependencies import refuse_circle, relative_name
 from agent.service.jobs.dependency_plans import as_graph_reads
 from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, unstored_blobs
-from agent.service.jobs.job_commands import JobRows, job_row, put_command
+from agent.service.jobs.job_commands import JobRows, job_row, needs_expansion, put_command
 from agent.service.jobs.job_parser import parser_of
 from agent.service.jobs.job_validation import scope_of
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.notes.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
 from agent.service.jobs.notes.memory_notes import memory_notes
+from agent.service.jobs.partitions.expansion import Expansion
+from agent.service.jobs.rehearsal import rehearse
 from agent.service.jobs.unchanged_jobs import stored_warnings
 from agent.service.schedules.terms import terms_of
 from agent.store.blobs import name_of
@@ -60,15 +62,6 @@ class PlannedWarnings(NamedTuple):
     warnings: list[Problem]
     notes: list[str]
     downstreams: dict[str, list[str]]
-
-
-class _ScratchTable(Table):
-    """A run table that can borrow the live dependency graph. Deriving a new one is most of a small plan's cost."""
-
-    def use_graph(self, graph: JobGraph) -> None:
-        """Adopt a graph that matches the rows. The table must not change afterwards."""
-        self._graph = graph
-        self._graph_changes = {}
 
 
 def preview_of(namespace: str, file: JobFile, checked: CheckedFile) -> bytes:
@@ -119,7 +112,7 @@ class WarningPlan:
         if planned:
             catalog = await self._catalog_after(planned, parsed, settings)
 
-        visible = dict(self._reach.jobs_of(catalog.table, project))
+        visible = self._reach.definitions_of(catalog.table, project)
         kept = {name: visible[name] for name in unchanged if name in visible}
         blobs |= await catalog.blobs_by_name(project, [name for name in applied if name in visible])
         deployment = Deployment(self._context, catalog, project, blobs, replaced, self._reach)
@@ -127,10 +120,7 @@ class WarningPlan:
         warnings += await asyncio.to_thread(stored_warnings, kept.values())
         warnings += await cross_job_warnings(deployment, kept)
         warnings += await edit_warnings(deployment)
-        downstreams = {
-            name: [relative_name(project, key) for key in catalog.table.graph.downstreams((project, name))]
-            for name in visible.keys() & downstream_of
-        }
+        downstreams = {name: _defined_below(catalog.table, project, name) for name in visible.keys() & downstream_of}
         notes = await self._memory_notes(planned, parsed, settings)
         return PlannedWarnings(list(dict.fromkeys(warnings)), notes, downstreams)
 
@@ -166,21 +156,20 @@ class WarningPlan:
         windows = await self._catalog.ending_windows(project, specs, settings.presets)
         command = put_command(now_ms, project, settings, rows)
         command = msgspec.structs.replace(command, move=True, windows=windows)
+        if needs_expansion(self._catalog.table, project, rows):
+            self._context.replica.refuse_newer(levels.PARTITIONS, "the key partitions")
+            expansion = Expansion(self._context, self._catalog, command)
+            await expansion.define(rows.blobs)
+            return await expansion.rehearsed(settings, contents)
         await paced(self._catalog.table.graph_steps())
         live = self._catalog.table
         same_graph = None if _changes_graph(live.rows, project, rows) else live.graph
-        image = _copy_catalog(live.rows)
-        image.projects[project] = settings
+        return self._catalog.assuming(await rehearse(live, command, settings, same_graph), contents)
 
-        def rehearse() -> Table:
-            table = _ScratchTable(image)
-            result = apply(table, image.index + 1, codec.encode(command))
-            if not result.ok:
-                raise Refusal(result.code, f"`job apply` would currently be rejected with {result.code}", 409)
-            table.use_graph(same_graph or table.graph)
-            return table
 
-        return self._catalog.assuming(await asyncio.to_thread(rehearse), contents)
+def _defined_below(table: Table, project: str, name: str) -> list[str]:
+    below = table.graph.downstreams((project, families.sample(table.rows, project, name)))
+    return list(dict.fromkeys(relative_name(project, partitions.family_key(table, key)) for key in below))
 
 
 def _decode(previews: Sequence[bytes]) -> list[Preview]:
@@ -213,21 +202,3 @@ def _changes_graph(live: TableImage, project: str, planned: JobRows) -> bool:
     jobs = live.jobs.get(project, {})
     replaced = {name: jobs[name] for name in planned.jobs if name in jobs}
     return as_graph_reads(replaced, live.resources.get(project, {})) != as_graph_reads(planned.jobs, planned.resources)
-
-
-def _copy_catalog(rows: TableImage) -> TableImage:
-    """Copy the jobs and their schedules, without any runs. The rows themselves are shared with the live table."""
-    return TableImage(
-        index=rows.index,
-        time_ms=rows.time_ms,
-        level=rows.level,
-        limits=rows.limits,
-        access=rows.access,
-        projects=dict(rows.projects),
-        jobs={project: dict(jobs) for project, jobs in rows.jobs.items()},
-        resources={project: dict(resources) for project, resources in rows.resources.items()},
-        schedules=dict(rows.schedules),
-        high_water=dict(rows.high_water),
-        records=dict(rows.records),
-        dags=dict(rows.dags),
-    )

@@ -1,0 +1,34 @@
+"""The runs that are skipped because a partition key has no data yet (docs/design/partitions.md#fan-in)."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import Run
+from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick
+
+
+def awaits_history(table: Table, plan: GatePlan) -> bool:
+    """Return whether a member's scheduled run needs a tick from its own key's unloaded history.
+
+    Such a run must not wait, because every fan-in would wait with it. Its tick joins that history instead.
+    """
+    record = table.rows.records.get(f"{plan.project}/{plan.job}")
+    if record is None or record.key_history.is_empty or plan.fan_in or plan.disabled is None:
+        return False
+    unloaded = (tick_ms for tick_ms in plan.ticks_ms if record.states.at(tick_ms) is TickState.NEW_PARTITION)
+    return any(awaited_tick(table, plan, tick_ms)[1] is NoRun.MISSED for tick_ms in unloaded)
+
+
+def note_skip(table: Table, run: Run, plan: GatePlan) -> None:
+    """Note that a gate skipped a run, if a lack of keys is the direct or indirect cause."""
+    records = table.rows.records
+    upstream = f"{plan.project}/{plan.job}"
+    chain = (records.get(path, TickRecord()) for path in (upstream, *job_names.followed_jobs(table, upstream)))
+    path = f"{run.project}/{run.job}"
+    if path in records and (plan.fan_in or any(record.lacked_keys for record in chain)):
+        table.put_record(path, replace(records[path], lacked_keys=True))

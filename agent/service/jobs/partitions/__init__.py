@@ -1,0 +1,1 @@
+"""Job families and partition sets (docs/design/partitions.md)."""
