@@ -6,6 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from agent.days.alerts.alert_causes import reach_of_alerts
+from agent.days.problems.scopes import Scope
 from tests.days.incidents import fail
 from tests.days.late_incidents import first_week, next_evening, next_tick
 from tests.days.oracle import LOAD, Job
@@ -19,6 +21,12 @@ KEPT = replace(LOAD, name="kept")
 async def only_problem(project):
     (problem,) = (await project.api("listProblems", {"consistent": True}))["problems"]
     return problem
+
+
+async def commands_for_team(project):
+    """Return the commands for the namespace's alerts and members, who cannot read a deleted job."""
+    report = await project.api.service.problems.report(Scope(), reach=reach_of_alerts("shop", "n"))
+    return [problem.command for problem in report.problems]
 
 
 async def failed_night(project):
@@ -48,9 +56,11 @@ def test_a_reader_of_a_deleted_job_gets_a_repair(total_at, has_timed_out):
         if has_timed_out:
             await next_evening(project)
         problem = await only_problem(project)
-        assert (problem["command"], problem["repairable"]) == (f"prime repair --problem {problem['id']}", True)
+        day = problem["blocks"][0]["data"]["label"]
+        assert (problem["command"], problem["repairable"]) == (f"prime repair shop/report --day {day}", True)
+        assert await commands_for_team(project) == [problem["command"]]
         assert [root["expected_end"] for root in problem["roots"]] == [None]
-        assert await project.repair(problems=[problem["id"]]) == [("report", tick)]
+        assert await project.repair(jobs=["report"], **{"from": day, "to": day}) == [("report", tick)]
         assert await project.problems() == (0, 0)
 
     Project((*customer, KEPT, Job("report", "report", 4, ("kept",)))).play(story)
@@ -69,3 +79,19 @@ def test_a_job_that_names_a_deleted_job_gets_a_repair_once_it_drops_the_dependen
         assert await project.repair(problems=[problem["id"]]) == [("report", tick)]
 
     Project((LOAD, KEPT, Job("report", "report", 4, ("kept", "load")))).play(story)
+
+
+def test_the_repair_of_many_waiting_jobs_names_their_namespace():
+    names = ["report", *(f"report{number}" for number in range(10))]
+
+    async def story(project):
+        project.more = {name: {"reads": ["w.load"]} for name in names}
+        await failed_night(project)
+        await delete(project, "load")
+        (command,) = await commands_for_team(project)
+        words = command.split()[2:]
+        options = {flag.removeprefix("--"): value for flag, value in zip(words[::2], words[1::2], strict=True)}
+        assert (options["project"], options["namespace"]) == ("shop", "n")
+        assert sorted(name for name, _tick in await project.repair(**options)) == names
+
+    Project((LOAD, KEPT, *(Job(name, "report", 4, ("kept",)) for name in names))).play(story)

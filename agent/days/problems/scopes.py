@@ -81,7 +81,17 @@ def selection(
     else:
         period = asked_days or _period_options(starts, windows)
         return Selected((*positional(*sorted(paths)), *period))
-    return Selected((*_group_options(group_id, place), *asked_days), place.project)
+    return Selected((Argument("problem", group_id), *_place_options(place), *asked_days), place.project)
+
+
+def selection_by_name(table: Table, starts: Sequence[Ticks], windows: JobWindows) -> Selected:
+    """Return the jobs and the period of some ticks. If the jobs are too many, their namespace stands for them."""
+    period = _period_options(starts, windows)
+    paths = {ticks.path for ticks in starts}
+    if len(paths) <= JOBS_MAX:
+        return Selected((*positional(*sorted(paths)), *period))
+    place = _common_place(table, {ticks.key for ticks in starts})
+    return Selected((*_place_options(place), *period), place.project)
 
 
 def _asked_days(scope: Scope, starts: Sequence[Ticks], windows: JobWindows) -> list[Argument]:
@@ -116,9 +126,9 @@ def _day_options(days: DaySpan) -> list[Argument]:
     return options
 
 
-def _group_options(group_id: str, place: Scope) -> list[Argument]:
-    """Return the options that select the part of a group in a project and a namespace."""
-    options = [Argument("problem", group_id)]
+def _place_options(place: Scope) -> list[Argument]:
+    """Return the options that select a project and a namespace."""
+    options = []
     if place.project:
         options.append(Argument("project", place.project))
     if place.namespace:

@@ -46,6 +46,7 @@ class Api:
 
     def __init__(self, service: Service, counts: Counter[str]) -> None:
         vars(service)["outlooks"] = SimpleNamespace(of=_nothing)  # no check reads them, and they cost the most
+        self.service = service
         gossip = SimpleNamespace(provisional=lambda _run: {})
         context = SimpleNamespace(
             backups=None, service=service, agent_id="a3", gossip=gossip, leader_view=_nothing, wait_reasons=_no_waits

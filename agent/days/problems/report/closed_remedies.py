@@ -10,8 +10,7 @@ from typing import Final
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.report.lost_inputs import lost_inputs
 from agent.days.problems.report.repair_options import Remedy, import_command, needed_options
-from agent.days.problems.scopes import Scope, selection
-from agent.days.problems.survey.groups import Group
+from agent.days.problems.scopes import selection_by_name
 from agent.days.problems.survey.wait_graph import WaitGraph, reachable
 from agent.days.problems.survey.wait_nodes import Node
 from agent.days.problems.tick_ranges import Ticks, one_tick
@@ -31,8 +30,15 @@ from agent.util.text import listed
 DISMISSED_MAX: Final = 10  # dismissed ticks in a command
 
 
+def is_abandoned(graph: WaitGraph, root: int) -> bool:
+    """Return whether a root belongs to a deleted job, and has ended or is itself waiting for missing data."""
+    node = graph.nodes[root]
+    is_deleted = applied_job(graph.finder.table, node.ticks.key) is None
+    return is_deleted and (node.is_closed or node.has_faulty_input)
+
+
 def remedy_of_closed(
-    graph: WaitGraph, group: Group, roots: Sequence[int], below: Sequence[int], windows: JobWindows, scope: Scope
+    graph: WaitGraph, roots: Sequence[int], below: Sequence[int], windows: JobWindows
 ) -> Steps[Remedy]:
     """Return what lets the runs `below` go on, which wait for the closed ticks `roots`.
 
@@ -40,15 +46,16 @@ def remedy_of_closed(
     """
     finder = graph.finder
     nodes = [graph.nodes[number] for number in roots]
+    if all(is_abandoned(graph, root) for root in roots):
+        remedy = yield from _for_deleted(graph, roots, below, windows)
     # The owner sees no problem, so the caller must pass the advice on.
-    if graph.is_hidden_from_caller(nodes[0].ticks.path):
+    elif graph.is_hidden_from_caller(nodes[0].ticks.path):
         remedy = Remedy(advice=_advice_on_needs(finder, nodes))
     elif dismissed := (yield from _dismissed_roots(finder, nodes)):
         remedy = _for_dismissed(finder, dismissed, windows)
-    elif applied_job(finder.table, nodes[-1].ticks.key) is None:
-        remedy = yield from _for_deleted(graph, group, roots, below, windows, scope)
     else:
-        remedy = _for_other_closed(finder, nodes, windows)
+        applied = [graph.nodes[root] for root in roots if not is_abandoned(graph, root)]
+        remedy = _for_other_closed(finder, applied, windows)
 
     # Waiting runs that could overwrite newer data.
     old_runs = yield from _old_waiting_runs(graph, graph.ticks_of((*roots, *below)))
@@ -139,10 +146,11 @@ def _name_dismissed(remedy: Remedy, finder: OpenTickFinder, nodes: Sequence[Node
         remedy.advice.append(f"the command names the oldest {DISMISSED_MAX}; `prime problems` then names the next")
 
 
-def _for_deleted(
-    graph: WaitGraph, group: Group, roots: Sequence[int], below: Sequence[int], windows: JobWindows, scope: Scope
-) -> Steps[Remedy]:
-    """Return a repair of the runs that wait for a deleted job, unless their own jobs still depend on it."""
+def _for_deleted(graph: WaitGraph, roots: Sequence[int], below: Sequence[int], windows: JobWindows) -> Steps[Remedy]:
+    """Return a repair of the runs that wait for a deleted job, unless their own jobs still depend on it.
+
+    The command names their jobs. A deleted job has no namespace, so the problem's ID depends on the caller's grants.
+    """
     table = graph.finder.table
     deleted = {ticks.key for ticks in graph.ticks_of(roots)}
     dependents = {path_of(job) for key in deleted for job in job_links.downstreams(table, key)}
@@ -154,7 +162,7 @@ def _for_deleted(
     names = listed(sorted(name for _project, name in deleted))
     remedy = Remedy()
     if freed:
-        selected = selection(table, group.id, scope, freed, windows, whole=len(roots) == len(group.roots))
+        selected = selection_by_name(table, freed, windows)
         options = sorted({option for ticks in freed for option in needed_options(graph.finder, ticks)})
         command = SuggestedCommand(Verb.REPAIR, selected.arguments)
         remedy = Remedy(command, repairable=True, options=options, project=selected.project)

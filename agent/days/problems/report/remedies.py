@@ -10,7 +10,7 @@ from typing import Final
 from agent.days.problems.census.open_kinds import ONLY_NAMED
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.census.waits import ended_without_success
-from agent.days.problems.report.closed_remedies import add_lost_inputs, remedy_of_closed
+from agent.days.problems.report.closed_remedies import add_lost_inputs, is_abandoned, remedy_of_closed
 from agent.days.problems.report.repair_options import (
     Remedy,
     import_command,
@@ -99,8 +99,9 @@ def remedy_of(
     if only is not None:
         roots = [number for number in roots if number in only]
         below = [number for number in below if number in only]
-    if group.closed:  # its roots are not open, as after a dismissal, but other ticks wait for them
-        return (yield from remedy_of_closed(graph, group, roots, below, windows, scope))
+    # Its roots are not open, as after a dismissal or a deletion, but other ticks wait for them.
+    if group.closed or all(is_abandoned(graph, root) for root in roots):
+        return (yield from remedy_of_closed(graph, roots, below, windows))
     if graph.is_hidden_from_caller(graph.path_of(roots[0])):
         return Remedy()
 
