@@ -7,12 +7,14 @@ import json
 import os
 import shutil
 import ssl
+import sys
 import tempfile
 import time
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import date, datetime
 from http.client import HTTPException
+from numbers import Integral
 from pathlib import Path
 from typing import IO, Any, Final
 from urllib.error import HTTPError, URLError
@@ -93,14 +95,23 @@ class Client:
         self.project = project
 
     def run(
-        self, job: str, *, at: str | datetime | None = None, params: Mapping[str, Any] | None = None, key: str = ""
+        self,
+        job: str,
+        *,
+        at: str | datetime | None = None,
+        params: Mapping[str, Any] | None = None,
+        key: str = "",
+        partition: str | int | uuid.UUID | None = None,
     ) -> str:
         """Start a run of an applied job, and return its id. Raises RequestFailed.
 
         Args:
             at: the run's logical time, including a time zone. Default: now.
             key: an idempotency key. The same key returns the same run, even across processes (P2).
+            partition: the partition key, if the job is partitioned.
         """
+        if partition is not None:
+            job = f"{job}.{_partition_key(partition)}"
         body: dict[str, Any] = {"params": {name: _plain(value) for name, value in (params or {}).items()}}
         if at is not None:
             body["scheduled_at"] = _plain(at)
@@ -118,6 +129,55 @@ class Client:
     def value(self, run_id: str, *, timeout_s: float | None = None) -> Any:
         """Like `result`, but preserve Python types. Returned files are copied to new temporary folders."""
         return self._read(run_id, timeout_s, exact=True)
+
+    def add_partitions(
+        self, name: str, keys: Iterable[Any], *, reactivate: bool = False, namespace: str = ""
+    ) -> list[str]:
+        """Add keys to a partition set, and return those that were added. Repeating a call changes nothing.
+
+        If some keys are invalid, this adds the valid ones and then raises RequestFailed.
+
+        Args:
+            keys: strings, integers or UUIDs, or a dict that maps each to its first day of data.
+            reactivate: also restore removed keys.
+            namespace: defaults to the task's namespace, then the only one that has the set.
+        """
+        if isinstance(keys, str | bytes):
+            raise TypeError(f"keys: expected a list or a dict, got a string; write [{keys!r}]")
+        days = keys.items() if isinstance(keys, Mapping) else ((key, None) for key in keys)
+        add = [{"key": _partition_key(key), "from": _day(day)} for key, day in days]
+        return list(self._change_partitions(name, namespace, {"add": add, "reactivate": reactivate})["added"])
+
+    def remove_partitions(self, name: str, keys: Mapping[Any, str | date], *, namespace: str = "") -> list[str]:
+        """Stop running keys after their last day, and return those that changed. Raises RequestFailed.
+
+        Args:
+            keys: maps each key to its last day of data, inclusive.
+        """
+        if not isinstance(keys, Mapping) or None in keys.values():
+            raise TypeError('keys: expected a dict with the last day of each key, such as {"acme": "2026-03-31"}')
+        remove = [{"key": _partition_key(key), "to": _day(day)} for key, day in keys.items()]
+        return list(self._change_partitions(name, namespace, {"remove": remove})["removed"])
+
+    def partitions(self, name: str, *, namespace: str = "") -> list[dict[str, Any]]:
+        """Return a set's keys, including removed ones, as dicts with `key`, `from`, `to` and `active`."""
+        return list(self.request(f"{self._set_path(name, namespace)}?consistent=true")["keys"])
+
+    def _change_partitions(self, name: str, namespace: str, body: _Json) -> Any:
+        response = self.request(self._set_path(name, namespace), body, key=str(uuid.uuid4()))
+        sys.stderr.writelines(f"{note}\n" for note in response["notes"])
+        return response
+
+    def _set_path(self, name: str, namespace: str) -> str:
+        project = f"projects/{quote(self.project, safe='')}"
+        namespace = namespace or (os.environ.get("PRIME_NAMESPACE", "") if self._in_task else "")
+        if not namespace:
+            sets = self.request(f"{project}/partitions?consistent=true")["sets"]
+            found = [one["namespace"] for one in sets if one["name"] == name] or [*self.request(project)["namespaces"]]
+            if len(found) != 1:
+                raise ValueError(f"cannot tell which namespace has the set {name}; pass `namespace`")
+            namespace = found[0]
+        return f"{project}/namespaces/{quote(namespace, safe='')}/partitions/{quote(name, safe='')}"
 
     def _read(self, run_id: str, timeout_s: float | None, *, exact: bool) -> Any:
         path = f"runs/{quote(run_id, safe='')}"
@@ -253,6 +313,18 @@ def _take_slot(client: Client) -> None:
 
 def _plain(value: object) -> object:
     return value.isoformat() if isinstance(value, date) else value
+
+
+def _partition_key(key: object) -> str:
+    """Return a key as a string. The agent rejects any other type, such as a NULL from a query, but adds the rest."""
+    if isinstance(key, str):
+        return key
+    is_supported = isinstance(key, Integral | uuid.UUID) and not isinstance(key, bool)
+    return str(key) if is_supported else f"<{key!r}>"
+
+
+def _day(value: object) -> object:
+    return _plain(value.date() if isinstance(value, datetime) else value)
 
 
 def _refusal(error: HTTPError) -> RequestFailed:

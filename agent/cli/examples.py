@@ -38,6 +38,8 @@ EXAMPLES: Final = {
     "job compile": ("prime job compile load --day 2026-01-04", "prime job compile load --at 2026-01-05T02:00:00Z"),
     "job graph": ("prime job graph load --downstream", "prime job graph -o mermaid"),
     "job disable": ('prime job disable load --reason "the source is down"',),
+    "partition add": ("prime partition add customers acme globex", "prime partition add customers hooli --from today"),
+    "partition remove": ("prime partition remove customers globex --to 2026-03-31",),
     "plugin add": ("prime plugin add python", "prime plugin add sql --as warehouse"),
     "run list": (
         "prime run list load",

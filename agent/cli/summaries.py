@@ -77,6 +77,11 @@ SUMMARIES: Final[dict[str, dict[str, str]]] = {
         "add": "Copy a built-in plugin into plugins/ to customize it",
         "apply": "Apply the project's own plugins",
     },
+    "partition": {
+        "add": "Add keys to a set",
+        "remove": "Stop running keys after their last day",
+        "list": "List sets, or the keys in one set",
+    },
     "pool": {
         "list": "List pools and their usage",
         "set": "Resize a pool immediately",

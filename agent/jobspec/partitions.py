@@ -6,7 +6,7 @@ A job with `partitions` is a family. It never runs itself: each key gets an ordi
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -91,6 +91,12 @@ def with_members(job: JobSpec, members: Mapping[str, Sequence[str]]) -> JobSpec:
     schedule = replace(job.schedule, after=followed[0]) if followed else job.schedule
     inputs = tuple(member for name in job.inputs or () for member in members.get(name, (name,)))
     return replace(job, schedule=schedule, dependencies=tuple(dependencies), inputs=inputs or UNSET)
+
+
+def inputs_of(job: JobSpec, names: Iterable[str]) -> set[str]:
+    """Return the inputs that the names in a job's `.inputs.json` supply. A fan-in's file lists members."""
+    inputs = job.inputs or ()
+    return {member[0] if name not in inputs and (member := split_member(name, inputs)) else name for name in names}
 
 
 def dependency_problem(job: JobSpec, family: str, partitions: str | Sequence[str]) -> str | None:

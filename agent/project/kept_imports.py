@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from agent.jobspec.partitions import split_member
 from agent.project import children
 
 KEEP_S: Final = 3600
@@ -71,7 +72,8 @@ class KeptImports:
             found = Found(**json.loads((self._folder / _hash((self._common, key))).read_bytes()))
         except (OSError, ValueError, TypeError):
             return None
-        is_named = any(job["spec"]["name"] in self._named for job in found.result["jobs"])
+        defined = [job["spec"]["name"] for job in found.result["jobs"]]
+        is_named = any(name in defined or split_member(name, defined) for name in self._named)
         if is_named or not 0 <= time.time_ns() - found.begin_ns < KEEP_S * 10**9:
             return None
         paths = found.result["sources"]

@@ -65,6 +65,7 @@ class With:
     files: Mapping[str, str] = field(default_factory=dict)
     environment: str = ""
     state: Mapping[str, Any] = field(default_factory=dict)
+    partitions: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

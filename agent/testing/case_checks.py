@@ -9,6 +9,7 @@ from agent.jobspec.bundle import Place, approvals_of, names_of, with_upper_case
 from agent.jobspec.errors import PluginError, Problem, SpecError
 from agent.jobspec.files import params
 from agent.jobspec.given import INPUT
+from agent.jobspec.partitions import family_of
 from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, closest, nearest, shorten
 from agent.project.checks.offline_checks import names_of_config
 from agent.testing.case import HTTP, Address, Case, World, address_of
@@ -27,6 +28,8 @@ class CaseChecks:
             job = self._index.job(case.job)
         except SpecError:
             return []
+        if job.spec.partition:
+            return [case.problem("job", f"expected {family_of(job.spec)}, with the key in with.partitions")]
         found = [*self._values(case, job), *self._requests(case), *self._commands(case)]
         labels = {expectation.subject: expectation.address for expectation in case.expect}
         found += self._names(case, "expect", ((label, address) for label, address in labels.items() if address))
@@ -116,8 +119,12 @@ class CaseChecks:
 
     def _input(self, case: Case, label: str, address: Address) -> Iterator[Problem]:
         name = address.name.removeprefix(INPUT)
-        known = self._index.job(address.job).spec.inputs or ()
-        if name not in known:
+        spec = self._index.job(address.job).spec
+        known = spec.inputs or ()
+        is_fan_in = not spec.partitions and self._index.family_of(name) in known
+        if is_fan_in and isinstance(self._index.partitions(name), str) and not case.with_.partitions:
+            yield case.problem(f"given.{label}", f"{name} is partitioned; list its keys in with.partitions")
+        elif name not in known and not is_fan_in:
             message = f"the job {address.job} has no input {shorten(name)}{nearest(name, known)}"
             yield case.problem(f"given.{label}", message)
         elif isinstance(case.given[address], World):

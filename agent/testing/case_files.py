@@ -16,6 +16,7 @@ from agent.testing.case import Case
 from agent.testing.case_checks import CaseChecks
 from agent.testing.case_reader import NO_JOB, parse_cases
 from agent.testing.job_index import JobIndex
+from agent.testing.members import for_members
 
 SUFFIX: Final = ".test.yaml"
 _ALMOST: Final = re.compile(r".+\.tests?\.ya?ml(\.txt)?", re.IGNORECASE)
@@ -78,7 +79,7 @@ def read_tests(
         cases, problems = parse_cases(folder.read(path), name, suite.index, own_job, no_job)
         if not has_errors(problems):
             problems += [problem for case in cases for problem in checks.problems(case)]
-        suite.cases += cases
+        suite.cases += [for_members(suite.index, case) for case in cases]
         suite.problems += problems
         suite.files += 1
     suite.problems += [problem for problem in folder.problems if problem not in known]

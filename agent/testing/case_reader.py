@@ -12,6 +12,7 @@ from agent.jobspec.errors import Position, Problem
 from agent.jobspec.files.declared_params import as_json
 from agent.jobspec.files.job import JOB_NAME
 from agent.jobspec.files.node_reader import Reader, Reading
+from agent.jobspec.files.partitions import check_keys
 from agent.jobspec.files.state import read_state
 from agent.jobspec.yaml_document import (
     Entry,
@@ -238,7 +239,10 @@ class CaseReader:
             files=reader.string_map("files"),
             environment=reader.string("environment", ""),
             state=read_state(reader),
+            partitions=reader.strings("partitions"),
         )
+        if values.partitions:
+            check_keys(reader, values.partitions)
         self._check_paths(reader, "files", values.files)
         if values.files and self._scope is Scope.NONE:
             reader.problem("files", "with `scope: none` nothing runs that could read files")

@@ -13,6 +13,7 @@ from typing import Final
 from agent.errors import PrimeError
 from agent.jobspec.errors import SpecError, has_errors
 from agent.jobspec.files.plugin import BUILTIN, parse_plugin
+from agent.jobspec.partitions import family_of
 from agent.project.checks.offline_checks import plugins_named
 from agent.project.folder import Folder, entries_of, load_folder
 from agent.project.layout import ASSETS, ENVIRONMENTS_FILE, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE
@@ -162,7 +163,7 @@ def _with_neighbours(index: JobIndex, cases: Sequence[Case], changed: set[str], 
 
 def _runs_any(index: JobIndex, case: Case, jobs: Collection[str]) -> bool:
     try:
-        return case.job in index.names and any(job.spec.name in jobs for job in jobs_of(index, case))
+        return case.job in index.names and any(family_of(job.spec) in jobs for job in jobs_of(index, case))
     except SpecError:  # the test reports it
         return True
 

@@ -17,6 +17,7 @@ from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.files import params
 from agent.jobspec.instances import has_items, item_of, tasks_of, with_config
 from agent.jobspec.intervals import interval_of
+from agent.jobspec.partitions import family_of
 from agent.jobspec.reads import Link, Reader, direct_read
 from agent.jobspec.render.compile import Compiled, compile_instance
 from agent.jobspec.render.for_each import items_of
@@ -31,6 +32,7 @@ from agent.runtable.runs.gates import TICKS_MAX
 from agent.testing.case import Address, Case, Expectation, Result, advised, in_folder, with_texts
 from agent.testing.comparison import written
 from agent.testing.job_index import IndexedJob, JobIndex
+from agent.testing.members import names_to_run
 from agent.util.timestamps import milliseconds, moment
 
 _OPEN_ITEM: Final = re.compile(r"\{\{[^}]*\.item\b")  # an action that reads the item
@@ -61,11 +63,12 @@ class Compilation:
 
     Args:
         index: the jobs of the project.
-        case: the test.
+        case: the test. If its job is a family, the first member is rendered.
         folder: the path for `{{ .test.dir }}`.
     """
 
     def __init__(self, index: JobIndex, case: Case, folder: str) -> None:
+        case = replace(case, job=names_to_run(index, case, case.job)[0])
         self._index = index
         self._case = case
         self._folder = folder
@@ -244,7 +247,7 @@ class Compilation:
         """Return the ticks of another job that a run waits for, None if it does not wait for that job."""
         project = self._index.project
         written = {dependency.job.removeprefix(f"{project}/") for dependency in self._bundle.job.dependencies}
-        if name not in written and f"{project}/{name}" not in self._index.upstreams(self._case.job):
+        if name not in written and f"{project}/{name}" not in self._index.upstreams(family_of(self._job.spec)):
             return None
         job = self._index.job(name)
         at_ms = milliseconds(self._case.at)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 from typing import Final
 
 from agent.jobspec.errors import PluginError, SpecError
@@ -11,6 +12,7 @@ from agent.testing.case import Case
 from agent.testing.comparison import Comparison
 from agent.testing.compilation import Compilation
 from agent.testing.job_index import JobIndex, errors_of
+from agent.testing.members import names_to_run
 from agent.testing.outcome import Outcome, State
 
 FOLDER: Final = "/test"  # stands for `.test.dir`: a test without a run has no folder
@@ -25,10 +27,15 @@ def run_compiled(index: JobIndex, case: Case) -> Outcome:
     try:
         if unused := out_of_scope(index, case):
             return Outcome(case, State.FAILED, tuple(unused), took_s=time.perf_counter() - begin_s)
-        compilation = Compilation(index, case, FOLDER)
-        for expectation in (part for whole in case.expect for part in compilation.parts(whole)):
-            comparison.compare(expectation.value, compilation.value(expectation), expectation.path)
-        comparison.differences += missing_items(index, case, lambda _job, task: compilation.item_count(task))
+        by_job = {
+            job: Compilation(index, replace(case, job=job), FOLDER) for job in names_to_run(index, case, case.job)
+        }
+        first = next(iter(by_job.values()))
+        for whole in case.expect:
+            compilation = by_job.get(whole.address.job, first) if whole.address else first
+            for expectation in compilation.parts(whole):
+                comparison.compare(expectation.value, compilation.value(expectation), expectation.path)
+        comparison.differences += missing_items(index, case, lambda job, task: by_job.get(job, first).item_count(task))
     except SpecError as error:
         return Outcome(case, State.ERROR, reason=errors_of(error), took_s=time.perf_counter() - begin_s)
     except (PluginError, ValueError, OverflowError) as error:

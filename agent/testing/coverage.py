@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from agent.jobspec.errors import PluginError, SpecError
+from agent.jobspec.partitions import family_of
 from agent.testing.case import Address, Case, Scope, World
 from agent.testing.job_index import JobIndex
 from agent.testing.outcome import Outcome
@@ -42,18 +43,23 @@ def coverage_of(index: JobIndex, cases: Iterable[Case], outcomes: Iterable[Outco
             if expectation.address is not None and getattr(expectation.value, "text", "") == "failed":
                 failed.add(expectation.address)
         try:
-            tested |= {job.spec.name for job in jobs_of(index, case)} if case.scope is not Scope.NONE else set()
+            tested |= {family_of(job.spec) for job in jobs_of(index, case)} if case.scope is not Scope.NONE else set()
         except SpecError:
             continue
     never_failed = []
     never_ran = []
-    ran = {name for outcome in outcomes for name in outcome.ran}
+    addresses = (name.partition("/") for outcome in outcomes for name in outcome.ran)
+    ran = {f"{index.family_of(job)}/{instance}" for job, _slash, instance in addresses}
     for name in sorted(tested):
         try:
             instances = index.instances(name)
         except (SpecError, PluginError):
             continue
-        names = {index.in_job(name, address.name) for address in failed if address.job == name}
+        names = {
+            index.in_job(name, address.name)
+            for address in failed
+            if address.job and index.family_of(address.job) == name
+        }
         never_failed += [f"{name}/{one.name}" for one in instances if one.name not in names]
         never_ran += [f"{name}/{one.name}" for one in instances if f"{name}/{one.name}" not in ran]
     return Coverage(tuple(sorted(set(index.names) - tested)), tuple(never_failed), tuple(never_ran))

@@ -13,6 +13,7 @@ from agent.jobspec.errors import Position, SpecError, has_errors
 from agent.jobspec.files.job import names_in
 from agent.jobspec.instances import item_of
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.partitions import member_spec, split_member
 from agent.project.checks.offline_checks import bundle_of, graph_of, resources_of_job
 from agent.project.folder import Folder, FolderJob
 from agent.project.layout import JOB_FILE
@@ -54,9 +55,23 @@ class JobIndex:
             self._take(self.folder.jobs())
 
     def __contains__(self, name: object) -> bool:
-        if name and name not in self._by_name:
+        return bool(name) and self.family_of(str(name)) in self._by_name
+
+    def family_of(self, name: str) -> str:
+        """Return the family of a member such as `load.acme`, and any other name unchanged."""
+        if name not in self._by_name:
             self._complete()
-        return bool(name) and name in self._by_name
+        member = None if name in self._by_name else split_member(name, self._families)
+        return member[0] if member else name
+
+    @cached_property
+    def _families(self) -> set[str]:
+        return set(filter(self.partitions, self.names))
+
+    def partitions(self, name: str) -> str | tuple[str, ...]:
+        """Return a family's set or keys, and () for any other name."""
+        spec = self._by_name[name].file.parsed.draft if name in self and name in self._by_name else None
+        return (spec.partitions or ()) if spec else ()
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.names)
@@ -72,9 +87,8 @@ class JobIndex:
 
     def source(self, name: str) -> FolderJob:
         """Return the files of a job. Raises KeyError."""
-        if name not in self._by_name:
-            self._complete()
-        return self._by_name[name]
+        family = self.family_of(name)
+        return self._by_name[family]
 
     def of_folder(self, file: str) -> str:
         """Return the name of the job in the folder of a file, "" if there is none."""
@@ -101,13 +115,15 @@ class JobIndex:
         return instance if found is None else found[0]
 
     def job(self, name: str) -> IndexedJob:
-        """Return a job. Raises KeyError, or SpecError if it has errors."""
+        """Return a job or a member. Raises KeyError, or SpecError if it has errors."""
         if name not in self._read:
             source = self.source(name)
             parsed = source.file.parsed
             if parsed.job is None:
                 raise SpecError(parsed.problems)
-            self._read[name] = IndexedJob(source, parsed.job, parsed.positions)
+            member = split_member(name, [parsed.job.name])
+            spec = member_spec(parsed.job, member[1]) if member else parsed.job
+            self._read[name] = IndexedJob(source, spec, parsed.positions)
         return self._read[name]
 
     def instances(self, name: str) -> tuple[Planned, ...]:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from threading import Event
 from typing import Any, Final
 
@@ -14,11 +15,12 @@ from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.yaml_document import Node, Scalar, Sequence
 from agent.project.environments import EnvironmentVariable
 from agent.testing.accidents import expects_refusal, missing_items, not_compared, out_of_scope, unexpected_failure
-from agent.testing.case import Case, Expectation, advised
+from agent.testing.case import Case, Expectation, address_of, advised
 from agent.testing.comparison import Comparison, Difference, time_of
 from agent.testing.compilation import Compilation
 from agent.testing.expected_values import COMPILED
 from agent.testing.job_index import JobIndex, errors_of
+from agent.testing.members import names_to_run
 from agent.testing.outcome import Outcome, State
 from agent.testing.problem_events import conditions
 from agent.testing.run_results import RunResults
@@ -87,7 +89,7 @@ def _carry_out(engine: Engine, index: JobIndex, case: Case, sandbox: Sandbox, un
         state, runs = _wait(engine, sandbox.client, submitted, until_s)
     except _TimedOut as error:
         return Outcome(case, State.FAILED, reason=f"the test has not ended within {case.timeout_s:g} s: {error}")
-    results = RunResults(sandbox.client, case.job, state, runs, sandbox.folder, sandbox.is_real)
+    results = RunResults(sandbox.client, sandbox.jobs[0].spec.name, state, runs, sandbox.folder, sandbox.is_real)
     differences = _differences(index, case, sandbox.folder, results) + unexpected_failure(case, state)
     executors, notes = _executors(index, sandbox, runs)
     broken = results.breakdowns() - {_text_of(one.value) for one in case.expect if one.key == "reason"}
@@ -176,7 +178,7 @@ def _differences(index: JobIndex, case: Case, folder: str, results: RunResults) 
     not_there = {difference.key for difference in missing}
     for expectation in (part for whole in case.expect if whole.path not in not_there for part in results.parts(whole)):
         if expectation.key == "order":
-            _compare_order(comparison, expectation, results)
+            _compare_order(comparison, expectation, partial(_started_at, index, case, results))
         elif expectation.key == "notifications":
             for condition, sees_problems in conditions(expectation.value):
                 actual = results.notifications(index, with_problems=sees_problems)
@@ -189,20 +191,27 @@ def _differences(index: JobIndex, case: Case, folder: str, results: RunResults) 
     return missing + comparison.differences
 
 
-def _compare_order(comparison: Comparison, expectation: Expectation, results: RunResults) -> None:
+def _compare_order(comparison: Comparison, expectation: Expectation, start_of: Callable[[str], str | None]) -> None:
     """Check that the named instances have started one after another. Others can come between them."""
     node = expectation.value
     before: tuple[str, str] | None = None
     nodes = node.items if isinstance(node, Sequence) else [node]
     for item in nodes:
         text = _text_of(item)
-        started_at = results.started_at(text)
+        started_at = start_of(text)
         if started_at is None:
             comparison.differ(item, expectation.path, f"{text} has not started")
             continue
         if before is not None and time_of(started_at) < time_of(before[1]):
             comparison.differ(item, expectation.path, f"{text} has started before {before[0]}")
         before = text, started_at
+
+
+def _started_at(index: JobIndex, case: Case, results: RunResults, text: str) -> str | None:
+    """Return when a job or an instance started. A family starts with its earliest member."""
+    address = address_of(text, case.job)
+    times = (results.started_at(str(replace(address, job=job))) for job in names_to_run(index, case, address.job))
+    return min(filter(None, times), key=time_of, default=None)
 
 
 def _text_of(node: Node) -> str:

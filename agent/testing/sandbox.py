@@ -23,6 +23,7 @@ from agent.project.requests import job_body, project_body, send_jobs
 from agent.runtable.indexes.dependencies import JobKey, reached
 from agent.testing.case import FILE, HTTP, Address, Case, Given, Result, Scope, World, in_folder, with_texts
 from agent.testing.job_index import IndexedJob, JobIndex
+from agent.testing.members import names_to_run
 
 KEEP_S: Final = 3600
 JOBS_MAX: Final = 1000  # of one test
@@ -45,7 +46,7 @@ def jobs_of(index: JobIndex, case: Case) -> list[IndexedJob]:
         found += reached(lambda key: own(index.graph.upstreams(key)), start, JOBS_MAX)
     if case.scope in (Scope.DOWNSTREAM, Scope.PIPELINE):
         found += reached(lambda key: own(index.graph.downstreams(key)), start, JOBS_MAX)
-    return [index.job(name) for _project, name in dict.fromkeys(found)]
+    return [index.job(job) for _project, name in dict.fromkeys(found) for job in names_to_run(index, case, name)]
 
 
 def given_for(index: JobIndex, jobs: Iterable[IndexedJob], case: Case) -> dict[Address, Given]:
@@ -60,8 +61,8 @@ def given_for(index: JobIndex, jobs: Iterable[IndexedJob], case: Case) -> dict[A
         named = (address.name for address in case.given if address.job == job.spec.name)
         names += [name for name in named if index.in_job(job.spec.name, name) != name]
         names += [f"{HTTP}{one.http.name}" for one in job.spec.dependencies if one.http is not None]
-        inputs = (Address(job.spec.name, INPUT + name) for name in job.spec.inputs or ())
-        found |= {address: case.given[address] for address in inputs if address in case.given}
+        inputs = (address for address in case.given if address.name.startswith(INPUT))
+        found |= {address: case.given[address] for address in inputs if address.job == job.spec.name}
         # A step that splits a list follows its producer, and an approval is given unless the test names it.
         splits = {name for name, task in tasks_of(job.spec).items() if step_kind(task.config).kind is Kind.SPLIT}
         approvals = approvals_of(index.instances(job.spec.name))
@@ -135,25 +136,36 @@ class Sandbox:
         for name, secret in values.secrets.items():
             self.client.put(["projects", self.name, "secrets", name], {"value": self._secret(name, secret)})
         by_namespace: dict[str, list[dict[str, Any]]] = {}
-        for job in self.jobs:
-            by_namespace.setdefault(job.source.namespace, []).append(job_body(job.source))
+        for source in {job.source.file.path: job.source for job in self.jobs}.values():  # members share their file
+            by_namespace.setdefault(source.namespace, []).append(job_body(source))
         for namespace, specs in by_namespace.items():
             send_jobs(partial(self.client.post, [*project, "namespaces", namespace, "jobs"]), {"specs": specs})
+        self._add_partitions()
         if values.state:
             body = {"value": with_texts(values.state, self._text), "version": 0, "reason": "with.state"}
-            self.client.put([*project, "jobs", self._case.job, "state"], body)
+            for name in names_to_run(self._index, self._case, self._case.job):
+                self.client.put([*project, "jobs", name, "state"], body)
+
+    def _add_partitions(self) -> None:
+        sets = {(job.source.namespace, name) for job in self.jobs if isinstance(name := job.spec.partitions, str)}
+        body = {"add": [{"key": key} for key in self._case.with_.partitions]}
+        for namespace, name in sorted(sets):
+            self.client.post(["projects", self.name, "namespaces", namespace, "partitions", name], body)
 
     def submit(self) -> dict[str, Any]:
         """Start the run or the pipeline of the test, and return the response."""
         case = self._case
         values = self._case.with_
-        kind = "runs" if case.scope is Scope.JOB else "pipelines"
+        scope = case.scope
+        if scope is Scope.JOB and self._index.partitions(case.job):
+            scope = Scope.DOWNSTREAM  # a pipeline of just the members, because no other job is applied
+        kind = "runs" if scope is Scope.JOB else "pipelines"
         body: dict[str, Any] = {
             "scheduled_at": case.at.isoformat(),
             "params": {name: self._text(text) for name, text in values.params.items()},
             "config": {name: self._text(text) for name, text in values.config.items()},
             "given": {str(address): self._request(given) for address, given in self.given.items()},
-            **({} if case.scope is Scope.JOB else {"scope": str(case.scope)}),
+            **({} if scope is Scope.JOB else {"scope": str(scope)}),
         }
         answer: dict[str, Any] = self.client.post(
             ["projects", self.name, "jobs", case.job, kind], body, key=str(uuid.uuid4())

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from agent.errors import PrimeError
 from agent.jobspec.errors import Problem, Severity, SpecError
+from agent.jobspec.partitions import family_of
 from agent.jobspec.yaml_document import nearest, shorten
 from agent.project.folder import Folder
 from agent.testing.case import Case, Scope
@@ -86,7 +87,7 @@ def in_namespaces(chosen: Selected, own: frozenset[str]) -> tuple[Selected, set[
 
     def needed(case: Case) -> set[str]:
         try:
-            return others(job.spec.name for job in jobs_of(index, case))
+            return others(family_of(job.spec) for job in jobs_of(index, case))
         except SpecError:  # the test reports it
             return others([case.job])
 

@@ -37,7 +37,7 @@ def test_an_assistant_finds_a_failure_and_starts_runs_only_if_allowed(agent, ask
 
     async def story():
         async with connect() as client:
-            assert [tool.annotations.read_only_hint for tool in (await client.list_tools()).tools] == [True] * 11
+            assert [tool.annotations.read_only_hint for tool in (await client.list_tools()).tools] == [True] * 12
             for tool, arguments in {
                 **{tool: {} for tool in ("problems", "repair_plan", "job_list", "table_list")},
                 "job_show": {"job": "load"},
@@ -48,6 +48,7 @@ def test_an_assistant_finds_a_failure_and_starts_runs_only_if_allowed(agent, ask
                 assert "load" in str(json.loads(await call(client, tool, **arguments)))
             assert "failed" in await call(client, "run_explain", run="load")
             assert json.loads(await call(client, "approval_list"))["total"] == 0
+            assert json.loads(await call(client, "partition_list"))["keys"] == []
             log = await call(client, "run_logs", run="load")
             assert ("omitted" in log, log.endswith("20000\n*** refused\n")) == (True, True)
             assert "unknown_job" in await call(client, "job_show", job="nothing", fails=True)

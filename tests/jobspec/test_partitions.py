@@ -13,7 +13,15 @@ from agent.jobspec.checks.partition_sql import partition_sql_warnings
 from agent.jobspec.errors import SecretsNeeded
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.job_blob import JobBlob, member_blob
-from agent.jobspec.partitions import dependency_problem, family_of, key_problem, member_spec, split_member, with_members
+from agent.jobspec.partitions import (
+    dependency_problem,
+    family_of,
+    inputs_of,
+    key_problem,
+    member_spec,
+    split_member,
+    with_members,
+)
 from agent.jobspec.python_calls import call_file, jobs_read_by_tick
 from agent.jobspec.render.compile import compile_instance
 from agent.jobspec.render.launch import instance_environment
@@ -166,3 +174,8 @@ def test_sql_that_touches_the_rows_of_other_keys_gets_a_warning(statement, warns
     assets = {"query.sql": f"SELECT '{{{{ .partition }}}}'; /* two\nlines */\n{statement};".encode()}
     warnings = partition_sql_warnings(bundle_of(family), assets, AT, {"sql://p/raw.orders"})
     assert [(warning.file, warning.line) for warning in warnings] == [("query.sql", 3)] * warns
+
+
+def test_members_supply_the_input_of_their_family():
+    total = job(text_of(partitions=None, inputs=["raw", "rates", "rates.eu"]))
+    assert inputs_of(total, ["raw.acme.com", "rates.eu", "other"]) == {"raw", "rates.eu", "other"}

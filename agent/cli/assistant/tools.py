@@ -15,7 +15,7 @@ from agent.cli.assistant.results import as_json, log_end
 from agent.cli.commands.days import applied_time
 from agent.cli.commands.named_run import find
 from agent.cli.commands.submission import submit_once
-from agent.cli.common import REFUSED, USAGE, environment_name, fail
+from agent.cli.common import REFUSED, USAGE, environment_name, fail, without
 from agent.cli.project.environment import refuse_run
 from agent.cli.project.project_settings import settings_of
 from agent.cli.terminal.formatting import asks
@@ -37,7 +37,7 @@ class Tools:
         self._project = project or None
         self.reading: list[Tool] = [
             *(self.problems, self.repair_plan, self.job_list, self.job_show, self.table_list, self.table_show),
-            *(self.run_list, self.run_show, self.run_explain, self.run_logs, self.approval_list),
+            *(self.run_list, self.run_show, self.run_explain, self.run_logs, self.approval_list, self.partition_list),
         ]
         self.running: list[Tool] = [self.job_run, self.run_retry]
 
@@ -61,6 +61,17 @@ class Tools:
         """Show a job with its spec, schedule and dependencies. job: NAME or PROJECT/NAME."""
         project, name = self._job(job)
         return as_json(self._client.get(("projects", project, "jobs", name)))
+
+    def partition_list(self, cursor: str | None = None) -> str:
+        """List the keys of the project's partition sets. Other tools take one key of a job as JOB.KEY.
+
+        cursor: the `next_cursor` of the result before.
+        """
+        project, _name = self._job("")
+        sets = self._client.get(("projects", project, "partitions"))["sets"]
+        keys = [{"set": one["name"], "namespace": one["namespace"], **key} for one in sets for key in one["keys"]]
+        jobs = [without(one, "keys") for one in sets]
+        return page_of(lambda _at: {"sets": jobs, "keys": keys}, "keys", cursor)
 
     def table_list(self, cursor: str | None = None) -> str:
         """List the tables, and how complete each is. cursor: the `next_cursor` of the result before."""

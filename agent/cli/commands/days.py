@@ -184,4 +184,4 @@ def _jobs_with_zones(client: api.Client, project: str | None, patterns: Sequence
 
 def _is_among(job: api.JobView, patterns: Sequence[str]) -> bool:
     names = (pattern.removeprefix(f"{job['project']}/") for pattern in patterns)
-    return any(matches(name, job["name"]) for name in names)
+    return any(name == job["name"] or matches(name, job.get("family") or job["name"]) for name in names)

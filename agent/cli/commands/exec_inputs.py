@@ -35,7 +35,9 @@ class SourceRun:
         with client_errors():
             client = make_client()
             detail = client.get(("runs", named_run.find(client, text)))
-        if (run := detail["run"])["job"] != job:
+        run = detail["run"]
+        is_member = run["job"].startswith(f"{job}.") and local_job.find(job)[2].partitions
+        if run["job"] != job and not is_member:
             fail(plain(f"--from-run: expected a run of {job}, but {run['id']} is of the job {run['job']}"), USAGE)
         return cls(client, detail)
 
@@ -135,6 +137,7 @@ class SourceRun:
     def inputs(self, bundle: Bundle, instance: str, name: str) -> tuple[dict[str, bytes], list[Iterator[bytes]]]:
         """Return the files with the inputs of an instance, and those of its values. name: that of its item."""
         from agent.jobspec.instances import tasks_of
+        from agent.jobspec.partitions import inputs_of
         from agent.jobspec.python_calls import step_kind
         from agent.worker.start.wanted import jobs_read, wanted_by
 
@@ -150,7 +153,8 @@ class SourceRun:
             values = step_kind(task.config).values if task is not None else None
             found = self.client.get(("runs", self.id, "inputs"), instance=name, values=values)
         files = {path: text.encode() for path, text in found["files"].items()}
-        if lacking := [*{*jobs_read(bundle.job, wanted)} - json.loads(files.get(INPUTS_FILE, b"{}")).keys()]:
+        read = inputs_of(bundle.job, json.loads(files.get(INPUTS_FILE, b"{}")))
+        if lacking := [*{*jobs_read(bundle.job, wanted)} - read]:
             fail(plain(f"the run {self.id} has not read {listed(lacking)}; apply the job, and run it first"), REFUSED)
         return files, [self._value(one) for one in found["values"]]
 

@@ -10,6 +10,7 @@ from agent.cli.api_choices import IMPORTED_STATES
 from agent.cli.commands.days import applied_time, day_option
 from agent.cli.common import USAGE, fail, format_option, online, project_name, project_option
 from agent.cli.completion import applied_jobs
+from agent.cli.families import member_option
 from agent.cli.option_types import TIME, Day, Time
 from agent.cli.project.captures import capture_option
 from agent.cli.terminal import formatting
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 
 @click.command("import")
 @click.argument("job", required=False, shell_complete=applied_jobs)
+@member_option("job")
 @click.option("--at", help="The run's scheduled time (RFC 3339).", type=TIME)
 @day_option
 @click.option("--state", type=click.Choice(IMPORTED_STATES), help="The run's result. Required without --capture.")

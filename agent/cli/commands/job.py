@@ -59,6 +59,7 @@ from agent.cli.common import (
     without,
 )
 from agent.cli.completion import applied_jobs, folder_jobs
+from agent.cli.families import member_option
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import TIME, TIME_OR_EMPTY, Day, Time, moment, now, read_moment
 from agent.cli.project.environment import (
@@ -99,6 +100,7 @@ def job() -> None:
 
 @job.command()
 @click.argument("name", required=False, shell_complete=applied_jobs)
+@member_option("name")
 @day_option
 @click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME)
 @click.option("--request-id", help="Idempotency key: repeating the request returns the same run.", metavar="ID")
@@ -327,6 +329,7 @@ def _show_jobs(response: api.JobsView, namespace: str | None) -> None:
 
 @job.command()
 @click.argument("name", shell_complete=applied_jobs)
+@member_option("name")
 @click.option("--ticks", is_flag=True, help="Show recent ticks with their runs, and upcoming ticks.")
 @project_option
 @format_option
@@ -365,7 +368,11 @@ def _show_job(response: api.JobDetailView) -> None:
 @click.argument("where", required=False, default=".", type=click.Path(exists=True, path_type=Path), metavar="[PATH]")
 @click.option("-f", "--file", type=click.Path(exists=True, path_type=Path), help="Same as PATH.", metavar="PATH")
 @click.option("--move", is_flag=True, help="Move jobs that are applied in another namespace of the project.")
-@click.option("--prune", is_flag=True, help="Also delete jobs that were removed from the namespace folders.")
+@click.option(
+    "--prune",
+    is_flag=True,
+    help="Also delete jobs that were removed from the namespace folders, and end unlisted partition keys.",
+)
 @click.option("--yes", is_flag=True, help="Delete without confirmation. Required for non-interactive --prune.")
 @click.option("--force", is_flag=True, help="Check and store unchanged jobs too.")
 @applying_options
@@ -405,7 +412,7 @@ def apply(
     selection = read_jobs(client, folder, where, force=force)
     stale = confirm_deletions(client, selection, where, yes=yes) if prune else {}
     settings = apply_project(client, folder, selection.own, switch=switches())
-    responses = apply_jobs(client, selection, move=move)
+    responses = apply_jobs(client, selection, move=move, prune=prune)
     drop_settled_warnings(responses, folder, selection.jobs)
     applied = [job for response in responses for job in response["jobs"]]
     deletions = delete_jobs(client, name, stale)
@@ -430,6 +437,7 @@ def apply(
 
 @job.command()
 @click.argument("name", required=False, shell_complete=applied_jobs)
+@member_option("name")
 @click.option("--upstream", is_flag=True, help="Show only upstream jobs.")
 @click.option("--downstream", is_flag=True, help="Show only downstream jobs.")
 @click.option("--fold", multiple=True, help="Collapse matching jobs into one node. Repeatable.", metavar="PATTERN")
@@ -563,6 +571,7 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
 
 @job.command("compile")
 @click.argument("name", shell_complete=folder_jobs)
+@member_option("name")
 @day_option
 @click.option(
     "--at", help="Scheduled time (RFC 3339). Required without --day or --from. Default: now.", type=TIME_OR_EMPTY

@@ -10,6 +10,7 @@ import click
 
 from agent.cli.common import F
 from agent.cli.completion import applied_jobs
+from agent.cli.families import partitions_option
 
 jobs_argument = click.argument("jobs", nargs=-1, metavar="[JOB]...", shell_complete=applied_jobs)
 
@@ -25,7 +26,7 @@ def choice_options(command: F) -> F:
     )
     for option in reversed(options):
         command = option(command)
-    return command
+    return partitions_option(command)
 
 
 def take_choice(options: dict[str, Any], project: str = "") -> Any:
@@ -33,7 +34,7 @@ def take_choice(options: dict[str, Any], project: str = "") -> Any:
 
     project: that of the names without one.
     """
-    chosen = {name: options.pop(name) for name in ("namespace", "upstream", "downstream")}
+    chosen = {name: options.pop(name) for name in ("namespace", "partitions", "upstream", "downstream")}
     chosen |= {"jobs": within(project, options.pop("jobs")), "except": within(project, options.pop("excepted"))}
     return {name: value for name, value in chosen.items() if value}
 
@@ -56,6 +57,8 @@ def repair_all_command(request: Mapping[str, Any]) -> str:
             words += [f"--{key}", request[key]]
     for name in request.get("except", ()):
         words += ["--except", name]
+    for key in request.get("partitions", ()):
+        words += ["--partition", key]
     words += [
         f"--{flag.replace('_', '-')}"
         for flag in ("upstream", "downstream", "older", "full_refresh")

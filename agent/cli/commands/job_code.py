@@ -9,6 +9,7 @@ import click
 
 from agent.cli.common import USAGE, count, fail, format_option, online, project_name, project_option
 from agent.cli.completion import applied_jobs
+from agent.cli.families import member_option
 from agent.cli.lazy import Command
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 @click.command("code", cls=Command)
 @click.argument("name", required=False, shell_complete=applied_jobs)
+@member_option("name")
 @click.option("--diff", type=click.IntRange(0), help="Compare this code version with the applied job.", metavar="N")
 @project_option
 @format_option

@@ -31,6 +31,7 @@ from agent.cli.common import (
     python_option,
 )
 from agent.cli.completion import folder_jobs
+from agent.cli.families import member_option
 from agent.cli.lazy import Command
 from agent.cli.option_types import TIME_OR_EMPTY, Day, Time
 from agent.cli.project.environment import environment_option, take_dev_environment
@@ -57,6 +58,7 @@ NOT_GIVEN: Final = (
 @click.command("exec", cls=Command)
 @click.argument("name", shell_complete=folder_jobs)
 @click.argument("command", nargs=-1, metavar="[-- COMMAND]")
+@member_option("name")
 @click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME_OR_EMPTY)
 @day_option
 @click.option(
@@ -130,6 +132,7 @@ def exec_(
     source = None if from_run is None else SourceRun.find(from_run, name)
     take_dev_environment()
     if source is not None:
+        name = source.detail["run"]["job"]  # the member, if the job is partitioned
         if source.interval is not None and not (since or until):
             since, until = source.interval.start, source.interval.end
         param = (*source.params(but=param), *param)
@@ -264,6 +267,7 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
     import msgspec
 
     from agent.jobspec.instances import tasks_of
+    from agent.jobspec.partitions import inputs_of
     from agent.util.timestamps import milliseconds, timestamp
     from agent.worker.start.wanted import jobs_read, wanted_by
     from prime._contract import INPUTS_FILE
@@ -277,7 +281,7 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
         given = msgspec.json.decode(file.read_bytes(), type=kind) if file is not None else {}
     except (ValueError, RecursionError) as error:
         fail(f'--inputs {file}: expected JSON such as {{"JOB": {{"KEY": 1}}}}: {error}', USAGE)
-    if not {*wanted} <= given.keys() <= {*known}:
+    if not {*wanted} <= inputs_of(bundle.job, given) <= {*known}:
         expected = (
             f"--from-run RUN, or --inputs FILE with the outputs of {listed(known)}"
             if known

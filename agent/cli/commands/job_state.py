@@ -9,6 +9,7 @@ import click
 
 from agent.cli.common import RUN_FAILED, USAGE, fail, format_option, online, project_name, project_option, reason_option
 from agent.cli.completion import applied_jobs
+from agent.cli.families import member_option
 from agent.cli.lazy import Command
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
 @click.command("state", cls=Command)
 @click.argument("name", shell_complete=applied_jobs)
+@member_option("name")
 @click.option("--set", "changes", help="Update these keys, leaving the others unchanged.", metavar="JSON")
 @click.option("--reset", is_flag=True, help="Reset all keys to their initial values.")
 @reason_option

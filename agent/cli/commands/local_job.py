@@ -45,6 +45,8 @@ def local_run(
     from agent.project.checks import offline_checks
 
     folder, job, spec = find(name, keeps_imports=keeps_imports)
+    if spec.partitions and not spec.partition:
+        fail(f"{name} is partitioned; choose a key with --partition KEY", USAGE)
     job, spec = _changed(job, spec, config, assets_of(asset))
     spec = _with_ticks(folder, spec)
 

@@ -11,6 +11,7 @@ import click
 from agent.cli.commands.days import option_of_a_day, period_of_days, zones_of_job
 from agent.cli.common import REFUSED, USAGE, F, fail, job_of, online
 from agent.cli.completion import runs_and_jobs
+from agent.cli.families import member_option
 from agent.cli.option_types import Day, resolved
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused
@@ -57,7 +58,7 @@ def on_a_run(command: F, *, of_tick: bool = False) -> F:
 
     which = "its latest non-manual run" if of_tick else "its latest run"
     with_day = option_of_a_day("--day", text=f"With a job name: {which} for this data date.")
-    return cast("F", with_day(online(wrapped)))
+    return cast("F", with_day(member_option("run_id", "job")(online(wrapped))))
 
 
 def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:

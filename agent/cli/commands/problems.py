@@ -27,6 +27,7 @@ from agent.cli.common import (
     show_applied,
 )
 from agent.cli.completion import applied_jobs
+from agent.cli.families import members_of, partitions_option
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import TIME, period_of_ticks
 from agent.cli.terminal import formatting
@@ -564,6 +565,7 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
     metavar="ID",
 )
 @click.option("--namespace", help="Filter by namespace.")
+@partitions_option
 @period_options
 @one_day_option
 @click.option("--at", help="Only the run due at this time, or those due on this date.", type=TIME)
@@ -594,6 +596,8 @@ def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project
     """
     if not options["reason"].strip() and not options["dry_run"]:
         fail("expected --reason TEXT, which says why no repair is needed", USAGE)
+    if keys := options.pop("partitions"):
+        jobs = [job["name"] for job in members_of(client, project_name(project), jobs, keys, options["namespace"])]
     period = period_of_ticks(options.pop("since"), options.pop("until"), options.pop("at"))
     chosen = {"jobs": jobs, "namespace": options["namespace"]}
     period |= take_period(options, zones_of_choice(client, project or job_of("")[0], chosen))

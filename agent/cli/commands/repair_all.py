@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from agent.cli import api
 
 ROUNDS_MAX: Final = 4  # of further plans, because the runs that one option adds can need another option
-_SELECTING: Final = ("project", "namespace", "jobs", "except", "upstream", "downstream", "from", "to")
+_SELECTING: Final = ("project", "namespace", "jobs", "partitions", "except", "upstream", "downstream", "from", "to")
 
 
 def start(client: api.Client, body: api.RepairBody, **options: Any) -> None:

@@ -24,6 +24,7 @@ from agent.cli.common import (
     with_reason,
 )
 from agent.cli.completion import applied_jobs, replay_ids
+from agent.cli.families import member_option
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import TICK_TIME
 from agent.cli.project.unapplied import note_difference, wait_for_dev
@@ -55,6 +56,7 @@ def replay() -> None:
 @click.argument("name", metavar="JOB", shell_complete=applied_jobs)
 @click.argument("start", type=TICK_TIME)
 @click.argument("end", type=TICK_TIME, required=False)
+@member_option("name")
 @click.option("--downstream", is_flag=True, help="Also run all downstream jobs, in dependency order.")
 @click.option("--parallel", default=1, show_default=True, type=click.IntRange(1, 100), help="Maximum concurrent runs.")
 @click.option("--reverse", is_flag=True, help="Start with the last tick.")

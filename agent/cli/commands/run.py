@@ -40,6 +40,7 @@ from agent.cli.common import (
     without,
 )
 from agent.cli.completion import applied_jobs, instances, run_ids, runs_and_jobs
+from agent.cli.families import member_option
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import TICK_TIME, TIME, Time, moment, resolved
 from agent.cli.terminal import formatting
@@ -72,6 +73,7 @@ run.add_command(reject)
 
 @run.command("list")
 @click.argument("of", required=False, metavar="[JOB]", shell_complete=applied_jobs)
+@member_option("of", "job")
 @click.option("-p", "--project", help="Filter by project.")
 @click.option("--namespace", help="Filter by namespace.")
 @click.option("--job", shell_complete=applied_jobs, help="Filter by job.")

@@ -22,6 +22,7 @@ from agent.cli.common import (
     show_applied,
 )
 from agent.cli.completion import applied_jobs
+from agent.cli.families import member_option, members_of, partitions_option
 from agent.cli.lazy import Command, LazyGroup
 from agent.cli.option_types import TIME, TIME_OR_EMPTY, Time, duration_type, period_of_ticks
 from agent.cli.terminal import formatting
@@ -150,6 +151,7 @@ def show_ticks(response: api.TicksAnswer) -> None:
 
 @click.command("ticks", cls=Command)
 @click.argument("name", metavar="JOB", shell_complete=applied_jobs)
+@member_option("name")
 @click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (36h).", type=TIME)
 @click.option("--until", help="Only ticks up to this time. A date includes that day.", type=TIME)
 @click.option("--at", help="Only this tick, or the ticks on this date.", type=TIME_OR_EMPTY)
@@ -198,9 +200,18 @@ def _ticks_of(tick: api.TickView | api.TickRangeView) -> str:
 @click.argument("names", metavar="[JOB]...", nargs=-1, shell_complete=applied_jobs)
 @click.option("--all", "every", is_flag=True, help="All jobs in the project or --namespace.")
 @click.option("--namespace", help="With --all: filter by namespace.")
+@partitions_option
 @project_option
 @online
-def enable(client: api.Client, names: tuple[str, ...], every: bool, namespace: str | None, project: str | None) -> None:  # noqa: FBT001
+def enable(
+    client: api.Client,
+    names: tuple[str, ...],
+    *,
+    every: bool,
+    namespace: str | None,
+    partitions: list[str],
+    project: str | None,
+) -> None:
     """Enable job schedules and unpause DAGs.
 
     This also takes over jobs from another scheduler. They start at their next tick or, with catch_up, after the last
@@ -208,7 +219,7 @@ def enable(client: api.Client, names: tuple[str, ...], every: bool, namespace: s
     """
     project = project_name(project)
     url: Final = ("projects", project, "schedules", "enable")
-    names = _selected(client, project, names, namespace, every=every)
+    names = _selected(client, project, names, namespace, partitions, every=every)
     _change("enable", names, lambda jobs: client.post(url, {"jobs": jobs}))
 
 
@@ -218,6 +229,7 @@ def enable(client: api.Client, names: tuple[str, ...], every: bool, namespace: s
 @click.option("--external", is_flag=True, help="Another scheduler runs the jobs from now on.")
 @click.option("--all", "every", is_flag=True, help="All jobs in the project or --namespace.")
 @click.option("--namespace", help="With --all: filter by namespace.")
+@partitions_option
 @project_option
 @online
 def disable(
@@ -227,6 +239,7 @@ def disable(
     external: bool,  # noqa: FBT001
     every: bool,  # noqa: FBT001
     namespace: str | None,
+    partitions: list[str],
     project: str | None,
 ) -> None:
     """Disable job schedules. Existing runs continue, and you can still start manual runs and replays.
@@ -235,7 +248,7 @@ def disable(
     Airflow API.
     """
     project = project_name(project)
-    names = _selected(client, project, names, namespace, every=every)
+    names = _selected(client, project, names, namespace, partitions, every=every)
     url: Final = ("projects", project, "schedules", "disable")
     body: api.DisableBody = {"jobs": (), "reason": reason}
     if external:
@@ -244,11 +257,13 @@ def disable(
 
 
 def _selected(
-    client: api.Client, project: str, names: tuple[str, ...], namespace: str | None, *, every: bool
+    client: api.Client, project: str, names: tuple[str, ...], namespace: str | None, keys: list[str], *, every: bool
 ) -> tuple[str, ...]:
     """Return the named jobs, or with --all the DAGs and scheduled jobs. Exits with code 2 if neither is given."""
     if every == bool(names) or (namespace is not None and not every):
         fail("expected either the names of jobs or --all, which --namespace can restrict", USAGE)
+    if keys:
+        return tuple(job["name"] for job in members_of(client, project, names, keys, namespace) if job["interval"])
     if names:
         return names
     jobs = client.get(("projects", project, "jobs"), namespace=namespace)["jobs"]

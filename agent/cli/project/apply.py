@@ -8,11 +8,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from agent.cli.common import count, listed, problem_view, show_applied
+from agent.cli.families import applied_families
 from agent.cli.project.environment import refuse_other, show_unexpanded
 from agent.cli.project.project_settings import Change, applied_settings, changes_of, lines_of, note_kept, own_settings
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.client.errors import Refused
+from agent.jobspec.partitions import member_name, split_member
 from agent.project.requests import APPLY_S, EXECUTABLE, JOBS_MAX, archives_of, job_body, send_jobs
 
 if TYPE_CHECKING:
@@ -28,10 +30,12 @@ APPLY_BATCH_BYTES: Final = 24 * 1024 * 1024  # size of one request
 ARCHIVES_BATCH_BYTES: Final = 40 * 1024 * 1024  # in addition, if the agent lacks all of them
 
 
-def apply_jobs(client: api.Client, selection: Selection, *, move: bool = False) -> list[api.JobsAppliedView]:
+def apply_jobs(
+    client: api.Client, selection: Selection, *, move: bool = False, prune: bool = False
+) -> list[api.JobsAppliedView]:
     """Send jobs, by namespace, and return the responses. Raises Refused, with advice if a plugin is not applied yet.
 
-    move: let them come from other namespaces.
+    move: let them come from other namespaces. prune: end the keys that were deleted from fixed lists.
     """
     from agent.cli.project.plugin_files import refuse_unapplied
     from agent.cli.project.skip_warnings import applied_downstreams, skip_warnings
@@ -42,11 +46,14 @@ def apply_jobs(client: api.Client, selection: Selection, *, move: bool = False) 
     assert folder.project is not None
     refuse_unapplied(client, folder.project.name, folder, jobs)
     requests = batches_of(jobs, selection.unchanged)
+    options = {"move": True} if move else {}
+    if prune and unlisted_members(client, selection):  # older agents refuse the key
+        options["prune_partitions"] = True
     responses = []
     with Progress("applying jobs", len(jobs)) as progress:
         for number, (_namespace, batch) in enumerate(requests, 1):
             try:
-                responses += _apply_batch(client, batch, selection, {"move": True} if move else {})
+                responses += _apply_batch(client, batch, selection, options)
             except Refused as error:
                 whole = _with_other_problems(error, client, requests[number:], selection)
                 raise _with_advice(whole, client, folder, selection.changed) from error
@@ -337,11 +344,30 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
             raise
         return {}  # nothing was applied yet
     present = set(names)
+    # A new family adopts the jobs that are named like its members.
+    families = {spec.name for job in selection.changed if (spec := job.file.parsed.job) and spec.partitions}
     missing = {namespace: list[str]() for namespace in whole}
-    for job in jobs:
-        if job["name"] not in present and job["namespace"] in missing:
-            missing[job["namespace"]].append(job["name"])
+    homes = {job["name"]: job["namespace"] for job in jobs if not job.get("family")}
+    if whole:
+        homes |= {family["name"]: family["namespace"] for family in applied_families(client, folder.project.name)}
+    for name, namespace in homes.items():
+        if name not in present and namespace in missing and not split_member(name, families):
+            missing[namespace].append(name)
     return {namespace: sorted(found) for namespace, found in missing.items() if found}
+
+
+def unlisted_members(client: api.Client, selection: Selection) -> list[str]:
+    """Return the active members whose keys were deleted from the fixed lists of the selected jobs."""
+    assert selection.folder.project is not None
+    families = {family["name"]: family for family in applied_families(client, selection.folder.project.name)}
+    specs = (job.file.parsed.job for job in selection.jobs if selection.name_of(job) in families)
+    return [
+        member_name(spec.name, key["key"])
+        for spec in specs
+        if spec is not None and isinstance(spec.partitions, tuple)
+        for key in families[spec.name]["keys"]
+        if key["active"] and key["key"] not in spec.partitions
+    ]
 
 
 def _is_below(folder: Path, where: Path) -> bool:

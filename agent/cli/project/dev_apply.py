@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from agent.cli.common import listed, no_environment, problem_view, show_applied, show_problems
+from agent.cli.families import applied_families
 from agent.cli.project.apply import apply_jobs, apply_project, drop_settled_warnings
 from agent.cli.project.dev_renames import renames
 from agent.cli.project.job_selection import Selection, import_with
@@ -138,7 +139,9 @@ class Applier:
         return any(old not in names or new in names for old, new in self.renamed.items())
 
     def _job_names(self) -> set[str]:
-        return {job["name"] for job in self.client.get(("projects", self.project, "jobs"), consistent=True)["jobs"]}
+        jobs = self.client.get(("projects", self.project, "jobs"), consistent=True)["jobs"]
+        families = {family["name"] for family in applied_families(self.client, self.project)}
+        return families.union(job["name"] for job in jobs if not job.get("family"))
 
     def _enter_environment(self, folder: Folder) -> Sequence[Problem]:
         """Give the folder the variables of the environment. Return the problems of its file."""
@@ -292,7 +295,7 @@ class Applier:
     def _send(self, folder: Folder, jobs: Sequence[FolderJob], read: Mapping[str, _Job]) -> list[api.JobsAppliedView]:
         """Apply all jobs that have no errors, and return the responses. An agent accepts all of a request or none."""
         try:
-            responses = apply_jobs(self.client, Selection(folder, jobs), move=True)
+            responses = apply_jobs(self.client, Selection(folder, jobs), move=True, prune=True)
         except Refused as error:
             problems = _problems_of(error, jobs[0].file.path)
             if len(jobs) == 1:

@@ -28,7 +28,7 @@ from agent.cli.common import (
     without,
 )
 from agent.cli.lazy import Command
-from agent.cli.project.apply import batches_of, missing_jobs, plan_jobs
+from agent.cli.project.apply import batches_of, missing_jobs, plan_jobs, unlisted_members
 from agent.cli.project.captures import capture_option, compared, comparison_lines, last_steps, with_dags
 from agent.cli.project.environment import applying_options, refuse_other, show_unexpanded, switches
 from agent.cli.project.job_selection import Selection, read_jobs
@@ -96,7 +96,9 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     formatting.problems(warnings)
     _warn(further)
     planned = sorted([*planned, *_unchanged(selection)], key=lambda job: job["name"])
-    changed = bool(before is None or settings or between["dependencies"] or (prune and missing)) or any(
+    ending = unlisted_members(client, selection) if prune else []
+    job_notes += [f"--prune ends the unlisted keys of {listed(ending)}"] if ending else []
+    changed = bool(ending or before is None or settings or between["dependencies"] or (prune and missing)) or any(
         job["effect"] != "unchanged" for job in planned
     )
     view = {"project": project, "changed": changed, "settings": settings, "jobs": _views(selection, planned, between)}

@@ -30,7 +30,7 @@ IN_AN_EMPTY_FOLDER = [
     "docs/failed.md",
     "docs/gaps.md",
     "docs/from-other-tools.md",
-    "docs/recipes/customers.md",
+    "docs/partitions.md",
     "docs/recipes/hosted-warehouse.md",
 ]
 

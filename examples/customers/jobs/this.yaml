@@ -1,0 +1,2 @@
+owner: billing@example.com
+files: [data]
