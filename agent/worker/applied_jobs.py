@@ -10,7 +10,7 @@ import msgspec
 from agent.jobspec.bundle import timing_bundle
 from agent.jobspec.coverage.present_windows import with_past
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.job_blob import JobBlob, member_blob
 from agent.jobspec.reads import JobKey
 from agent.leader.schedules.timelines import timeline_of
 from agent.replication.replica import Replica
@@ -31,7 +31,10 @@ class AppliedJobs:
         """Return a job, None if it is not applied."""
         project, name = key
         row = self._replica.table.rows.jobs.get(project, {}).get(name)
-        return None if row is None else msgspec.json.decode(await self.blob("job", row.spec), type=JobBlob)
+        if row is None:
+            return None
+        blob = msgspec.json.decode(await self.blob("job", row.spec), type=JobBlob)
+        return member_blob(blob, row.partition) if row.partition else blob
 
     async def windows(self, key: JobKey) -> DataWindows | None:
         """Return the windows of a job, None if it has no ticks."""

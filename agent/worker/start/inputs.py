@@ -8,9 +8,10 @@ stale, as with any other data.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any, Final
 
 import msgspec
@@ -19,10 +20,13 @@ from agent.errors import PrimeError
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.given import INPUT, GivenResult
-from agent.jobspec.reads import JobKey, Link, direct_read, value_ticks
+from agent.jobspec.partitions import inputs_of, member_name
+from agent.jobspec.reads import JobKey, Link, Reader, direct_read, value_ticks
 from agent.jobspec.task_outputs import decode_outputs, explained_outputs, is_own_outputs
 from agent.leader.schedules.timelines import timeline_of
+from agent.lineage import partitions
 from agent.lineage.builds import check_stands_in, value_ticks_of_build
+from agent.lineage.job_keys import key_meant
 from agent.lineage.readers import Readers, upstream_keys
 from agent.rendering.task_outputs import items_of
 from agent.replication.replica import Replica
@@ -31,6 +35,7 @@ from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
 from agent.runtable.rows.model import AttemptState, Instance, InstanceKind, InstanceState, Origin, Run, RunState
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.runtable.ticks import job_names
+from agent.runtable.ticks.awaited_ticks import counted_ticks
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.runtable.views.steps import is_step, last_steps
 from agent.store.blobs import BlobStore
@@ -109,16 +114,17 @@ class Inputs:
 
     async def read(self, wanted: Wanted | None, instance: str) -> InputFiles:
         """Return the inputs of an instance. Raises NoInput, HistoryBehind, StoreError."""
-        found = {}
-        for name in jobs_read(self._bundle.job, wanted):
+        found: dict[str, list[_Result]] = {}
+        names = jobs_read(self._bundle.job, wanted)
+        for name in names:
             self._exact = wanted is not None and name in wanted.jobs
             try:
-                found[name] = await self._ticks(name)
+                found |= await self._input(name)
             except ValueError as error:
                 raise NoInput(f"input {name}: {error}") from error
             except HistoryError as error:
                 raise HistoryBehind(str(error)) from error
-        files = {INPUTS_FILE: msgspec.json.encode(found)} if found else {}
+        files = {INPUTS_FILE: msgspec.json.encode(found)} if names else {}
         if wanted is None:
             _check_size(sum(map(len, files.values())))
         elif wanted.steps or wanted.item:
@@ -162,39 +168,82 @@ class Inputs:
         self._sources.append(source)
         return {"outputs": {}, "value": str(len(self._sources) - 1)}
 
-    async def _ticks(self, name: str) -> list[_Result]:
+    async def _input(self, name: str) -> dict[str, list[_Result]]:
+        """Return an input's entries in INPUTS_FILE: one under its own name, or for a fan-in one per member."""
         run = self._run
         table = self._replica.table
-        if (given := self._bundle.given.get(INPUT + name)) is not None:
-            return [_given(run, result) for result in given]
-        key = job_names.meant(table, job_names.known_as(table, f"{run.project}/{name}", run.created_at_ms))
-        job = key.partition("/")[2]
-        plans = (gate.plan for gate in run.gates if gate.plan.kind is not GateKind.PAST)
-        gate = next((plan for plan in plans if job_names.meant(table, f"{plan.project}/{plan.job}") == key), None)
+        if given := self._given_inputs(name):
+            return given if name in given else _with_success(given)
+        members = partitions.members_read(table, self._bundle, name)
+        if members is None:
+            key = key_meant(table, job_names.known_as(table, f"{run.project}/{name}", run.created_at_ms))
+        elif not self._bundle.job.partition:
+            return await self._fan_in(name, members)
+        elif members:
+            key = members[self._bundle.job.partition]
+        else:
+            raise NoInput(f"it has no key {self._bundle.job.partition}; add the key to its `partitions`")
+        return {name: await self._ticks(key, await self._reader({key}))}
+
+    def _given_inputs(self, name: str) -> dict[str, list[_Result]]:
+        """Return the values that a test supplies for an input or its members."""
+        given = self._bundle.given
+        jobs = (address.removeprefix(INPUT) for address in given if address.startswith(INPUT))
+        own = (job for job in jobs if name in inputs_of(self._bundle.job, [job]))
+        return {job: [_given(self._run, result) for result in given[INPUT + job]] for job in own}
+
+    async def _fan_in(self, family: str, members: Mapping[str, JobKey]) -> dict[str, list[_Result]]:
+        reader = await self._reader({*members.values()})
+        found = {}
+        for partition, key in sorted(members.items()):
+            try:
+                found[member_name(family, partition)] = await self._ticks(key, reader, is_fan_in=True)
+            except NoInput as error:
+                raise NoInput(f"key {partition}: {error}") from error
+        return _with_success(found)
+
+    @cached_property
+    def _gates(self) -> dict[JobKey, GatePlan]:
+        """The run's first gate for each upstream job."""
+        plans = (gate.plan for gate in reversed(self._run.gates) if gate.plan.kind is not GateKind.PAST)
+        return {key_meant(self._replica.table, f"{plan.project}/{plan.job}"): plan for plan in plans}
+
+    async def _reader(self, upstreams: Collection[JobKey]) -> Reader:
+        """Return the run's job with links to some of its upstream jobs."""
+        table = self._replica.table
+        bundle = partitions.resolved(table, self._bundle)
+        keys = upstream_keys(table, bundle, self._run.created_at_ms)
+        wanted = {name: key for name, key in keys.items() if key in upstreams}
+        return await Readers(table, self._jobs.windows).of_bundle(bundle, wanted)
+
+    async def _ticks(self, key: JobKey, reader: Reader, *, is_fan_in: bool = False) -> list[_Result]:
+        run = self._run
+        table = self._replica.table
+        gate = self._gates.get(key)
         lenient = gate is not None and gate.rule is not TriggerRule.ALL_SUCCESS
         if gate is not None and gate.kind is GateKind.RUN:
             return [await self._result(gate.run_id, "its run in the pipeline", lenient=lenient)]
         if run.origin is Origin.TEST:
-            raise NoInput(f"the test has no value for it; add `/{INPUT}{name}` to `given`, or use `scope: upstream`")
-        results = []
-        for tick_ms in await self._awaited((run.project, job), gate):
+            raise NoInput(f"the test has no value for it; add `/{INPUT}{key[1]}` to `given`, or use `scope: upstream`")
+        awaited = GatePlan(GateKind.TICKS, *key, ticks_ms=tuple(await self._awaited(key, gate, reader)))
+        results: list[_Result] = []
+        for tick_ms in counted_ticks(table, awaited):  # a partition key may have been removed while the run waited
             tick = f"its tick {timestamp(tick_ms)}"
-            if (run_id := await tick_run_id(self._replica, run.project, job, tick_ms)) is None:
+            if is_fan_in and partitions.omits(table, run, key, tick_ms):
+                results.append({"scheduled_at": timestamp(tick_ms), "run": "", "state": "omitted", "outputs": {}})
+                continue
+            if (run_id := await tick_run_id(self._replica, *key, tick_ms)) is None:
                 raise NoInput(f"{tick} has no run; replay that tick, or run this job with --upstream")
             results.append(await self._result(run_id, tick, lenient=lenient))
         return results
 
-    async def _awaited(self, key: JobKey, gate: GatePlan | None) -> Sequence[int]:
+    async def _awaited(self, key: JobKey, gate: GatePlan | None, reader: Reader) -> Sequence[int]:
         """Return the ticks of a job whose values the run gets.
 
         A manual run has no gate. That of a replay can have fewer or more ticks, or those of another timetable.
         """
         table = self._replica.table
         at_ms = self._run.scheduled_at_ms
-        keys = upstream_keys(table, self._bundle, self._run.created_at_ms)
-        reader = await Readers(table, self._jobs.windows).of_bundle(
-            self._bundle, {n: k for n, k in keys.items() if k == key}
-        )
         if key not in reader.links:  # a run with its own file can lack the dependency
             reader = replace(reader, links={key: Link(timeline_of(table, *key), await self._jobs.windows(key))})
         is_scheduled = gate is not None and not gate.replay
@@ -312,6 +361,11 @@ class Inputs:
             self._shown += size
             entry["outputs"], _why = await asyncio.to_thread(explained_outputs, blob)
         return entry
+
+
+def _with_success(members: Mapping[str, list[_Result]]) -> dict[str, list[_Result]]:
+    """Return the members that a fan-in receives: those with a successful tick."""
+    return {name: ticks for name, ticks in members.items() if any(tick["state"] == RunState.SUCCESS for tick in ticks)}
 
 
 def _raw_outputs(tree: bytes) -> object:
