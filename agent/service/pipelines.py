@@ -17,6 +17,7 @@ from agent.lineage import job_links, partitions
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
+from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GateKind
@@ -108,16 +109,22 @@ class Pipelines:
         The request's config and params apply to the requested job only. Raises Refusal like `Runs.submit`, and
         "missing_dependency" if an upstream job is not applied, "too_large".
         """
-        self._catalog.job(project, job)
+        table = self._context.replica.table
+        members = families.members(table.rows, project, job) if table.is_test(project) else []  # a test runs all keys
+        requested = [(project, name) for name in members or [job]]
+        self._catalog.job(*requested[0])
         check_request(request)
         if request.check_dependencies:
             text = "check_dependencies is not available for pipelines, whose runs wait for each other"
             raise Refusal("invalid", text, 422)
         context = self._context
         at = request.scheduled_at or this_second(self._context)
-        keys = self.scope_of((project, job), scope, depth, caller.rights)
+        keys = self.scope_of(requested[0], scope, depth, caller.rights)
+        if members:
+            of_all = dict.fromkeys(key for one in requested for key in self.scope_of(one, scope, depth, caller.rights))
+            keys = in_order(partial(job_links.upstreams, table), of_all)
         namespace_scope = cache(self._runs.scope)
-        requests = {key: _without_values(request) for key in keys} | {(project, job): request}  # `given` is for all
+        requests = {key: _without_values(request) for key in keys} | dict.fromkeys(requested, request)
         prepared = [await self._prepare(key, requests[key], at, namespace_scope) for key in keys]
         prepared = [await self._runs.with_state_rules(run, at, keys) for run in prepared]
         _require_operator(caller, [(run.bundle.project, run.bundle.namespace) for run in prepared])  # if one has moved
@@ -129,9 +136,9 @@ class Pipelines:
         key, keep_ms = request_key(context, request, project, caller)
         scheduled_at_ms = milliseconds(at)
         pipeline = f"{PIPELINE}{new_id()}"
-        own = prepared[keys.index((project, job))].bundle
+        own = prepared[keys.index(requested[0])].bundle
         require_user(caller, project, own.namespace, own.job, request)
-        what = f"run {ids[project, job]} of {project}/{own.namespace}/{job}, pipeline {pipeline}"
+        what = f"run {ids[requested[0]]} of {project}/{own.namespace}/{job}, pipeline {pipeline}"
         command = c.SubmitPipeline(
             context.now_ms(),
             pipeline,

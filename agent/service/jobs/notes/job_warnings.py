@@ -17,6 +17,7 @@ from agent.jobspec.job_blob import JobBlob, member_blob
 from agent.jobspec.render.compile import spec_file
 from agent.lineage.job_keys import record_of
 from agent.lineage.lost_writers import abandoned_tables, dropped_tables
+from agent.lineage.partitions import family_key
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import JobResources
 from agent.runtable.rows.window_rows import WindowUntil
@@ -33,6 +34,7 @@ from agent.service.jobs.notes.build_changes import former_build_warnings
 from agent.service.jobs.notes.followed_jobs import follower_warnings
 from agent.service.jobs.notes.repeated_values import repeated_value_warnings
 from agent.service.jobs.notes.schedule_notes import Before, revision_warnings, schedules_before
+from agent.service.jobs.notes.shared_tables import shared_table_warnings
 from agent.service.jobs.notes.value_expiry import expiry_warnings
 from agent.service.schedules.status import TickFinder
 from agent.store.errors import BlobError
@@ -96,10 +98,11 @@ async def cross_job_warnings(deployment: Deployment, unchanged: Collection[str])
     """Check how the deployed jobs, and the unchanged jobs of the same command, fit in with all other jobs."""
     await asyncio.sleep(0)  # applying the command has used up this turn of the event loop
     await paced(deployment.table.graph_steps())
+    of_families = await _run([_shared_tables], deployment)  # including those without a member to sample
     deployment = deployment.with_samples()
     unchanged = [families.sample(deployment.table.rows, deployment.project, name) for name in unchanged]
     blobs = {**deployment.blobs, **await _worth_checking(deployment, unchanged)}
-    return await _run(CROSS_JOB_CHECKS, replace(deployment, blobs=blobs))
+    return of_families + await _run(CROSS_JOB_CHECKS, replace(deployment, blobs=blobs))
 
 
 async def edit_warnings(deployment: Deployment) -> tuple[Problem, ...]:
@@ -126,6 +129,13 @@ async def _worth_checking(deployment: Deployment, unchanged: Collection[str]) ->
     return await deployment.catalog.blobs_by_name(project, names)
 
 
+async def _shared_tables(deployment: Deployment) -> Iterable[Problem]:
+    blobs = deployment.blobs.values()
+    return await shared_table_warnings(
+        deployment.context, deployment.catalog, deployment.project, blobs, deployment.reach
+    )
+
+
 async def _missing_upstreams(deployment: Deployment) -> Iterable[Problem]:
     return missing_jobs(deployment.table, deployment.project, deployment.blobs, deployment.reach)
 
@@ -148,7 +158,8 @@ async def _repeated_values(deployment: Deployment) -> Iterable[Problem]:
     project = deployment.project
     ending = [name for name, blob in deployment.blobs.items() if blob.job.schedule.end_date]
     downstream = {key for name in ending for key in table.graph.downstreams((project, name)) if key[0] == project}
-    readers = {key[1] for key in downstream if deployment.reach.has_job(table, key)} - deployment.blobs.keys()
+    visible = {family_key(table, key) for key in downstream if deployment.reach.has_job(table, key)}
+    readers = {families.sample(table.rows, *key) for key in visible} - deployment.blobs.keys()
     blobs = {**deployment.blobs, **await deployment.catalog.blobs_by_name(project, sorted(readers))}
     return await repeated_value_warnings(
         blobs, partial(deployment.catalog.timing, project), deployment.context.now_ms()

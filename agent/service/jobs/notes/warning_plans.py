@@ -65,8 +65,10 @@ class PlannedWarnings(NamedTuple):
 
 
 def preview_of(namespace: str, file: JobFile, checked: CheckedFile) -> bytes:
-    """Encode a job's preview. The only asset that the cross-job checks read is the list of dbt models."""
+    """Encode a job's preview. The cross-job checks read no assets but the list of dbt models and a family's SQL."""
     assets = {LISTING: file.assets[LISTING]} if LISTING in file.assets else {}
+    if checked.parsed.job is not None and checked.parsed.job.partitions:
+        assets = dict(file.assets)
     spec_only = replace(file, assets=assets, files={}, archives={})
     warnings = [problem for problem in checked.problems if problem.severity is Severity.WARNING]
     return msgspec.msgpack.encode(Preview(namespace, spec_only, checked.resources, warnings))
