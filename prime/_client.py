@@ -154,7 +154,7 @@ class Client:
         Args:
             keys: maps each key to its last day of data, inclusive.
         """
-        if not isinstance(keys, Mapping) or None in keys.values():
+        if not hasattr(keys, "items") or None in keys.values():
             raise TypeError('keys: expected a dict with the last day of each key, such as {"acme": "2026-03-31"}')
         remove = [{"key": _partition_key(key), "to": _day(day)} for key, day in keys.items()]
         return list(self._change_partitions(name, namespace, {"remove": remove})["removed"])

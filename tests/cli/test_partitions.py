@@ -117,7 +117,8 @@ def test_keys_are_added_selected_and_removed(project, agent):
     assert project.names("job list load") == ["load.acme", "load.globex"]
     assert "--partition" in project("job run load", code=4).err
     assert "acme acme" in project("job run load --partition acme --follow").out
-    assert len(project.names("run list load")) == 1
+    assert [len(project.names(f"run list {job}")) for job in ("load", "report", "load --partition globex")] == [1, 0, 0]
+    project("run clear load", code=4)
     project("job exec load --from-run load.acme")
     project("job disable load --partition globex --reason unpaid")
     jobs = project("job list -o json").json()["jobs"]

@@ -72,7 +72,7 @@ def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:
     while response["next_cursor"] and len(runs) < SEARCHED:
         response = client.get(("runs",), **query | {"cursor": response["next_cursor"]})
         runs += response["runs"]
-    _refuse_several_projects(runs, name)
+    _refuse_ambiguous(runs, name)
     if not runs and project and not response["notes"]:  # those before a rename have the former name
         of_day = client.get(("projects", project, "jobs", name, "ticks"), day=str(day), limit=1, next=0)["of_day"]
         runs = [client.get(("runs", tick["run"]))["run"] for tick in of_day[:SEARCHED] if tick["run"]]
@@ -97,7 +97,9 @@ def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:
     return runs[0]["id"]
 
 
-def _refuse_several_projects(runs: list[api.RunView], name: str) -> None:
+def _refuse_ambiguous(runs: list[api.RunView], name: str) -> None:
+    if any(run["job"] != name for run in runs):
+        fail(f"{name} runs once per partition key; name one key's job, such as {runs[0]['job']}", REFUSED)
     projects = sorted({run["project"] for run in runs})
     if len(projects) > 1:
         fail(f"several projects have a job {name!r}: use {' or '.join(f'{one}/{name}' for one in projects)}", REFUSED)
@@ -127,7 +129,7 @@ def _latest(client: api.Client, text: str) -> api.RunView | None:
     project, name = job_of(text)
     response = client.get(("runs",), job=name, project=project or None, limit=1 if project else SEARCHED)
     runs = response["runs"]
-    _refuse_several_projects(runs, name)
+    _refuse_ambiguous(runs, name)
     if not runs and not _PREFIX.fullmatch(text) and "notes" in response:  # older agents send no notes
         none = f"the job {name} has no runs on record; `prime job run {name}` starts one"
         fail("; ".join(response["notes"]) or none, REFUSED)

@@ -34,6 +34,7 @@ class RunFilter:
     scheduled_ms: range | None = None
     ended_since_ms: int | None = None
     requested_by: str = ""
+    job_prefix: str = ""  # such as `load.`, for all members of a family
 
 
 def within_term(within: Namespaces) -> tuple[str, list[str]]:
@@ -100,6 +101,9 @@ def select_columns(
     if filter.ended_since_ms:
         terms.append("finished_at_ms >= ?")
         values.append(filter.ended_since_ms)
+    if filter.job_prefix:
+        terms.append("instr(job, ?) = 1")
+        values.append(filter.job_prefix)
     if filter.requested_by:
         terms.append("instr(requested_by, ?) = 1")
         values.append(filter.requested_by)
