@@ -48,7 +48,7 @@ async def inputs_at(table: Table, upstreams: Upstreams, tick_ms: int, *, backfil
     # The newest run of each upstream build must have succeeded.
     required_gates += _gates_on_builds(table, reader, job_gates, backfill=backfill)
     if backfill:
-        required_gates += _gates_on_loads(upstreams, ticks_read, job_gates)  # each tick with its data needs a run
+        required_gates += _gates_on_loads(table, upstreams, ticks_read, job_gates)
     state = state_of(table, upstreams.bundle.project, upstreams.bundle.job.name, tick_ms)
     if backfill or state is TickState.BLOCKED:  # a repair completes a backfill whose first load has failed
         required_gates += gates_on_first_loads(table, reader)  # an upstream job with state must have run once
@@ -75,7 +75,9 @@ def _gates_on_builds(table: Table, reader: Reader, gates: Sequence[GatePlan], *,
                 yield replace(gate, ticks_ms=(due_ms,), disabled=None)  # None insists on a run
 
 
-def _gates_on_loads(upstreams: Upstreams, ticks_read: Sequence[Read], gates: Sequence[GatePlan]) -> Iterator[GatePlan]:
+def _gates_on_loads(
+    table: Table, upstreams: Upstreams, ticks_read: Sequence[Read], gates: Sequence[GatePlan]
+) -> Iterator[GatePlan]:
     """Yield gates by which a tick of a backfill needs a run of each upstream tick that has a part of its data.
 
     If a load was first applied on March 10, scheduled readers do without its earlier ticks. But a backfill of the
@@ -100,4 +102,8 @@ def _gates_on_loads(upstreams: Upstreams, ticks_read: Sequence[Read], gates: Seq
             continue
         windows = reader.links[read.job].windows
         if windows is not None and not windows.latest:  # the upstream job needs all its ticks
-            yield replace(first_gates[read.job], ticks_ms=read.of_window, disabled=None)  # None insists on a run
+            gate = first_gates[read.job]
+            ticks = read.of_window
+            if gate.fan_in and gate.rule is TriggerRule.ALL_DONE:  # it also omits a key that failed further upstream
+                ticks = tuple(at for at in ticks if state_of(table, *read.job, at) is not TickState.FOLLOWED_FAILED)
+            yield replace(gate, ticks_ms=ticks, disabled=None)  # None insists on a run
