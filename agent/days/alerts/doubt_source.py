@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from agent.days.alerts import day_sets
 from agent.days.alerts.announcements import announcement_key
-from agent.days.alerts.source import Draft, Finding, Source
+from agent.days.alerts.family_groups import family_group, names_in_command
+from agent.days.alerts.source import NAMED_MAX, Draft, Finding, Source
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.report.doubt_entries import doubt_entry
 from agent.days.tables.doubts import Doubts
@@ -35,7 +36,9 @@ class DoubtSource(Source[_Doubtful]):
 
     def _finding(self, job: str, doubt: Doubt) -> _Doubtful:
         days = {job: day_sets.at_times([doubt.tick_ms])}
-        return _Doubtful(cause=str(doubt.tick_ms), root=job, jobs=[job], wrong=days, idle=days, doubt=doubt)
+        cause = str(doubt.tick_ms)
+        group = family_group(self._finder.table, job, cause)
+        return _Doubtful(cause=cause, group=group, root=job, jobs=[job], wrong=days, idle=days, doubt=doubt)
 
     def adopt(self, row: Announcement) -> Iterator[Told]:
         """Yield the alert's only tick."""
@@ -52,21 +55,26 @@ class DoubtSource(Source[_Doubtful]):
         return union(doubtful, self.in_progress(job, days), day_sets.of_ticks(finder.timelines, finder.ended(job)))
 
     async def draft(self, endpoint: str, findings: Sequence[_Doubtful]) -> Draft:
-        """Describe a doubtful tick, with the commands that reload and accept it."""
+        """Describe a doubtful day of a job or family, with the commands that reload and accept it."""
         job, doubt = findings[0].root, findings[0].doubt
-        view = await doubt_entry(self._finder, job, doubt, self._data_days)
+        jobs = [finding.root for finding in findings]
+        names = names_in_command(self._finder.table, jobs)
+        view = await doubt_entry(self._finder, job, doubt, self._data_days, names)
+        advice = [*view.advice, f"if the count is right: `{view.dismiss_command}`"]
+        if view.command and len(names) < len(jobs):
+            advice.append("the command reloads every key; add `--partition KEY` to reload only some")
         facts = ProblemFacts(
             key=announcement_key(endpoint, EventKind.DOUBTFUL, job, doubt.tick_ms),
             kind=EventKind.DOUBTFUL,
-            why=view.why,
+            why=view.why if len(jobs) == 1 else f"for {job}, {view.why}",
             error="",
             since_ms=doubt.tick_ms,
-            ticks=1,
-            jobs=(job,),
-            job_count=1,
+            ticks=len(jobs),
+            jobs=tuple(jobs[:NAMED_MAX]),
+            job_count=len(jobs),
             blocked=(),
             blocked_count=0,
             command=view.command,
-            advice=(*view.advice, f"if the count is right: `{view.dismiss_command}`"),
+            advice=tuple(advice),
         )
         return Draft(facts, EventKind.DOUBTFUL, job, doubt.tick_ms)

@@ -10,6 +10,7 @@ from agent.days.problems.census.queued_ticks import is_of_backfill
 from agent.days.problems.tick_ranges import Ticks
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of, path_of
+from agent.runtable.rows.tick_rows import TickState
 from agent.util.time_sets import Periods, overlaps
 
 
@@ -23,7 +24,10 @@ def backfilled_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
 
 def missing_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
     """Yield the open ticks of a job, except those that are merely late or already running again."""
-    return (ticks for ticks in finder.open_ticks(job) if ticks.kind not in (OpenKind.OVERDUE, OpenKind.REPAIRING))
+    for ticks in finder.open_ticks(job):
+        is_omitted = ticks.state is TickState.NEW_PARTITION  # a fan-in runs without a new key's history
+        if ticks.kind not in (OpenKind.OVERDUE, OpenKind.REPAIRING) and not is_omitted:
+            yield ticks
 
 
 def repaired_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:

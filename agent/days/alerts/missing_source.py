@@ -110,14 +110,14 @@ class MissingSource(Source[_Missing]):
         return subscriber_of(self._finder.table, row) in self._with_follow_ups
 
     async def needs(self, findings: Sequence[_Missing]) -> set[str]:
-        """Return the command's verb and options, and the problem's ID if the command depends on it."""
+        """Return the command's verb and options, and the problem's ID unless the command simply names the root jobs."""
         group = self._part_of_group(findings)
         below = await paced(open_below(self._survey.graph, group.roots))
         command = (await paced(remedy_of(self._survey, group, below, JobWindows()))).command
         if command is None or group.excluded is Excluded.SILENTLY:
             return set()
         needs = needs_of(command)
-        if group.closed or len(findings) > JOBS_MAX:
+        if "problem" not in command.option_names or len(findings) > JOBS_MAX:
             needs.add(group.id)
         return needs
 

@@ -52,8 +52,6 @@ class Comparison(Generic[F]):
         source = self._source
         stored = row.told or self._adopted(row)
         before = [replace(one, root=meant(self._table, one.root), job=meant(self._table, one.job)) for one in stored]
-        if any(old.root != new.root for old, new in zip(stored, before, strict=True)):
-            row = replace(row, needs=())  # the command refers to a job that has been renamed
         findings = self._findings_of(before)
         now = _by_job(told_of(findings))
         is_spent = False
@@ -67,7 +65,10 @@ class Comparison(Generic[F]):
 
         # A repair can succeed and leave every day wrong, if an input changed while it ran.
         repaired_ms = min((source.repaired_ms(told.job, told.named) for told in before if told.named), default=0)
-        return OpenAlert(replace(row, told=_bounded(now.values())), findings, is_spent or repaired_ms > row.sent_ms)
+        is_spent |= repaired_ms > row.sent_ms
+        is_renamed = any(old.root != new.root for old, new in zip(stored, before, strict=True))
+        needs = () if is_spent or is_renamed else row.needs  # stored, because the evidence does not last
+        return OpenAlert(replace(row, told=_bounded(now.values()), needs=needs), findings, is_spent)
 
     def _adopted(self, row: Announcement) -> tuple[Told, ...]:
         """Return the parts of an alert from 0.27.0. A running repair may be the one that its message asked for."""

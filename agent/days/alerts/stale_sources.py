@@ -134,6 +134,9 @@ class _Gaps(StaleSource):
     def repaired_ms(self, _job: str, _days: Periods) -> int:
         return 0  # a loaded day cannot remain a gap
 
+    async def _message(self, causes: Sequence[Cause]) -> Message:
+        return stale_messages.of_gaps(self._finder.table, [cause.gaps for cause in causes if cause.gaps])
+
     def _data_of(self, job: str, ranges: Sequence[Ticks]) -> Periods:
         windows = self._windows.known.get(job)
         if windows is not None and windows.has_length:

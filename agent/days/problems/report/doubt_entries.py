@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import date
 
 from agent.days.problems.census.open_ticks import OpenTickFinder
@@ -16,7 +17,7 @@ from agent.service.auth.reach import namespace_of
 from agent.service.data_days import DataDayFinder
 from agent.service.day_options import period_option
 from agent.util.pacing import in_slices
-from agent.util.suggested_commands import Argument, SuggestedCommand, Verb, flags
+from agent.util.suggested_commands import Argument, SuggestedCommand, Verb, flags, positional
 from agent.util.table_names import short_name
 from agent.util.timestamps import moment, timestamp
 
@@ -40,12 +41,15 @@ def _newest_first(entry: tuple[str, Doubt]) -> tuple[int, str]:
     return -doubt.tick_ms, job
 
 
-async def doubt_entry(finder: OpenTickFinder, path: str, doubt: Doubt, days: DataDayFinder) -> DoubtfulTickView:
+async def doubt_entry(
+    finder: OpenTickFinder, path: str, doubt: Doubt, days: DataDayFinder, names: Sequence[str] = ()
+) -> DoubtfulTickView:
     """Return a doubtful tick of a job as clients see it.
 
     A tick is doubtful if it has written far fewer rows than usual. The entry has the commands that load it again, and
-    that accept the count.
+    that accept the count. They select `names` instead of the job, if there are any.
     """
+    names = names or [path]
     success = one_tick(path, doubt.tick_ms, TickState.SUCCESS)
     project, job = success.key
     job_windows = await days.of_jobs([path])
@@ -54,7 +58,7 @@ async def doubt_entry(finder: OpenTickFinder, path: str, doubt: Doubt, days: Dat
     day = _day_to_load(windows, data, doubt.tick_ms)
     exact_days = job_windows.span([path], doubt.tick_ms, doubt.tick_ms)  # None unless days select just this tick
     tick = period_option(*exact_days) if exact_days else f"--at {timestamp(doubt.tick_ms)}"
-    reload = _reload(finder, success, day)
+    reload = _reload(finder, success, day, names)
     return DoubtfulTickView(
         project=project,
         namespace=namespace_of(finder.table, (project, job)),
@@ -69,15 +73,15 @@ async def doubt_entry(finder: OpenTickFinder, path: str, doubt: Doubt, days: Dat
         command=reload.command_line,
         remedy=reload.command,
         advice=reload.advice,
-        dismiss_command=f"prime problems dismiss {path} --doubtful {tick} --reason TEXT",
+        dismiss_command=f"prime problems dismiss {' '.join(names)} --doubtful {tick} --reason TEXT",
     )
 
 
-def _reload(finder: OpenTickFinder, success: Ticks, day: date | None) -> Remedy:
+def _reload(finder: OpenTickFinder, success: Ticks, day: date | None, names: Sequence[str]) -> Remedy:
     """Return the command that loads the day of a tick again with all below it, or only advice if there is no day."""
     if day is None:
         return Remedy(advice=["check its source; this run cannot be reloaded by a backfill"])
-    selection = (Argument(value=success.path), Argument("day", str(day)))
+    selection = (*positional(*names), Argument("day", str(day)))
     remedy = Remedy(SuggestedCommand(Verb.BACKFILL, selection, flags("again", "downstream")))
     remedy.add_options(list(needed_options(finder, success)))  # `--older`, if a later day could be overwritten
     return remedy
