@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from agent.days.alerts import day_sets
-from agent.days.alerts.announcements import Subscribers, announcement_key, subscriber_of
+from agent.days.alerts.announcements import Subscribers, announcement_key
 from agent.days.alerts.missing_inputs import backfilled_ticks, missing_ticks, reads_any, repaired_ticks
 from agent.days.alerts.open_alerts import told_of
 from agent.days.alerts.problem_messages import oldest_root, problem_facts
@@ -105,9 +105,9 @@ class MissingSource(Source[_Missing]):
         """Return whether an input of the days is missing."""
         return reads_any(self._finder, days_by_job, missing_ticks)
 
-    def follows_up(self, row: Announcement) -> bool:
+    def follows_up(self, job: str) -> bool:
         """Return whether the job has `on: stale`. Other receivers have never seen a key opened twice."""
-        return subscriber_of(self._finder.table, row) in self._with_follow_ups
+        return job in self._with_follow_ups
 
     async def needs(self, findings: Sequence[_Missing]) -> set[str]:
         """Return the command's verb and options, and the problem's ID unless the command simply names the root jobs."""

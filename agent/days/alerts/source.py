@@ -88,8 +88,8 @@ class Source(ABC, Generic[F]):
         """Return whether a command would leave out some of these days, because their input is missing."""
         return False
 
-    def follows_up(self, _row: Announcement, /) -> bool:
-        """Return whether an alert's recipient accepts a second message with the same key."""
+    def follows_up(self, _job: str, /) -> bool:
+        """Return whether a job's endpoints accept a second message with the same key."""
         return True
 
     def repaired_ms(self, _job: str, _days: Periods, /) -> int:

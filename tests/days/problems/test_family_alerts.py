@@ -116,7 +116,7 @@ def test_the_gaps_of_a_family_are_one_alert(key_count):
 def test_a_doubtful_day_of_a_family_is_one_alert(key_count, dismisses):
     with team_of("webhook", ["doubtful"]) as team:
         team.job("load", partitions="customers", writes=["raw.orders"])
-        team.specs["load"]["schedule"]["interval"] = "0 2 * * 5"  # NIGHT is a Friday
+        team.specs["load"]["schedule"] |= {"interval": "0 2 * * 5", "start_date": "2026-02-01"}  # NIGHT is a Friday
         team.specs["load"]["task"]["window"]["size"] = "7d"
         team.deploy()
         add_keys(team, range(key_count))
@@ -127,6 +127,6 @@ def test_a_doubtful_day_of_a_family_is_one_alert(key_count, dismisses):
         (opened,) = team.news()
         assert opened.problem.job_count == key_count
         team.outputs = {"rows": 1000}
-        team.run(opened.problem.advice[0].split("`")[1] + " --yes" if dismisses else opened.problem.command)
-        team.until(NIGHT + 9 * DAY)
+        team.run(opened.problem.advice[0].split("`")[1] if dismisses else opened.problem.command)
+        team.until(NIGHT + 10 * DAY)
         assert states(team.news()) == {"gone": 1}
