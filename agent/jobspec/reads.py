@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, lru_cache
 from graphlib import TopologicalSorter
 from itertools import chain, islice
 from typing import Final, NamedTuple
@@ -263,6 +263,13 @@ def sources(reader: Reader, tick_ms: int, at_most: int, jobs: Container[JobKey] 
         yield _with_late(reader, tick_ms, Read(key, ticks, awaited, of_window=ticks, until_ms=until_ms, direct=False))
 
 
+def horizon(reader: Reader, key: JobKey, tick_ms: int) -> int:
+    """Return `horizons` for one upstream job, without visiting a fan-in's other members."""
+    if key in reader.links and not reader.builds:
+        return _until_ms(reader, reader.links[key], tick_ms)
+    return horizons(reader, tick_ms)[key]
+
+
 def horizons(reader: Reader, tick_ms: int) -> dict[JobKey, int]:
     """Return for each upstream job the time up to which a tick reads its ticks, directly or through builds."""
     found = _horizons_behind_builds(reader, tick_ms)
@@ -397,7 +404,7 @@ def _ticks_by_time(
     own = reader.own
     added = own.timeline.added_at(tick_ms)
     if added is None:
-        regular = awaited_ticks(own.bundle, link.timeline.unlimited.regular, tick_ms, at_most)
+        regular = _awaited(own, link.timeline.unlimited.regular, tick_ms, at_most)
         regular = _within_key_dates(own, link, tick_ms, regular)
         if not link.timeline.added:
             return regular
@@ -407,6 +414,18 @@ def _ticks_by_time(
     if _comparable(own, link.windows):
         return of_window
     return awaited_ticks(own.bundle, link.timeline.regular, added.usual_ms, at_most)
+
+
+@lru_cache(maxsize=32)
+def _awaited(own: DataWindows, upstream: Timeline, tick_ms: int, at_most: int) -> tuple[int, ...]:
+    """Cache `awaited_ticks`, which is the same for all members of a family."""
+    return awaited_ticks(own.bundle, upstream, tick_ms, at_most)
+
+
+@lru_cache(maxsize=256)
+def _affected(own: DataWindows, upstream: Timeline, after_ms: int, through_ms: int, until_ms: int) -> Bounds | None:
+    """Cache `affected_ticks`, which is the same for all members of a family."""
+    return affected_ticks(own.bundle, upstream, after_ms, through_ms, until_ms)
 
 
 def _within_key_dates(own: DataWindows, link: Link, tick_ms: int, ticks: tuple[int, ...]) -> tuple[int, ...]:
@@ -498,7 +517,9 @@ def _readers_by_time(reader: Reader, link: Link, after_ms: int, through_ms: int,
     timeline = reader.own.timeline
     reads_last_load = reader.own.bundle.job.partition and not reader.own.has_length  # see `_within_key_dates`
     upstream = link.timeline if reads_last_load else link.timeline.unlimited
-    bounds = affected_ticks(reader.own.bundle, upstream.regular, after_ms, through_ms, until_ms)
+    bounds = _affected(
+        reader.own, upstream.regular, after_ms, through_ms, timeline.latest_ms(until_ms) or _BEFORE_ALL_MS
+    )
     if bounds is not None and (period := _key_period(reader.own, link)) is not None:
         dated = _ticks_with_data_of(reader.own, period, bounds[1])
         bounds = timeline.bounds(max(bounds[0], dated[0][0]) - 1, dated[-1][1]) if dated else None

@@ -270,6 +270,8 @@ class Examination:
         inputs = self._inputs_of(key, result)
         if has_read:
             roots = await inputs.stale_roots(was_stale=bool(old_roots))
+        elif result.had_no_key:
+            roots = await inputs.overlooked_keys()
         needs_reload = await self._needs_reload(key, result)
         if needs_reload:
             roots[key] = StaleCause.LOOKBACK

@@ -116,8 +116,8 @@ class InheritedMarks:
     def _has_stale_input(self, job: Reader, tick_ms: int) -> bool:
         """Return whether a tick reads a stale one. Instead of a build, its sources count, as for a new run."""
         upstreams = {*job.links, *job.behind_builds} - job.builds.keys()
-        suspects = set(filter(self._draft.has_stale_ticks, upstreams))
-        found = reads(job, tick_ms, TICKS_MAX, suspects) if suspects else ()
+        suspects = filter(self._draft.has_stale_ticks, upstreams)  # lazily, because a fan-in has hundreds
+        found = (read for key in suspects for read in reads(job, tick_ms, TICKS_MAX, {key}))
         return any(self._draft.roots(read.job, read.with_late) for read in found)
 
     # -- overlaps ----------------------------------------------------------------------------------------------------

@@ -8,11 +8,12 @@ from agent.days.stale.draft import Roots, StaleDraft
 from agent.days.stale.tick_links import TickLinks
 from agent.jobspec.reads import Reader, reads
 from agent.jobspec.revisions import kept_through_ms
-from agent.lineage import job_links
+from agent.lineage import job_links, partitions
 from agent.lineage.builds import changed_inputs
 from agent.lineage.changes import depends_on_past, is_undated, may_have_forgotten
+from agent.lineage.job_keys import record_of
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.tick_rows import FOR_EVER, StaleCause, TickResult
+from agent.runtable.rows.tick_rows import FOR_EVER, StaleCause, TickResult, TickState
 from agent.runtable.runs import past
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.runtable.table import Table
@@ -73,6 +74,17 @@ class RunInputs:
         for upstream in changed:
             roots.setdefault(upstream, StaleCause.INPUT)
         self.is_final = has_old_revision or bool(changed)
+        return roots
+
+    async def overlooked_keys(self) -> Roots:
+        """Return the members that have data for a skipped fan-in. They were added after its gates were made."""
+        job = await self._links.job(self._key)
+        roots: Roots = {}
+        for read in () if job is None else reads(job, self._result.tick_ms, TICKS_MAX):
+            states = map(record_of(self._table, read.job).states.at, read.awaited)
+            if read.direct and partitions.fans_in(self._table, self._key, read.job) and TickState.SUCCESS in states:
+                roots[read.job] = StaleCause.INPUT
+        self.is_final = bool(roots)
         return roots
 
     async def _has_old_revision(self) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 from enum import Enum, auto
 from typing import NamedTuple
 
-from agent.jobspec.reads import Reader, early_readers, horizons, readers
+from agent.jobspec.reads import Reader, early_readers, horizon, readers
 from agent.jobspec.timeline import Bounds
 from agent.lineage import job_links
 from agent.lineage.builds import newest_tick
@@ -257,5 +257,5 @@ def _earlier_tick_can_read(job: Reader, changed: JobSpan) -> bool:
 
 def _can_read(job: Reader, tick_ms: int, changed: JobSpan) -> bool:
     """Return whether a tick of a job is late enough to read any of the changed upstream ticks."""
-    reads_until_ms = horizons(job, tick_ms)[changed.key]
+    reads_until_ms = horizon(job, changed.key, tick_ms)
     return reads_until_ms > changed.after_ms

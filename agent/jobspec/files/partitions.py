@@ -12,7 +12,7 @@ from agent.jobspec.partitions import KEY_CHARACTERS_MAX, KEYS_MAX, SET_NAME, fol
 from agent.jobspec.python_calls import is_dag
 from agent.jobspec.yaml_document import shorten
 
-_FAMILY_NAME_MAX: Final = 220 - len(".") - KEY_CHARACTERS_MAX  # so that every member has a valid job name
+FAMILY_NAME_MAX: Final = 220 - len(".") - KEY_CHARACTERS_MAX  # so that every member has a valid job name
 
 
 def with_partitions(job: JobSpec, reader: Reader) -> JobSpec:
@@ -53,8 +53,8 @@ def _conflict(job: JobSpec) -> str | None:
         return "an Airflow DAG cannot be partitioned; remove this key"
     if job.trigger:
         return "a webhook job cannot be partitioned, because events have no key; remove this key or `trigger`"
-    if len(job.name) > _FAMILY_NAME_MAX:
-        return f"a partitioned job's name is limited to {_FAMILY_NAME_MAX} characters; shorten it"
+    if len(job.name) > FAMILY_NAME_MAX:
+        return f"a partitioned job's name is limited to {FAMILY_NAME_MAX} characters; shorten it"
     for kind, names in (("param", job.params), ("step", tasks_of(job)), ("input", job.inputs or ())):
         if "partition" in names:
             return f"the name `partition` is reserved for the key in a partitioned job; rename the {kind}"

@@ -5,11 +5,11 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
-from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states
 
 
 def awaits_history(table: Table, plan: GatePlan) -> bool:
@@ -32,3 +32,11 @@ def note_skip(table: Table, run: Run, plan: GatePlan) -> None:
     path = f"{run.project}/{run.job}"
     if path in records and (plan.fan_in or any(record.lacked_keys for record in chain)):
         table.put_record(path, replace(records[path], lacked_keys=True))
+
+
+def had_no_key(table: Table, run: Run) -> bool:
+    """Return whether a fan-in's gates skipped a run, and none of the members that they waited for has data."""
+    if run.state is not RunState.SKIPPED or run.shut_by is None or not run.shut_by.plan.fan_in:
+        return False
+    plans = (gate.plan for gate in run.gates if gate.plan.fan_in and not gate.plan.on_source)
+    return not any(RunState.SUCCESS in awaited_tick_states(table, plan) for plan in plans)

@@ -16,6 +16,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec.files.job import JOB_NAME
 from agent.jobspec.files.node_reader import CHARACTERS
+from agent.jobspec.files.partitions import FAMILY_NAME_MAX
 from agent.jobspec.python_calls import is_dag
 from agent.lineage import job_links, partitions
 from agent.runtable import commands as c
@@ -207,6 +208,8 @@ class Schedules:
             family_hints.refuse_member(table.rows, project, changed)
         blob = await self._catalog.job_blob(row)
         if blob.job.partitions:
+            if len(new_name) > FAMILY_NAME_MAX:
+                raise Refusal("invalid_name", f"a partitioned job's name can have {FAMILY_NAME_MAX} characters", 422)
             refuse_collisions(new_name, families.definitions(table.rows, project))
         blob = msgspec.structs.replace(blob, job=replace(blob.job, name=new_name))
         (digest,) = await context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.blobs)

@@ -8,7 +8,7 @@ from typing import Final
 from agent.errors import Refusal
 from agent.jobspec.errors import Problem
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.partitions import dependency_problem
+from agent.jobspec.partitions import dependency_problem, folded
 from agent.jobspec.reads import reads
 from agent.jobspec.render.compile import spec_file
 from agent.lineage import job_links, partitions
@@ -60,6 +60,15 @@ def refuse_collisions(family: str, names: Collection[str], adopted: Collection[s
                 f"job; rename that job, or delete its definition and add its key so that {family} adopts it"
             )
             raise Refusal("partition_member", text, 422)
+
+
+def refuse_respelled(blob: JobBlob, keys: Collection[str]) -> None:
+    """Reject a fixed list that spells one of the family's earlier keys differently. It would load that key twice."""
+    spellings: dict[str, str] = {}
+    for key in keys:
+        if (first := spellings.setdefault(folded(key), key)) != key:
+            text = f"{key} differs from the job's earlier key {first} only in case or separators; keep using {first}"
+            raise _at(blob, "partitions", text)
 
 
 async def refuse_unmatched_keys(catalog: Catalog, changed: Collection[JobKey]) -> None:

@@ -90,6 +90,7 @@ class Expansion:
         else:
             change = FamilyChange(listed=wanted or ())
             keys = ({} if old is None or old.set_name else old.keys) | dict.fromkeys(change.listed, KeyDates())
+            checks.refuse_respelled(blob, keys)
         for key, dates in keys.items():
             is_known = old is not None and old.keys.get(key) == dates
             change.members[key] = Member(dates, self._stored(name, key).limits if is_known else ALL_TICKS)
