@@ -172,8 +172,8 @@ def test_a_total_omits_a_key_until_its_day_is_loaded(why):
             shop.do("job disable load.globex --project shop --reason unpaid")
         shop.ran(march(5))
         if why == "dismissed":
-            shop.do("problems dismiss load.globex --reason gone --project shop")
-        assert shop.written()[4] == 40
+            shop.do("problems dismiss load.globex report.globex --reason gone --project shop")
+        assert shop.written().get(4) == 40
         shop.exits.clear()
         shop.backfill(4, 4, again=True, partitions=["globex"])
         assert shop.do("repair --all --yes") == ["total 4"]
@@ -215,6 +215,17 @@ def test_an_unchanged_reload_still_outdates_a_total_that_omitted_it():
         shop.exits.clear()
         shop.do("repair --all --yes")
         assert shop.written()[2] == 220
+
+
+def test_loading_a_skipped_day_outdates_the_members_that_were_skipped_with_it():
+    with shop_with(LOAD, LATER_REPORT, total(6)) as shop:
+        shop.exits["load", "globex", 4] = SKIPPED
+        shop.ran(march(5))
+        shop.exits.clear()
+        shop.backfill(4, 4, again=True, jobs=["load.globex"])
+        assert shop.do("repair --all --yes") == ["report.globex 4", "total 4"]
+        assert shop.written()[4] == 440
+        assert shop.is_green()
 
 
 def test_keys_stay_apart_through_a_shared_table_and_a_full_rebuild():

@@ -67,16 +67,18 @@ def _refuse(table: Table, cmd: c.PutScheduledJobs, changes: PartitionChanges) ->
         return "stale"
     if (applied and cmd.partitions is None) or changes.families.keys() - applied.keys() - cmd.jobs.keys():
         return "stale"
+    users = {path for path, _after_ms, _through_ms in changes.outdated}  # of the keys to forget
     for name, change in changes.families.items():
         for key, member in change.members.items():
             record = rows.records.get(f"{cmd.project}/{name}.{key}", TickRecord())
             if member is None and (cmd.project, f"{name}.{key}") in table.replaying.of_jobs:
                 return "job_in_replay"
-            if member is not None and key_history.last_success_ms(record) > member.limits.through_ms:
+            if member is None:
+                users.add(f"{cmd.project}/{name}.{key}")
+            elif key_history.last_success_ms(record) > member.limits.through_ms:
                 return "stale"
-    readers = {path for path, _after_ms, _through_ms in changes.outdated}
-    is_read = readers and any(run.begun and f"{run.project}/{run.job}" in readers for run in rows.runs.values())
-    return "partition_in_use" if is_read else None
+    is_used = users and any(run.begun and f"{run.project}/{run.job}" in users for run in rows.runs.values())
+    return "partition_in_use" if is_used else None
 
 
 def _new_members(table: Table, cmd: c.PutScheduledJobs, changes: PartitionChanges) -> dict[str, Job]:

@@ -47,6 +47,7 @@ def put(table: Table, cmd: c.PutScheduledJobs, family_name: str, key: str, membe
     if before is not None:
         _change_limits(table, project, name, before.terms.ticks, cmd.by)
     elif path in table.rows.schedules:
+        _forget_runs(table, project, name)
         _inherit_past(table, f"{project}/{family_name}", key)
     for follower in unsettled:
         followers.follow_anew(table, follower)
@@ -58,6 +59,13 @@ def _followed(table: Table, after: str, key: str) -> str:
     project, _, name = after.partition("/")
     family = families.named(table.rows.families, (project, name))
     return f"{project}/{family}.{key}" if family else after
+
+
+def _forget_runs(table: Table, project: str, name: str) -> None:
+    """Drop the runs that a forgotten key left under a new member's name, so that they do not count for its ticks."""
+    for tick_ms in list(table.past.within((project, name), NEVER, FOR_EVER)):
+        for run_id in filter(table.rows.finished.__contains__, table.awaiting.runs_of(project, name, tick_ms)):
+            table.forget_finished(run_id)
 
 
 def _inherit_past(table: Table, family: str, key: str) -> None:
@@ -102,11 +110,8 @@ def _cancel_runs(table: Table, project: str, name: str, after_ms: int, by: By) -
 
 
 def forget(table: Table, project: str, name: str, by: By) -> None:
-    """Delete a job together with its ticks, so that a job of the same name would start from scratch."""
+    """Delete a job with its tick record, so that a job of the same name would start from scratch."""
     _cancel_runs(table, project, name, NEVER, by)
     catalog.delete_job(table, c.DeleteJob(0, project, table.rows.jobs[project][name].namespace, name))
-    for tick_ms in list(table.past.within((project, name), NEVER, FOR_EVER)):
-        for run_id in filter(table.rows.finished.__contains__, table.awaiting.runs_of(project, name, tick_ms)):
-            table.forget_finished(run_id)
     if f"{project}/{name}" in table.rows.schedules:
         table.forget_schedule(f"{project}/{name}")

@@ -325,7 +325,7 @@ class TickRecord(FrozenRow, frozen=True):
         replaced_windows: those with which ticks had succeeded before a correction, oldest first.
         excluded: missed ticks that `backfill --except` left out, until they get a run.
         key_history: of a member: the ticks that it gained after they were due (`key_history.py`).
-        lacked_keys: a run was once skipped because a fan-in had no key, so skipped ticks can become stale.
+        lacked_keys: a run was once skipped because a key had no data, so skipped ticks can become stale.
     """
 
     states: Ranges = Ranges()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from agent.runtable.indexes import families
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.tick_rows import TickRecord, TickState
@@ -25,12 +26,13 @@ def awaits_history(table: Table, plan: GatePlan) -> bool:
 
 
 def note_skip(table: Table, run: Run, plan: GatePlan) -> None:
-    """Note that a gate skipped a run, if a lack of keys is the direct or indirect cause."""
+    """Note that a gate skipped a run, if the cause is a key without data. That day may still be loaded."""
     records = table.rows.records
     upstream = f"{plan.project}/{plan.job}"
     chain = (records.get(path, TickRecord()) for path in (upstream, *job_names.followed_jobs(table, upstream)))
     path = f"{run.project}/{run.job}"
-    if path in records and (plan.fan_in or any(record.lacked_keys for record in chain)):
+    is_keyed = plan.fan_in or families.partition_of(table.rows, plan.project, plan.job)
+    if path in records and (is_keyed or any(record.lacked_keys for record in chain)):
         table.put_record(path, replace(records[path], lacked_keys=True))
 
 

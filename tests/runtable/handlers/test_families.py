@@ -176,9 +176,19 @@ def test_a_forgotten_key_leaves_nothing_but_outdated_fan_ins(shop):
     shop.go("bq2bq", None, running)
     assert shop.change(outdated, b=None) == "ok"
     rows = shop.table.rows
-    assert (loaded in rows.finished, "p/load.b" in rows.records) == (False, False)
+    assert "p/load.b" not in rows.records
     assert rows.results[rows.results_count].lost_input
     assert shop.upstreams("total") == ["load.a"]
+    shop.change(b=ACTIVE)
+    assert loaded not in rows.finished
+    shop.accept("load.b", 2)
+    assert shop.change(b=None) == "partition_in_use"
+
+
+def test_a_later_rebuild_gives_a_fan_in_its_key(shop):
+    shop.define("load", terms=replace(HOURLY, supersedes=True))
+    shop.ran("load.a", 5)
+    assert shop.run(shop.total(1)).begun
 
 
 def test_a_command_that_has_not_seen_the_current_families_changes_nothing(shop):
