@@ -265,7 +265,10 @@ def _apply_advice(error: Refused) -> str:
         from agent.project.checks.offline_checks import has_job
         from agent.project.folder import load_folder
 
-        name = click.get_current_context().params.get("name") or ""
+        params = click.get_current_context().params
+        if params.get("partitions"):
+            return ". `prime partition list` shows the applied sets; add a key with `prime partition add`"
+        name = params.get("name") or ""
         if not has_job(load_folder(folder.root), str(name)):
             return ""
     if _has_only_namespaces(project):  # the job of another team gives the same error

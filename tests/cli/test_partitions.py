@@ -186,3 +186,24 @@ def test_plan_and_apply_warn_about_sql_that_reads_all_keys(project):
     write(project.root, {"jobs/report/assets/query.sql": "SELECT * FROM rates;\nSELECT * FROM raw.orders;"})
     for printed in (project("job plan", code=5).err, project("job apply").err):
         assert (printed.count("query.sql:1:"), printed.count("query.sql:2:")) == (0, 1)
+
+
+def test_a_family_name_selects_the_problems_of_all_its_keys(project):
+    task = {"name": "shell", "config": {"SCRIPT": "echo {{ .partition_secret.TOKEN }}"}, "window": {"size": "1d"}}
+    daily = {"task": task, "behavior": {"needs_ticks": "all"}, "partitions": "customers"}
+    project.job("load", schedule=PAST, **daily)
+    project.job("report", schedule={"after": "load"}, **daily)
+    project.job("empty", partitions="regions", schedule=PAST)
+    project("job apply")
+    project("partition add customers acme globex")
+    project("partition remove customers globex --to 2024-01-05")
+    assert project("backfill report --upstream --day 2024-01-06 --dry-run -o json").json()["plan"]["notes"] == []
+    project("backfill load --day 2024-01-05 --yes --wait", code=1)
+    check = f"problems -p {project.name} --job load --check"
+    assert "TOKEN__" in project(check, code=1).out
+    project("problems dismiss empty --day 2024-01-05 --reason unused", code=4)
+    project("problems dismiss load --partition acme --day 2024-01-05 --reason unpaid")
+    project(f"{check} --partition acme")
+    project(check, code=1)
+    project("problems dismiss load --day 2024-01-05 --reason unpaid")
+    project(check)

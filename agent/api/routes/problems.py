@@ -23,6 +23,7 @@ from agent.days.problems.problem_views import ProblemReport
 from agent.days.problems.scopes import Scope
 from agent.days.problems.survey.error_lines import SEARCHED_LINES
 from agent.errors import Refusal
+from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.data_days import DaySpan
 from agent.util.timestamps import milliseconds
@@ -106,6 +107,9 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     context = context_of(request)
     newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
     table = context.service.context.replica.table
+    projects = table.rows.projects if sent.project is None else [sent.project]
+    if sent.job and not sent.jobs and any(f"{project}/{sent.job}" in table.rows.families for project in projects):
+        sent = msgspec.structs.replace(sent, job=None, jobs=sent.job)  # a family stands for several jobs
     scope = Scope(sent.project, sent.namespace, sent.job)
     if (choice := sent.choice(sent.project)) is not None:
         scope = Scope(job=sent.job, keys=frozenset(choice.keys(table, reach(request))))
@@ -126,6 +130,13 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     )
 
 
+def _members_or_job(request: web.Request, project: str, name: str) -> list[str]:
+    """Return a visible family's members, or else the name itself. An empty list would select every job."""
+    table = context_of(request).service.context.replica.table
+    members = families.members(table.rows, project, name)
+    return members if members and reach(request).has_job(table, (project, members[0])) else [name]
+
+
 async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
     service = context_of(request).service
     await service.queries.catch_up("list of missing ticks that is certainly the newest")
@@ -133,7 +144,7 @@ async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
         problems=sent.problems,
         project=sent.project,
         namespace=sent.namespace,
-        jobs=sent.jobs,
+        jobs=[job for name in sent.jobs for job in _members_or_job(request, sent.project or "", name)],
         since_ms=None if sent.since is None else milliseconds(sent.since),
         until_ms=None if sent.until is None else milliseconds(sent.until),
         days=DaySpan.of(sent.first, sent.last),

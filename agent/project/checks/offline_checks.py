@@ -458,7 +458,7 @@ def _reading_problems(folder: Folder, file: JobOnDisk, parsed: ParsedJob) -> lis
 def has_job(folder: Folder, name: str) -> bool:
     """Return whether the folder has a job of that name, valid or not."""
     try:
-        return bool(find_job(folder, name))
+        return not find_job(folder, name)[1].partition  # any key gives a member
     except NoSuchJob:
         return False
     except SpecError:

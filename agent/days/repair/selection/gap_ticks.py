@@ -185,7 +185,7 @@ class GapTicks:
         if left_out and not is_expected:
             cure = await asyncio.to_thread(gaps.cure, left_out)
             self._note(job.key, f"no window has {gaps.words(left_out)}; {cure}, and then backfill")
-        if not changed:
+        if not changed or await self._is_outside_key(job, gaps, changed):
             return []
         if not is_judged(bundle) or is_elsewhere(self._table.rows.schedules[path_of(job.key)].off):
             cure = "a backfill adds ticks only to a job that has `needs_ticks: all` and is scheduled here"
@@ -197,6 +197,13 @@ class GapTicks:
         wanted = await self._without_gaps_of_followed(job, wanted)
         missing = gaps.missing_ticks(wanted, self._now_ms)
         return await asyncio.to_thread(lambda: list(islice(missing, ADDED_MAX + 1)))
+
+    async def _is_outside_key(self, job: _Job, gaps: GapDays, periods: Periods) -> bool:
+        """Return whether a member lacks these periods only because they lie outside its key's dates."""
+        if not job.windows.bundle.job.partition:
+            return False
+        ticks = await asyncio.to_thread(lambda: list(islice(gaps.missing_ticks(periods, self._now_ms), ADDED_MAX + 1)))
+        return all(is_outside(self._table, path_of(job.key), tick.usual_ms) for tick in ticks)
 
     async def _without_gaps_of_followed(self, job: _Job, periods: Periods) -> Periods:
         """Return some gaps of a job without the time that the job which it follows lacks too."""
