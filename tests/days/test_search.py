@@ -12,7 +12,18 @@ from tests.days import search
 from tests.days.search.gap_stories import Event, GapStory
 from tests.days.search.mutants import MUTANTS
 from tests.days.search.seeds import outcome_of, played, shrunk
-from tests.days.search.stories import ADVICE, FALSE_ALARM, FALSE_GREEN, Action, Job, Story
+from tests.days.search.stories import (
+    ADVICE,
+    FALSE_ALARM,
+    FALSE_GREEN,
+    NEEDLESS_WORK,
+    NO_NEWS,
+    RESOLUTION,
+    SILENCE,
+    Action,
+    Job,
+    Story,
+)
 from tests.framework.effort import effort
 
 pytestmark = pytest.mark.system
@@ -22,6 +33,8 @@ LOAD = Job("load", "load", 2)
 BUILD = Job("build", "build", 3, ("load",))
 REPORT = Job("report", "report", 4, ("build",))
 MAIL = Job("mail", "mail", 2, ("load",), after=True)
+DAILY = Job("report", "report", 4, ("load",))
+SIBLINGS = (LOAD, Job("other", "load", 2), Job("report", "report", 4, ("load", "other")))
 
 OF_MUTANTS = {
     "only the last revision of a rebuild counts": (
@@ -56,7 +69,7 @@ OF_MUTANTS = {
         Story((LOAD, MAIL), (Action(61, "dismiss", "mail"), Action(89, "revise", "load")), spares_mail=True),
     ),
     "a rebuild that runs again opens old failures": (
-        FALSE_ALARM,
+        NO_NEWS,
         Story(
             (LOAD, BUILD),
             (Action(72, "fail", "build", hours=8), Action(110, "revise", "build")),
@@ -105,8 +118,84 @@ OF_MUTANTS = {
             (Action(72, "slow", "load", hours=1.5, how="old"), Action(74.992, "reload_equal", "load", 1)),
         ),
     ),
+    "a second failing job sends no alert": (
+        SILENCE,
+        Story(
+            (LOAD, Job("other", "load", 3)),
+            (Action(72, "fail", "load", hours=8), Action(72, "fail", "other", hours=8)),
+            on_call=True,
+        ),
+    ),
+    "repairing one revised job repeats the alerts of the others": (
+        NO_NEWS,
+        Story(SIBLINGS, (Action(61, "revise", "load other"),), nights=0, on_call=True, channel="webhook"),
+    ),
+    "a failing load works backwards through its history": (
+        NEEDLESS_WORK,
+        Story(
+            (Job("load", "load", 2, shape="steps", lookback=1),),
+            (Action(72, "fail", "load", hours=32, how="store"),),
+            nights=2,
+        ),
+    ),
+    "a backfill mutes the alerts for other days": (
+        SILENCE,
+        Story(
+            (LOAD, DAILY),
+            (
+                Action(61, "slow", "report", hours=1),
+                Action(61, "reload_equal", "report", 0),
+                Action(61.2, "reload", "load", 1),
+            ),
+            nights=0,
+            on_call=True,
+        ),
+    ),
+    "a running retry resolves the alert": (
+        RESOLUTION,
+        Story(
+            (LOAD, Job("order", "event", 0)),
+            (Action(61, "fail", "order", hours=1), Action(61, "event", "order", 0), Action(62, "repair")),
+            nights=0,
+            on_call=True,
+        ),
+    ),
+    "an unrelated backfill repeats the alert": (
+        NO_NEWS,
+        Story(
+            (LOAD, DAILY),
+            (Action(61, "reload", "load", 0), Action(62, "reload_equal", "load", 1, how="--downstream")),
+            nights=0,
+            on_call=True,
+        ),
+    ),
 }
 FOUND = {
+    "a stale alert's command comes again once the failed reload that blocked it is repaired": Story(
+        (Job("load", "load", 2, lookback=1), DAILY),
+        (Action(72, "fail", "load", hours=8, how="old"), Action(81, "repair")),
+        on_call=True,
+    ),
+    "a report that waits for two pruned jobs gets a command": Story(
+        (
+            LOAD,
+            Job("other", "load", 2),
+            Job("total", "report", 3, ("other",)),
+            Job("report", "report", 4, ("load", "total")),
+        ),
+        (Action(72, "fail", "other", hours=96), Action(81, "prune", "other")),
+        on_call=True,
+    ),
+    "a command that names a pruned job is replaced": Story(
+        SIBLINGS, (Action(72, "fail", "other", hours=96), Action(81, "prune", "other")), on_call=True
+    ),
+    "a new time zone does not repeat the alert about a gap": GapStory(
+        "mornings",
+        "after",
+        (Event(20, "slow", "load", hours=30), Event(44, "zone", "America/New_York", revises=True)),
+        zone="Europe/Berlin",
+        on_call=True,
+    ),
     "a rerun that moves the newest window back leaves old rows that no later tick reloads": GapStory(
         "weekly", "daily", (Event(52, "start_later", hours=30), Event(26, "zone", "America/New_York", revises=True))
     ),
@@ -209,7 +298,7 @@ def test_a_story_that_the_search_has_found_passes(name):
     assert not outcome.check, outcome
 
 
-@pytest.mark.parametrize("seed", range(effort(short=16, long=200)))
+@pytest.mark.parametrize("seed", range(effort(short=10, long=200)))
 def test_prime_is_silent_when_the_data_is_right_and_only_then_p13(seed):
     outcome = outcome_of(seed)
     assert not outcome.check, outcome
@@ -246,6 +335,7 @@ def test_a_seed_gives_the_same_story_and_the_same_runs_each_time():
 
 def test_the_stories_and_the_oracles_import_nothing_of_prime():
     pure = ("stories", "draw", "oracle", "alarms", "gap_stories", "gap_oracle")
+    pure += ("wide_draw", "history", "day_states", "inbox", "alert_oracle")
     allowed = {f"{search.__name__}.{name}" for name in pure} | {"tests.days.data"}
     for name in pure:
         tree = ast.parse(Path(search.__file__).with_name(f"{name}.py").read_text())

@@ -24,7 +24,7 @@ def _report(seed: int, outcome: Outcome, *, is_brief: bool) -> None:
     print(f"seed {seed} fails: {outcome.failure}", flush=True)
 
 
-def _search(seeds: Iterable[int], kind: str | None, budget_s: float, *, is_brief: bool) -> int:
+def _search(seeds: Iterable[int], kind: str | None, budget_s: float, failures_max: int, *, is_brief: bool) -> int:
     """Print each failure as it comes, and a summary. Return the number of failures."""
     until_s = time.monotonic() + budget_s
     tried, failures, cpu_s = [], 0, 0.0
@@ -35,7 +35,7 @@ def _search(seeds: Iterable[int], kind: str | None, budget_s: float, *, is_brief
         if outcome.check:
             failures += 1
             _report(seed, outcome, is_brief=is_brief)
-        if time.monotonic() > until_s:
+        if time.monotonic() > until_s or failures == failures_max:
             break
     print(f"seeds {tried[0]} to {tried[-1]}: {len(tried)} runs, {failures} failures, commit {commit()}")
     print(f"{cpu_s / len(tried):.2f} s of CPU time for each")
@@ -61,6 +61,7 @@ def main() -> int:
     parser.add_argument("--budget", type=seconds, default="10m", help="wall clock: 90s, 60m, 2h")
     parser.add_argument("--first-seed", type=int, default=0)
     parser.add_argument("--count", type=int, default=1_000_000, help="seeds, at most")
+    parser.add_argument("--max-failures", type=int, default=1_000_000, help="stop after this many failing seeds")
     parser.add_argument("--seeds", type=int, nargs="+", help="run these in place of a search")
     parser.add_argument("--kind", choices=DRAWS, help="only stories of this kind")
     parser.add_argument("--brief", action="store_true", help="print one line for a failure, and shrink nothing")
@@ -72,7 +73,7 @@ def main() -> int:
     if asked.bug is not None:
         names = MUTANTS if asked.bug == "all" else [asked.bug]
         return sum(not _find(name, seeds[:SEEDS_MAX], is_brief=asked.brief) for name in names) > 0
-    return _search(seeds, asked.kind, asked.budget, is_brief=asked.brief) > 0
+    return _search(seeds, asked.kind, asked.budget, asked.max_failures, is_brief=asked.brief) > 0
 
 
 if __name__ == "__main__":

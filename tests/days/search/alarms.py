@@ -1,4 +1,4 @@
-"""The part of the oracle that knows when prime must be silent. It imports nothing of prime."""
+"""The part of the oracle that knows what prime must not list or run. It imports nothing of prime."""
 
 from __future__ import annotations
 
@@ -14,12 +14,8 @@ def _named(job: Job, tick: float) -> str:
     return f"{job.name} of {date_of(job.days_of(tick)[-1])}"
 
 
-def _is_due_today(job: Job, now: float) -> bool:
-    return job.due_days(now) != job.due_days(now - DAY)
-
-
 class Alarms:
-    """What has happened, as far as it justifies an alert or a run.
+    """What has happened, as far as it justifies a listed problem or a run.
 
     Attributes:
         named: the jobs with `on_stale: ignore` that the user has named in a command.
@@ -33,8 +29,7 @@ class Alarms:
         self._has_failed: set[str] = set()  # a repair that keeps work has no hash, so the next reload is a change
         self._dismissed: set[tuple[str, float]] = set()
         self._troubles: list[tuple[float, float]] = []
-        self._superseded: dict[tuple[str, float], float] = {}  # when a rebuild's tick got a later success
-        self._recoveries: dict[tuple[str, int], float] = {}  # by job and day, its first success after a failure
+        self._superseded: set[tuple[str, float]] = set()  # the ticks of rebuilds that have a later success
         self._failed_reloads: set[tuple[str, float]] = set()
         self._failed_retries: dict[tuple[str, int], set[float]] = {}  # by load and night
         self._unlimited_until = 0.0  # up to this time, all failed reloads may get a try
@@ -88,20 +83,18 @@ class Alarms:
         if (job.name, tick) in self._failed_reloads:
             self._failed_reloads.remove((job.name, tick))
             self._unlimited_until = max(self._unlimited_until, now + DAY)
-        if job.name in self._has_failed and tick not in self._warehouse.succeeded[job.name]:
-            self._recoveries[job.name, job.days_of(tick)[-1]] = now
         ticks = {tick}
         if job.kind == "build":  # its success stands for all earlier ticks
             earlier = {day * DAY + job.at for day in range(int(tick // DAY))}
             ticks |= {one for one in earlier if (job.name, one) not in self._superseded}
-            self._superseded = {(job.name, one): now for one in earlier} | self._superseded
+            self._superseded |= {(job.name, one) for one in earlier}
         self.decided_anew(job, ticks - self._warehouse.succeeded[job.name], now)
 
     def decided_anew(self, job: Job, ticks: Iterable[float], now: float) -> None:
         """Note a mark, or a run before the first success. It ends the dismissals of the jobs after these ticks."""
         followers = [one.name for one in self._warehouse.jobs.values() if one.after and one.above[0] == job.name]
         reopened = self._dismissed & set(product(followers, ticks))
-        if reopened:  # they are missing again, which is worth an alert
+        if reopened:  # they are missing again
             self.trouble(now, now)
         self._dismissed -= reopened
 
@@ -115,12 +108,6 @@ class Alarms:
         for name in sorted(stale):
             if not self._may_stay_stale(self._warehouse.jobs[name]):
                 raise Broken(FALSE_ALARM, f"after a quiet night, {name} is stale")
-
-    def check_silence(self, alerts: Iterable[set[str]], stale: Collection[str]) -> None:
-        """Raise Broken if a night without trouble sent an alert, except about a job that still needs an operator."""
-        for jobs in alerts:
-            if jobs.isdisjoint(stale):
-                raise Broken(FALSE_ALARM, f"an alert about {min(jobs)} in a quiet night")
 
     def _may_stay_stale(self, job: Job) -> bool:
         above = [self._warehouse.jobs[name] for name in job.above]
@@ -145,22 +132,3 @@ class Alarms:
         for tick in ticks:
             if (job.name, tick) in self._dismissed:
                 raise Broken(FALSE_ALARM, f"{_named(job, tick)} was dismissed, and is missing again")
-
-    def check_alert(self, job: Job, tick: float, at: float, blocked: Iterable[Job], *, is_follow_up: bool) -> None:
-        """Raise Broken if an alert about a tick of the past has no cause in the last day, or is about a closed one."""
-        if self._superseded.get((job.name, tick), at) < at - 1:
-            raise Broken(FALSE_ALARM, f"an alert about {_named(job, tick)}, which a later success has closed")
-        if is_follow_up:  # it corrects the command of an alert that the user has left open
-            return
-        if self._has_new_input(job, job.days_of(tick)[-1], at - DAY):  # a repair has left this job out
-            return
-        if any(one.weekly and one.namespace != job.namespace and _is_due_today(one, at) for one in blocked):
-            return  # that team has had no reason to hear of it before
-        if tick < at - DAY and self.is_quiet(at - DAY, at):
-            raise Broken(FALSE_ALARM, f"an alert about {_named(job, tick)} after a quiet day")
-
-    def _has_new_input(self, job: Job, day: int, since: float) -> bool:
-        """Return whether an upstream job has recovered a missing day since some time."""
-        above = [self._warehouse.jobs[name] for name in job.above]
-        has_recovered = any(self._recoveries.get((one.name, day), since) > since for one in above)
-        return has_recovered or any(self._has_new_input(one, day, since) for one in above)

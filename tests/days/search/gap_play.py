@@ -12,7 +12,7 @@ from tests.days.project import hours, window_in
 from tests.days.search.gap_oracle import Tables
 from tests.days.search.gap_stories import BEGIN, TIMETABLES, Event, GapStory
 from tests.days.search.on_call import OnCall
-from tests.days.search.simulation import ROUNDS, Simulation
+from tests.days.search.simulation import Simulation
 from tests.days.search.stories import ADVICE, MINUTE, Broken, date_of
 from tests.days.warehouse.tasks import Attempt
 from tests.days.warehouse.timetables import HOUR
@@ -50,9 +50,12 @@ class GapPlayer:
             self._wait(WEEK + DAY if self._story.has_weeks else 2 * DAY)
             simulation.until((simulation.now // DAY + 1) * DAY + 18.2)  # no tick is due for some hours
             self._end()
+            simulation.receive()
+            if not simulation.problems()["findings"]:
+                simulation.inbox.check_empty()
 
     def _end(self) -> None:
-        rounds = ROUNDS + self._story.extra_rounds
+        rounds = self.simulation.rounds + self._story.extra_rounds
         self.simulation.until_rest()
         self._heed_zone_warning()
         for _round in range(rounds):

@@ -6,9 +6,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from agent.days.alerts import day_sets, reconciler, stale_sources
+from agent.days.alerts.open_alerts import Comparison
+from agent.days.alerts.pending_work import PendingWork
+from agent.days.alerts.stale_causes import StaleCauses
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.repair.reuse import new_input
 from agent.days.repair.selection.gap_ticks import GapTicks
+from agent.days.stale import lookback
 from agent.days.stale.inherited_marks import InheritedMarks
 from agent.jobspec import reads
 from agent.jobspec.coverage.gaps import Coverage
@@ -27,6 +32,10 @@ from tests.days.search.seeds import Outcome, outcome_of
 _DISCARD_STEPS: Final = operator_commands._discard_steps
 _NOTE: Final = repeated_ticks.note
 _OTHER_RUNS: Final = unchanged_runs._other_runs_of_tick
+_FINDINGS_OF: Final = Comparison._findings_of
+_ALERT_OF: Final = Comparison.alert_of
+_STALE_BECAUSE_OF: Final = StaleCauses._stale_because_of
+_REPAIRED_MS: Final = PendingWork.repaired_ms
 
 
 @dataclass(frozen=True)
@@ -78,6 +87,29 @@ async def _nothing(*_arguments: object) -> list[object]:
     return []
 
 
+def _findings_of_any_root(comparison, before):
+    source = comparison._source
+    causes = {told.cause for told in before} if source.causes_change else set()
+    return [finding for finding in source.findings if finding.cause in causes] or _FINDINGS_OF(comparison, before)
+
+
+async def _spent_by_a_repair_of_any_input(comparison, row):
+    alert = await _ALERT_OF(comparison, row)
+    involved = (job for finding in alert.findings for job in getattr(finding, "involved", ()))
+    alert.is_spent |= any(comparison._source.repaired_ms(job, day_sets.ALL_DAYS) > row.sent_ms for job in involved)
+    return alert
+
+
+async def _stale_unless_job_is_in_repair(search, *arguments):
+    cause = await _STALE_BECAUSE_OF(search, *arguments)
+    cause.jobs = [job for job in cause.jobs if not search.work.is_in_repair(job)]
+    return cause
+
+
+def _repair_of_any_day_ms(work, path, _days):
+    return _REPAIRED_MS(work, path, day_sets.ALL_DAYS)
+
+
 MUTANTS: Final = {
     "only the last revision of a rebuild counts": Mutant([(builds, "outdated_after", _since_of_the_last_revision)]),
     "a reload keeps an old fetch": Mutant(
@@ -111,4 +143,22 @@ MUTANTS: Final = {
     "an unchanged run is no change for an overlapping one": Mutant(
         [(InheritedMarks, "overlapping_readers", _nothing), (Reading, "overlaps", _returning(value=False))]
     ),
+    "a second failing job sends no alert": Mutant([(Comparison, "_findings_of", _findings_of_any_root)], "wide"),
+    "repairing one revised job repeats the alerts of the others": Mutant(
+        [
+            (Comparison, "alert_of", _spent_by_a_repair_of_any_input),
+            (reconciler, "_is_covered", _returning(value=False)),
+        ],
+        "wide",
+    ),
+    "a failing load works backwards through its history": Mutant(
+        [(lookback, "_last_to_look_back", _returning(None))], "wide"
+    ),
+    "a backfill mutes the alerts for other days": Mutant(
+        [(StaleCauses, "_stale_because_of", _stale_unless_job_is_in_repair)], "wide"
+    ),
+    "a running retry resolves the alert": Mutant(
+        [(stale_sources._FailedEvents, "in_progress", _returning(()))], "wide"
+    ),
+    "an unrelated backfill repeats the alert": Mutant([(PendingWork, "repaired_ms", _repair_of_any_day_ms)], "wide"),
 }

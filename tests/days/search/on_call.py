@@ -1,50 +1,63 @@
-"""A user who never reads `prime problems`, and types only the commands that arrive in notifications."""
+"""A user who never reads `prime problems`, and runs the command of each message once."""
 
 from __future__ import annotations
 
 import json
+import random
 
-from agent.runtable.rows.notification_rows import PROBLEM_OPEN, EventKind
+from tests.days.search.alert_oracle import PATIENCE
 from tests.days.search.simulation import Simulation
 from tests.days.search.stories import MINUTE
 
-NOTIFY = [{"on": on, "channels": ["slack://#data"]} for on in ("problem", "stale", "doubtful")]
-PATIENCE = 6.5  # hours; prime may hold a message back for six
+EVENTS = ("problem", "stale", "doubtful")
+SUBSCRIPTIONS = {
+    "slack": {"notify": [{"on": on, "channels": ["slack://#data"]} for on in EVENTS]},
+    "webhook": {"webhook": [{"on": on, "endpoints": [{"url": "http://hook.test/"}]} for on in EVENTS]},
+}
 
 
 class OnCall(Simulation):
-    """A simulation in which all jobs subscribe to the three events, and the open alerts are the only advice."""
+    """A simulation in which all jobs subscribe to the three events, and the messages are the only advice."""
+
+    rounds = 6  # a follow-up or a delayed alert takes a round of its own
+
+    def __init__(self, begin, start_task, channel="slack"):
+        super().__init__(begin, start_task)
+        self._subscriptions = SUBSCRIPTIONS[channel]
 
     def running(self, *, alerts=True):
         return super().running(alerts=True)
 
     def apply(self, files):
-        super().apply({namespace: list(map(_subscribed, specs)) for namespace, specs in files.items()})
+        super().apply({namespace: list(map(self._subscribed, specs)) for namespace, specs in files.items()})
 
-    def open_alerts(self):
-        """Return the last message of each alert that is not resolved, those about missing data first."""
-        last = {event.problem.key: event for event in self.alerts()}
-        unresolved = [event for event in last.values() if event.state == PROBLEM_OPEN]
-        return [event.problem for event in sorted(unresolved, key=lambda event: event.kind is EventKind.STALE)]
+    def _subscribed(self, file):
+        spec = json.loads(file["yaml"])
+        spec["behavior"] |= self._subscriptions
+        return file | {"yaml": json.dumps(spec)}
 
-    def printed_commands(self, options=""):
-        alerts = self.open_alerts()
-        for facts in alerts:
-            self.note(f"open alert: {facts.jobs} {facts.kind}: {facts.why} {facts.advice}")
-        commands = list(dict.fromkeys(facts.command for facts in alerts if facts.command))
-        if not commands and any("ask its owner" in facts.why for facts in alerts):
-            return super().printed_commands(options)  # the owner of a dismissed day looks it up
-        return commands
+    def _unused_messages(self):
+        """Return the messages with a command that the user has yet to run, in an arbitrary but repeatable order."""
+        self.receive()
+        messages = [message for message in self.inbox.unused() if message.command]
+        random.Random(len(self.history)).shuffle(messages)
+        return messages
+
+    def react(self, *, only_first):
+        """Run the commands of the new messages without waiting for the results. The faults may not be over."""
+        for message in self._unused_messages()[: 1 if only_first else None]:
+            self.inbox.used[message] = self.now
+            self.confirm(message.command)
 
     def follow_advice(self, *, repairs_all=False):
-        """Wait for a message, unless prime lists nothing, and type the commands of the open alerts."""
-        limit = self.now + PATIENCE
-        while self.now < limit and not self.open_alerts() and self.problems()["findings"]:
-            self.until(self.now + 30 * MINUTE)
-        return super().follow_advice()
-
-
-def _subscribed(file):
-    spec = json.loads(file["yaml"])
-    spec["behavior"]["notify"] = NOTIFY
-    return file | {"yaml": json.dumps(spec)}
+        """Wait for new messages and run all their commands, even if an earlier command resolves a later alert."""
+        limit = self.now + PATIENCE + 30 * MINUTE
+        while not (messages := self._unused_messages()) and self.now < limit:
+            if any("ask its owner" in message.why for message in self.inbox.open.values()):
+                return super().follow_advice()  # the owner of a dismissed day looks it up
+            self.until(self.now + 10 * MINUTE)
+        for message in messages:
+            self.inbox.used[message] = self.now
+            self.follow(message.command)
+            self.record("followed", message)
+        return [message.command for message in messages]

@@ -43,6 +43,7 @@ class Warehouse:
         arrivals: by load and day.
         succeeded: the ticks of each job for which all work has succeeded at some time.
         excused: the jobs and days that are outside the law, because the user has dismissed them.
+        pruned: the deleted jobs. Their tables stay as they are, and other jobs still read them.
     """
 
     def __init__(self, jobs: Sequence[Job]) -> None:
@@ -54,6 +55,7 @@ class Warehouse:
         self.arrivals: dict[tuple[str, int], list[Arrival]] = {}
         self.succeeded: dict[str, set[float]] = {name: set() for name in self.jobs}
         self.excused: set[tuple[str, int]] = set()
+        self.pruned: set[str] = set()
 
     def code(self, job: Job) -> Code:
         """Return the present code of a job."""
@@ -69,11 +71,19 @@ class Warehouse:
         late = len(self.arrivals.get((job.name, day), ())) if late is None else late
         return loaded(job.name, maker, late)
 
+    def outdated(self, job: Job, days: Iterable[int]) -> dict[int, bool]:
+        """Return by day whether a job's rows differ from what it would compute from the current tables."""
+        found = {day: self.tables[job.name].copies(day * DAY) for day in days}
+        return {day: rows != self._from_scratch(job, day, self.tables, rows) for day, rows in found.items()}
+
     def check(self, now: float) -> None:
         """Raise Broken unless each table has the rows of a run from scratch. Call it only if prime lists nothing."""
         scratch: dict[str, Table] = {}
         excused = set(self.excused)
         for job in self.jobs.values():
+            if job.name in self.pruned:
+                scratch[job.name] = self.tables[job.name]
+                continue
             scratch[job.name] = Table()
             for day in job.due_days(now):
                 if any((name, day) in excused for name in job.above):
@@ -102,13 +112,14 @@ class Warehouse:
             right[item] = found[item] if found.get(item) in allowed else allowed[0]
         return right
 
+    def old_days(self, name: str) -> list[int]:
+        """Return the days of a job that its present code did not write."""
+        present = {self.code(self.jobs[name])}
+        return [day for (job, day), codes in self.written_by.items() if job == name and {*codes.values()} != present]
+
     def check_old_code(self, job: Job, shown: int) -> None:
         """Raise Broken unless prime shows as many ticks of old code as a job has. Call it only if it lists nothing."""
-        old_days = [
-            day
-            for (name, day), codes in self.written_by.items()
-            if name == job.name and {*codes.values()} != {self.code(job)}
-        ]
+        old_days = self.old_days(job.name)
         old = {job.tick_of(day) for day in old_days}
         dismissed = {job.tick_of(day) for name, day in self.excused if name == job.name}
         if not len(old - dismissed) <= shown <= len(old):

@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from agent.runtable.rows.notification_rows import PROBLEM_OPEN, EventKind
 from tests.days.data import DAY
-from tests.days.project import FIRST_MS, hours, text_of
+from tests.days.project import hours, text_of
 from tests.days.search.alarms import Alarms
+from tests.days.search.alert_oracle import AlertOracle
 from tests.days.search.on_call import OnCall
 from tests.days.search.oracle import Arrival, Warehouse
-from tests.days.search.simulation import ROUNDS, Simulation
+from tests.days.search.simulation import Simulation
 from tests.days.search.specs import files_of
-from tests.days.search.stories import ADVICE, MINUTE, Action, Broken, Job, Story, date_of
+from tests.days.search.stories import ADVICE, MINUTE, NOON, Action, Broken, Job, Story, date_of
 from tests.days.search.tasks import Tasks
 from tests.days.warehouse.timetables import HOUR
 
-MORNING, NOON, EVENING = 8, 12, 23  # from the morning on, all jobs of the night have been due
+MORNING, EVENING = 8, 23  # from the morning on, all jobs of the night have been due
 _OF_THE_USER: Final = frozenset(
-    {"revise", "dismiss", "mark", "reload", "reload_equal", "repair", "repair_job", "edit", "restate"}
+    {"revise", "dismiss", "mark", "reload", "reload_equal", "repair", "repair_job", "edit", "restate", "prune"}
 )
 
 
@@ -31,9 +31,11 @@ class Player:
         self._warehouse = Warehouse(story.jobs)
         self._alarms = Alarms(self._warehouse)
         self._tasks = Tasks(self._warehouse, self._alarms)
-        kind = OnCall if story.on_call else Simulation
-        self.simulation = self._tasks.simulation = kind(story.begin * DAY + NOON, self._tasks.begin)
-        self._judged_alerts: set[str] = set()
+        begin, start_task = story.begin * DAY + NOON, self._tasks.begin
+        self.simulation = OnCall(begin, start_task, story.channel) if story.on_call else Simulation(begin, start_task)
+        self._tasks.simulation = self.simulation
+        self._alert_oracle = AlertOracle(story)
+        self._checked = 0  # entries of the history
         self._well_at: float | None = None  # of the last look, if it has found no problem and no command has followed
 
     def play(self) -> None:
@@ -41,7 +43,7 @@ class Player:
         story, simulation = self._story, self.simulation
         days = range(story.begin, story.begin + story.nights + 1)
         looks = [Action(day * DAY + hour, "look") for day in days for hour in (MORNING, EVENING)]
-        first = Action(story.begin * DAY + NOON + MINUTE, "first_backfill")
+        first = Action(story.backfill_at, "first_backfill")
         with simulation.running(alerts=story.alerts):
             simulation.apply(files_of(story, self._warehouse))
             for action in sorted((first, *story.actions, *looks[1:-1]), key=lambda one: one.at):
@@ -51,7 +53,7 @@ class Player:
 
     def _act(self, action: Action) -> None:
         if action.what in _OF_THE_USER:
-            if self.simulation.is_down:
+            if self.simulation.is_down or action.job in self._warehouse.pruned:
                 return
             self._before_a_command()
         getattr(self, action.what)(action)
@@ -63,15 +65,19 @@ class Player:
     def _end(self) -> None:
         self._tasks.failures.clear()
         self._tasks.delays.clear()
+        self._until_rest_by_day()
+        self.simulation.inbox.forget_uses(before=self._tasks.failed_at)
         self._follow_advice()
         for name in self._warehouse.edits:
             self._act(Action(self.simulation.now, "restate", name))
             self._follow_advice()
             if self._codes(name)["command"]:
                 raise Broken(ADVICE, f"{name} still has old code after the printed command")
+        self.simulation.inbox.check_empty()
 
     def _follow_advice(self) -> None:
-        for _round in range(ROUNDS):
+        rounds = self.simulation.rounds
+        for _round in range(rounds):
             self._until_rest_by_day()
             if self._story.on_call:
                 self._excuse_excluded_days()
@@ -85,7 +91,7 @@ class Player:
         self._until_rest_by_day()
         if not self._is_well():
             self.simulation.printed_commands()
-            raise Broken(ADVICE, f"problems or unfinished runs are left after {ROUNDS} rounds of printed commands")
+            raise Broken(ADVICE, f"problems or unfinished runs are left after {rounds} rounds of printed commands")
 
     def _excuse_excluded_days(self) -> None:
         """Dismiss the mails that the first backfill left out. No alert names them, so their data stays missing."""
@@ -93,7 +99,11 @@ class Player:
         for problem in excluded:
             assert {root["job"] for root in problem["roots"]} == {"mail"}
             self.simulation.type(problem["dismiss_command"])
-            self._warehouse.excused |= {("mail", day) for day in range(self._story.begin)}
+            self._excuse("mail", range(self._story.begin))
+
+    def _excuse(self, name: str, days: Iterable[int]) -> None:
+        self._warehouse.excused |= {(name, day) for day in days}
+        self.simulation.record("excused", name, days)
 
     def _until_rest_by_day(self) -> None:
         simulation = self.simulation
@@ -104,7 +114,7 @@ class Player:
 
     def _is_well(self) -> bool:
         """Check the alerts, the list of problems and the tables. Return whether prime calls all data right."""
-        alerts = self._check_alerts()
+        self._check_history()
         found = self.simulation.problems()
         for job, ticks in self._missing(found):
             self._alarms.check_listed(job, ticks)
@@ -113,7 +123,6 @@ class Player:
         if was_quiet and not self.simulation.has_runs:
             stale = {entry["job"] for group in found["stale"] for entry in group["ticks"]}
             self._alarms.check_quiet_night({job.name for job, _ticks in self._missing(found)}, stale)
-            self._alarms.check_silence(alerts, stale)
         is_well = not (found["findings"] or self.simulation.has_runs)
         self._well_at = now if is_well else None
         if is_well:
@@ -127,27 +136,12 @@ class Player:
         """Return the document of `prime job code`."""
         return self.simulation.document(f"prime job code {name} -p shop")
 
-    def _check_alerts(self) -> list[set[str]]:
-        """Check the new alerts, and return the jobs that each one names."""
-        named = []
-        open_commands = {}
-        for event in self.simulation.alerts():
-            previous = open_commands.pop(event.problem.key, None)
-            if event.state == PROBLEM_OPEN:
-                open_commands[event.problem.key] = event.problem.command
-            if event.state != PROBLEM_OPEN or event.id in self._judged_alerts:
-                continue
-            self._judged_alerts.add(event.id)
-            facts = event.problem
-            at, tick = (event.at_ms - FIRST_MS) / HOUR, (facts.since_ms - FIRST_MS) / HOUR
-            self.simulation.note(f"at {text_of(at)} an alert was sent: {facts.jobs} {facts.kind}: {facts.why}")
-            named.append({path.partition("/")[2] for path in (*facts.jobs, *facts.blocked)})
-            if facts.job_count == 1 and event.kind is EventKind.PROBLEM:
-                job = self._warehouse.jobs[facts.jobs[0].partition("/")[2]]
-                is_follow_up = self._story.on_call and previous not in (None, facts.command)
-                blocked = [self._warehouse.jobs[path.partition("/")[2]] for path in facts.blocked]
-                self._alarms.check_alert(job, tick, at, blocked, is_follow_up=is_follow_up)
-        return named
+    def _check_history(self) -> None:
+        """Check the tasks and messages since the last call."""
+        simulation = self.simulation
+        simulation.receive()
+        self._alert_oracle.check(simulation.history[self._checked :], simulation.now)
+        self._checked = len(simulation.history)
 
     def _missing(self, found: Any) -> Iterator[tuple[Job, list[float]]]:
         """Yield the ticks that a list of problems shows as missing. Of a range with holes, only its ends are known."""
@@ -173,6 +167,7 @@ class Player:
             command += " --except mail"
             if not self._warehouse.jobs["mail"].after:  # its past days are not loaded, and not missing either
                 self._warehouse.excused |= {("mail", day) for day in range(self._story.begin)}
+            self.simulation.record("excused", "mail", range(self._story.begin))
             self._disturb(1)
         self.simulation.type(command)
 
@@ -198,6 +193,7 @@ class Player:
         cluster = self.simulation.cluster
         if cluster.leader is not None:
             self.simulation.note(f"the leader {'loses its power' if action.how else 'is killed'}")
+            self.simulation.record("down", MINUTE if action.how else 0)
             cluster.kill(cluster.leader, round(MINUTE * HOUR), power=action.how == "power")
 
     def outage(self, action: Action) -> None:
@@ -205,17 +201,38 @@ class Player:
         cluster = self.simulation.cluster
         if all(host.alive for host in cluster.workers):
             self.simulation.note(f"the cluster is down for {action.hours} hours")
+            self.simulation.record("down", action.hours)
             self._disturb(action.hours + 1)
             self._alarms.command(action.at + action.hours)
             for host in cluster.workers:
                 cluster.kill(host, round(action.hours * HOUR), power=True)
 
     def revise(self, action: Action) -> None:
-        """The user corrects a job's code, for all days or for the ticks since a day."""
+        """The user corrects the code of some jobs, for all days or for the ticks since a day."""
         since = f" since {date_of(action.day)}" if action.day else ""
         self.simulation.note(f"{action.job} gets a new revision{since}")
-        self._warehouse.revisions[action.job].append(action.day or 0)
+        warehouse = self._warehouse
+        for job in (warehouse.jobs[name] for name in action.job.split()):
+            warehouse.revisions[job.name].append(action.day or 0)
+            self.simulation.record("revised", job.name, action.day or 0)
+            self.simulation.record("compared", job.name, warehouse.outdated(job, job.due_days(self.simulation.now)))
+        self.simulation.apply(files_of(self._story, warehouse))
+
+    def prune(self, action: Action) -> None:
+        """The user removes a job and those that read nothing else, with the requests of `prime job apply --prune`."""
+        jobs = [job for job in self._story.jobs if job.name == action.job or job.above == (action.job,)]
+        self.simulation.note(f"{action.job} is pruned")
+        self._disturb()
+        self._warehouse.pruned |= {job.name for job in jobs}
         self.simulation.apply(files_of(self._story, self._warehouse))
+        for job in reversed(jobs):
+            self.simulation.call("deleteJob", {}, job=job.name, namespace=job.namespace)
+            self.simulation.record("pruned", job.name)
+
+    def event(self, action: Action) -> None:
+        """An event arrives at a job's webhook."""
+        if not self.simulation.is_down:
+            self.simulation.send_event(action.job, {"number": action.day})
 
     def edit(self, action: Action) -> None:
         """The user applies other code without a revision. `how` is a `Code.edit`, so "" reverts all edits."""
@@ -226,6 +243,7 @@ class Player:
     def restate(self, action: Action) -> None:
         """The user types the command that `prime job code` prints for the days of old code."""
         if command := self._codes(action.job)["command"]:
+            self.simulation.record("requested", action.job, self._warehouse.old_days(action.job))
             self.simulation.confirm(command)
 
     def dismiss(self, action: Action) -> None:
@@ -241,9 +259,10 @@ class Player:
                 continue
             self._disturb()
             days = job.days_of(tick) if job.has_days else range(int(tick // DAY) + 1)
-            self._warehouse.excused |= {(job.name, day) for day in days}
+            self._excuse(job.name, days)
             if "not finished yet" not in output:  # else prime has warned that a new result lists the tick again
                 self._alarms.dismissed(job, tick)
+                self.simulation.record("dismissed", job.name, tick)
 
     def mark(self, action: Action) -> None:
         """The source of a load is corrected for a day, and the user marks its run as failed, even if it is active."""
@@ -256,6 +275,7 @@ class Player:
         self._arrive(job.name, action.day, is_reported=code == 0)
         if code == 0:
             self._alarms.marked(job, job.tick_of(action.day))
+            self.simulation.record("marked", job.name, job.tick_of(action.day))
         self._alarms.decided_anew(job, [job.tick_of(action.day)], self.simulation.now)
 
     def reload(self, action: Action) -> None:
@@ -268,11 +288,15 @@ class Player:
         """The user loads a day again."""
         assert action.day is not None
         self._disturb(1)  # a day that was never loaded leaves the jobs after it missing
+        self.simulation.record("requested", action.job, [action.day])
         self.simulation.type(f"prime backfill shop/{action.job} --day {date_of(action.day)} --again {action.how} --yes")
 
     def repair(self, action: Action) -> None:
         """The user types the printed commands, for all jobs or one. how: only the `first`, or `repair --all`."""
-        if action.how == "all" and not self._story.on_call:
+        if isinstance(self.simulation, OnCall):
+            self.simulation.react(only_first=action.how == "first")
+            return
+        if action.how == "all":
             self.simulation.confirm(f"prime repair --all {f'shop/{action.job} --upstream' if action.job else ''}")
             return
         commands = self.simulation.printed_commands(f"--job shop/{action.job}" if action.job else "")

@@ -12,14 +12,16 @@ from tests.days.search.draw import story_of
 from tests.days.search.gap_play import GapPlayer
 from tests.days.search.gap_stories import GapStory, gap_story_of
 from tests.days.search.play import Player
-from tests.days.search.stories import FALSE_ALARM, Broken, Story
+from tests.days.search.stories import FALSE_ALARM, NO_NEWS, RESOLUTION, Broken, Story
+from tests.days.search.wide_draw import wide_story_of
 
 ERROR: Final = "error"  # the check of an outcome in which prime or the simulation has raised an exception
 
 
 def _on_call_story_of(seed: int) -> Story | GapStory:
-    """Return the usual story of a seed, with a user who acts only on notifications."""
-    return replace(DRAWS[_usual_kind(seed)](seed), on_call=True)
+    """Return a story of any kind, with a user who acts only on notifications."""
+    kind = "wide" if seed % 4 == 1 else _usual_kind(seed)
+    return replace(DRAWS[kind](seed), on_call=True)
 
 
 def _usual_kind(seed: int) -> str:
@@ -29,6 +31,7 @@ def _usual_kind(seed: int) -> str:
 DRAWS: Final[dict[str, Callable[[int], Story | GapStory]]] = {
     "days": story_of,
     "gaps": gap_story_of,
+    "wide": wide_story_of,
     "on-call": _on_call_story_of,
 }
 
@@ -45,8 +48,8 @@ class Outcome:
 
     @property
     def kind(self) -> str:
-        """What must stay while the story is shrunk. False alarms differ by the ends of their messages."""
-        return self.failure[-12:] if self.check == FALSE_ALARM else self.check
+        """What must stay while the story is shrunk. Some checks have variants, whose messages end differently."""
+        return self.failure[-12:] if self.check in (FALSE_ALARM, NO_NEWS, RESOLUTION) else self.check
 
     def __str__(self) -> str:
         return "\n".join((*self.transcript, repr(self.story), self.failure))

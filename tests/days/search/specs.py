@@ -13,7 +13,9 @@ def files_of(story: Story, warehouse: Warehouse) -> dict[str, list[dict[str, str
     """Return the files of each namespace, with the present code of each job."""
     files: dict[str, list[dict[str, str]]] = {}
     for job in story.jobs:
-        spec = _spec(job, warehouse)
+        if job.name in warehouse.pruned:
+            continue
+        spec = _spec(job.without_inputs(warehouse.pruned), warehouse)
         if story.alerts:
             spec["behavior"]["notify"] = [{"on": "problem", "channels": ["slack://#data"]}]
         files.setdefault(job.namespace, []).append({"path": f"{job.name}/job.yaml", "yaml": json.dumps(spec)})
@@ -25,7 +27,10 @@ def _spec(job: Job, warehouse: Warehouse) -> dict[str, Any]:
     spec: dict[str, Any] = {"version": 3, "name": job.name, "owner": "me", "revision": len(revisions) + 1}
     if revisions and revisions[-1]:
         spec["revision_since"] = date_of(revisions[-1])
-    spec["schedule"] = _schedule(job)
+    if job.kind == "event":
+        spec["trigger"] = {"webhook": {"secret": "HOOK"}}
+    else:
+        spec["schedule"] = _schedule(job)
     spec["behavior"] = _behavior(job)
     spec["dependencies"] = [{"job": name} for name in job.above]
     if job.values:
@@ -46,7 +51,7 @@ def _schedule(job: Job) -> dict[str, str]:
 
 
 def _behavior(job: Job) -> dict[str, Any]:
-    if job.kind == "cursor":
+    if job.kind in ("cursor", "event"):
         return {}
     if job.kind == "build":
         return {"needs_ticks": "latest", "max_active_runs": 1}
@@ -83,4 +88,6 @@ def _work(job: Job, code: Code) -> dict[str, Any]:
         task = container("{{ .item }}") | {"for_each": {"values": ITEMS}}
     if job.kind == "cursor":
         task = container("task", LAST="{{ .state.last }}")
+    if job.kind == "event":
+        task = container("task", NUMBER="{{ .params.event.number }}")
     return {"task": {"name": "container", **task, **window}}

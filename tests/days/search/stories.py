@@ -5,7 +5,7 @@ Times are hours since Monday, 2 March 2026, and days are counted from it. The ti
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import MISSING, dataclass, fields, replace
 from datetime import date, timedelta
 from typing import Any, Final, Self
@@ -14,12 +14,14 @@ from tests.days.data import DAY
 
 MINUTE: Final = 1 / 60
 FALSE_GREEN, FALSE_ALARM, ADVICE = "false green", "false alarm", "useless advice"
+NO_NEWS, SILENCE, RESOLUTION, NEEDLESS_WORK = "no news", "silence", "wrong resolution", "needless work"
+NOON: Final = 12
 ITEMS: Final = ("de", "fr")
 HOOKS: Final = ("setup", "teardown")
 
 
 class Broken(AssertionError):
-    """A failed check. check: FALSE_GREEN, FALSE_ALARM or ADVICE."""
+    """A failed check. check: its name, such as FALSE_GREEN."""
 
     def __init__(self, check: str, what: str) -> None:
         super().__init__(f"{check}: {what}")
@@ -60,7 +62,7 @@ class Job(Plain):
     Attributes:
         kind: a `load` copies one day of its source, and a `report` its window of the tables above. A `build` copies
             all days. A `mail` is a report with `on_stale: ignore`. A `cursor` returns the rows that are new, and a
-            `batch` stores the value of the job above.
+            `batch` stores the value of the job above. An `event` job has a webhook instead of a schedule.
         shape: `task`, or `steps` that fetch and then store, or two `items`.
         values: it reads the value of the job above, and not its table.
         lookback: in days.
@@ -89,6 +91,10 @@ class Job(Plain):
         """Whether each tick has the data of its own days."""
         return self.kind in ("load", "report", "mail")
 
+    def without_inputs(self, names: Collection[str]) -> Job:
+        """Return the job without its dependencies on some others."""
+        return replace(self, above=tuple(name for name in self.above if name not in names))
+
     def days_of(self, tick: float) -> range:
         """Return the days in the window of a tick."""
         end = int(tick // DAY)
@@ -101,6 +107,8 @@ class Job(Plain):
 
     def due_days(self, now: float) -> list[int]:
         """Return the days whose tick is due."""
+        if self.kind == "event":
+            return []
         return [day for day in range(int(now // DAY)) if self.tick_of(day) <= now]
 
 
@@ -109,9 +117,11 @@ class Action(Plain):
     """Something that happens at a time. The method of `play.Player` with the name `what` explains it.
 
     Attributes:
-        day: the day of data that it is about. None = all.
+        job: its name. A revision can list several, separated by spaces.
+        day: the day of data that it is about, or the number of an event. None = all.
         hours: how long it lasts.
         how: a variant, such as a step or the options of a command.
+        exit_code: the error of a failure.
     """
 
     at: float
@@ -120,6 +130,7 @@ class Action(Plain):
     day: int | None = None
     hours: float = 0
     how: str = ""
+    exit_code: int = 1
 
 
 @dataclass(frozen=True, repr=False)
@@ -131,6 +142,7 @@ class Story(Plain):
         spares_mail: the first backfill leaves out the mail.
         repairs_all: at the end, the user types `prime repair --all` instead of the command of each problem.
         on_call: the user acts only on notifications.
+        channel: where the on-call user gets them, `slack` or `webhook`.
     """
 
     jobs: tuple[Job, ...]
@@ -141,24 +153,35 @@ class Story(Plain):
     spares_mail: bool = False
     repairs_all: bool = False
     on_call: bool = False
+    channel: str = "slack"
+
+    @property
+    def backfill_at(self) -> float:
+        """When the user loads the earlier days."""
+        return self.begin * DAY + NOON + MINUTE
 
     def smaller(self) -> Iterator[Story]:
         """Yield the stories that lack one part of this one, the largest parts first."""
         if self.nights > 1:
             end = (self.begin + self.nights) * DAY
             yield replace(self, nights=self.nights - 1, actions=tuple(one for one in self.actions if one.at < end))
-        read = {name for job in self.jobs for name in job.above}
+        needed = {job.above[0] for job in self.jobs if job.after or len(job.above) == 1}
         for job in self.jobs:
-            if job.name not in read and len(self.jobs) > 1:
-                actions = tuple(one for one in self.actions if one.job != job.name)
-                yield replace(self, jobs=without(self.jobs, job), actions=actions)
+            if job.name not in needed and len(self.jobs) > 1:
+                yield self._without_job(job.name)
         for action in self.actions:
             yield replace(self, actions=without(self.actions, action))
-        yield from self.with_defaults("alerts", "spares_mail", "repairs_all")
+        yield from self.with_defaults("alerts", "spares_mail", "repairs_all", "channel")
         for job in self.jobs:
             keys = ("stages", "shape", "lookback", "on_stale", "deletes", "namespace", "compares")
             for plainer in job.with_defaults(*keys):
                 yield replace(self, jobs=tuple(plainer if one is job else one for one in self.jobs))
+
+    def _without_job(self, name: str) -> Story:
+        jobs = tuple(job.without_inputs([name]) for job in self.jobs if job.name != name)
+        actions = (action for action in self.actions if action.job != name)
+        renamed = (replace(one, job=" ".join(job for job in one.job.split() if job != name)) for one in actions)
+        return replace(self, jobs=jobs, actions=tuple(renamed))
 
 
 def without(parts: tuple[Any, ...], left_out: object) -> tuple[Any, ...]:

@@ -11,6 +11,7 @@ from tests.days.compared import report_of
 from tests.days.data import DAY, Rows, Table, from_output, to_output
 from tests.days.project import hours
 from tests.days.search.alarms import Alarms
+from tests.days.search.day_states import LOST
 from tests.days.search.oracle import Code, Warehouse
 from tests.days.search.simulation import Simulation
 from tests.days.search.stories import HOOKS, ITEMS, MINUTE, Action, Broken, Job, date_of
@@ -26,6 +27,7 @@ class Tasks:
     Attributes:
         failures: the actions that make tasks fail while they last.
         delays: the actions that each make the next matching task slow.
+        failed_at: when a task last failed.
     """
 
     simulation: Simulation
@@ -35,6 +37,7 @@ class Tasks:
         self._alarms = alarms
         self.failures: list[Action] = []
         self.delays: list[Action] = []
+        self.failed_at = 0.0
         self._done_items: dict[tuple[str, float], set[str]] = {}
         self._staged: set[tuple[str, float]] = set()  # the jobs and ticks whose staging folder contains rows
 
@@ -43,15 +46,17 @@ class Tasks:
         name, revisions, edit, role = environment["WORK"].split(",")
         code = Code(*json.loads(environment["FETCHED_BY"])) if role == "store" else Code(int(revisions), edit)
         job = self._warehouse.jobs[name]
-        tick = hours(environment["SCHEDULED_AT"])
+        tick = job.tick_of(int(environment["NUMBER"])) if job.kind == "event" else hours(environment["SCHEDULED_AT"])
         now = self.simulation.now
         if role in HOOKS:
             return self._hook(job, tick, role)
         rows = self._read(job, tick, code, environment)
-        fails = any(now < one.at + one.hours and self._matches(one, job, tick, role) for one in self.failures)
+        failures = (one for one in self.failures if now < one.at + one.hours and self._matches(one, job, tick, role))
+        planned_exit_code = next((failure.exit_code for failure in failures), 0)
         takes = self._duration(job, tick, role)
         subject = f"{name} {date_of(int(tick // DAY) - 1)}{'' if role == 'task' else ' ' + role}"
         self.simulation.note(f"{subject} starts")
+        self.simulation.record("started", name, tick, role)
         self._judge(lambda: self._alarms.started(job, tick, self.simulation.now))
         if takes > MINUTE:  # it can overlap any reload
             self._alarms.changed |= set(self._warehouse.jobs)
@@ -65,7 +70,11 @@ class Tasks:
                 self.simulation.note(f"{subject} {'is lost' if exit_code is None else 'fails'}")
                 self._alarms.trouble(now, self.simulation.now)
                 self._judge(lambda: self._alarms.failed(job, tick, now))
-            elif role == "fetch":
+                self.simulation.record("failed", name, tick, role, f"exit code {exit_code}" if exit_code else LOST)
+                self.failed_at = self.simulation.now
+                return
+            self.simulation.record("succeeded", name, tick, role, code.revisions < self._warehouse.code(job).revisions)
+            if role == "fetch":
                 self._staged.add((name, tick))
             else:
                 self.simulation.note(f"{subject} writes {', '.join(rows.values())}")
@@ -76,7 +85,7 @@ class Tasks:
             outputs["code"] = json.dumps(code)
         if job.kind == "cursor":
             outputs["_state"] = {"last": max(_days(rows), default=int(environment["LAST"]))}
-        attempt = Attempt(round(takes * HOUR), int(fails), outputs, ended)
+        attempt = Attempt(round(takes * HOUR), planned_exit_code, outputs, ended)
         return replace(attempt, data_report=report_of(f"w.{name}", rows)) if job.compares else attempt
 
     def _hook(self, job: Job, tick: float, role: str) -> Attempt:
@@ -146,6 +155,9 @@ class Tasks:
         if not item or done == set(ITEMS):
             self._alarms.succeeded(job, tick, self.simulation.now)
             warehouse.succeeded[job.name].add(tick)
+        for one in warehouse.jobs.values():
+            if one is job or job.name in one.above:
+                self.simulation.record("compared", one.name, warehouse.outdated(one, _days(rows)))
 
 
 def _item(role: str) -> str:

@@ -1,0 +1,326 @@
+"""The four properties of alerts, checked against a story's history. It imports nothing from prime.
+
+- No news, no message: `_open` and `_follow_up`.
+- Bounded silence: `_check_silence`.
+- Commands work: `_check_command`. The player also checks that running each command once repairs everything.
+- One resolution: `_resolve` and `_check_lingering`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, field
+from math import inf
+from typing import Final
+
+from tests.days.data import DAY
+from tests.days.search.day_states import ABSENT, Day, DayStates
+from tests.days.search.history import Fact, Message, time_of
+from tests.days.search.stories import ADVICE, MINUTE, NO_NEWS, RESOLUTION, SILENCE, Broken, Story
+
+DELAY: Final = 1.5 * MINUTE  # a minute, and the 30 seconds in which an automatic repair may start
+INTERVAL: Final = 5 * MINUTE  # before the second alert for a cause; it doubles with each open alert
+PATIENCE: Final = 6  # hours that other work or other alerts may delay a message
+POSTPONEMENT: Final = 10 * MINUTE  # the same for a backfill of other days that holds up an automatic repair
+STALE: Final = "stale"
+_FAILURE: Final = re.compile(r"exit code \d+|^marked")
+
+
+@dataclass(eq=False)
+class Alert:
+    """An open alert.
+
+    Attributes:
+        days: those that it stands for, and that may still be wrong.
+        named: its days at the time of its last message.
+        blockers: the missing days that have held up its command since then.
+        fixed_at: since when it has had no days.
+        may_pass: it is news even if prime then fixes its days without help, as after a failure.
+    """
+
+    first: Message
+    last: Message
+    roots: set[str]
+    days: set[Day] = field(default_factory=set)
+    named: set[Day] = field(default_factory=set)
+    blockers: set[Day] = field(default_factory=set)
+    fixed_at: float = inf
+    may_pass: bool = False
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether it is about stale days, rather than missing days or failed events."""
+        return self.first.kind == STALE
+
+
+@dataclass
+class _Silence:
+    """The wait for a message about a wrong day: since when nobody has been fixing it, and how long it is excused."""
+
+    since: float
+    excused_until: float
+
+
+class AlertOracle:
+    """Replays a history, and raises Broken at the first violation."""
+
+    def __init__(self, story: Story) -> None:
+        self._story = story
+        self._days = DayStates(story.jobs)
+        self._alerts: dict[str, Alert] = {}
+        self._named: dict[Message, set[Day]] = {}
+        self._silences: dict[Day, _Silence] = {}
+        self._stale: dict[Day, set[str]] = {}
+        self._missing: set[Day] = set()  # including the closed days that others wait for
+        self._now = 0.0
+
+    def check(self, history: Iterable[Fact | Message], until: float) -> None:
+        """Check the part of the history since the last call."""
+        for entry in sorted((*self._due_ticks(until), *history), key=lambda entry: entry.at):
+            self._advance(entry.at)
+            if isinstance(entry, Message):
+                self._receive(entry)
+            elif entry.what == "followed":
+                self._check_command(*entry.details)
+            else:
+                self._days.learn(entry)
+        self._advance(until)
+
+    def _due_ticks(self, until: float) -> Iterator[Fact]:
+        for job in self._story.jobs:
+            for tick in {job.tick_of(day) for day in job.due_days(until)}:
+                if job.kind == "batch" and tick < self._story.begin * DAY:  # the cursor loads all earlier days at once
+                    continue
+                at = max(tick, self._story.backfill_at)
+                if self._now < at <= until:
+                    yield Fact(at, "due", (job.name, tick))
+
+    def _advance(self, until: float) -> None:
+        """Check a period in which nothing happened."""
+        if until > self._now and (self._story.alerts or self._story.on_call):
+            self._update_alerts()
+            self._check_silence(until)
+            self._check_lingering(until)
+        self._now = max(self._now, until)
+
+    def _update_alerts(self) -> None:
+        """Drop the days that are fixed, and let more days with the same root and cause join."""
+        self._stale = self._days.stale()
+        self._missing = self._days.awaited().union(self._days.missing)
+        for alert in self._alerts.values():
+            if alert.is_stale:
+                alert.days = self._stale_days(alert.roots, alert.first.namespace)
+            else:
+                causes = {(day.job, self._cause(day)) for day in alert.days & self._missing}
+                alert.days = {day for day in self._missing if (day.job, self._cause(day)) in causes}
+            alert.blockers |= self._blockers(alert.days)
+            alert.fixed_at = inf if alert.days else min(alert.fixed_at, self._now)
+
+    def _blockers(self, days: Iterable[Day]) -> set[Day]:
+        if not self._missing:
+            return set()
+        return self._missing & set().union(*map(self._days.prerequisites, days))
+
+    def _cause(self, day: Day) -> str:
+        """Return why a day is missing. The reasons that only prime can tell apart count as one, which is ""."""
+        if day in self._days.closed:
+            return "closed"
+        return "" if self._days.jobs[day.job].kind == "event" else _failure_in(self._days.missing[day])
+
+    def _stale_days(self, roots: Collection[str], namespace: str) -> set[Day]:
+        blamed = (day for day, causes in self._stale.items() if not causes.isdisjoint(roots))
+        return {day for day in blamed if self._days.jobs[day.job].namespace == namespace}
+
+    def _days_of(self, root: str, message: Message) -> set[Day]:
+        """Return the days that may be wrong because of a job, for the reason that a message gives."""
+        if message.kind == STALE:
+            return self._stale_days([root], message.namespace)
+        days = {day for day in self._missing if day.job == root}
+        if message.kind == "failed_events" or self._days.jobs[root].namespace != message.namespace:
+            return days  # events share an alert whatever their errors, and another team's errors are hidden
+        return {day for day in days if self._cause(day) == _failure_in(message.why) or day in self._days.closed}
+
+    def _alerts_in(self, namespace: str) -> list[Alert]:
+        return [alert for alert in self._alerts.values() if alert.first.namespace == namespace]
+
+    def _receive(self, message: Message) -> None:
+        self._update_alerts()
+        if message.resolves:
+            self._resolve(self._alerts.pop(message.key), message)
+            return
+        if message.key in self._alerts:
+            self._follow_up(self._alerts[message.key], message)
+        else:
+            self._alerts[message.key] = self._open(message)
+        alert = self._alerts[message.key]
+        alert.last = message
+        alert.named = set(alert.days)
+        alert.blockers = set()
+        self._named[message] = set().union(*(self._days_of(root, message) for root in message.roots))
+
+    # No news, no message
+
+    def _open(self, message: Message) -> Alert:
+        for root in message.roots:
+            if not self._days_of(root, message):
+                raise Broken(NO_NEWS, f"alert {message} blames {root}, which has caused no such problem")
+            if self._is_known(root, message):
+                raise Broken(NO_NEWS, f"alert {message} blames {root}, which an open alert covers")
+        roots = set(message.roots)
+        if message.root_count > len(roots):
+            roots |= {name for name in self._days.jobs if not self._is_known(name, message)}
+        days = {root: found for root in roots if (found := self._days_of(root, message))}
+        if message.root_count > len(days):
+            raise Broken(NO_NEWS, f"alert {message} counts too many jobs")
+        alert = Alert(message, message, set(days), set().union(*days.values()))
+        is_postponed = alert.is_stale and any(self._days.work_ahead(day) & self._days.promised for day in alert.days)
+        alert.may_pass = is_postponed or any(map(self._days.has_failed, alert.days))
+        return alert
+
+    def _is_known(self, root: str, message: Message) -> bool:
+        days = self._days_of(root, message)
+        for alert in self._alerts_in(message.namespace):
+            if days <= self._days.closed and alert.last.command != message.command:
+                continue  # waiting for a dismissed or deleted day is a new cause, which needs another command
+            if root in alert.roots and _reason(alert.last) == _reason(message) and days <= alert.days:
+                return True
+        return False
+
+    def _follow_up(self, alert: Alert, message: Message) -> None:
+        if not self._story.on_call:
+            raise Broken(NO_NEWS, f"alert {message} is followed up without `on: stale`")
+        if not alert.days:
+            raise Broken(NO_NEWS, f"alert {message} is followed up after its last fix")
+        if message.command != alert.last.command:
+            return
+        if not self._has_progressed(alert):
+            raise Broken(NO_NEWS, f"alert {message} is repeated, although none of its days was rerun or dismissed")
+        others = (one for one in self._alerts_in(message.namespace) if one.is_stale and not self._has_progressed(one))
+        covered = {day for other in others for day in other.named}
+        if alert.is_stale and alert.days <= covered:
+            raise Broken(NO_NEWS, f"alert {message} is repeated, although an unused command covers its days")
+
+    def _has_progressed(self, alert: Alert) -> bool:
+        """Return whether one of an alert's days was fixed, dismissed, unblocked or rerun since its last message.
+
+        A failed retry does not count, nor does rerunning a shared report while the alert's load is still wrong.
+        """
+        days = self._days
+        if alert.named - alert.days or alert.named & days.closed or alert.blockers - self._missing:
+            return True
+        rerun = (day for day in alert.days if days[day].ran_at > alert.last.at and not days.has_failed(day))
+        return any(days.upstream(day).isdisjoint(alert.named) for day in rerun)
+
+    # Bounded silence
+
+    def _check_silence(self, until: float) -> None:
+        unreported = [day for day in {*self._days.missing, *self._days.changes} if self._needs_message(day)]
+        self._silences = {day: self._silences.get(day) or _Silence(self._now, self._now) for day in sorted(unreported)}
+        for day, silence in self._silences.items():
+            if day in self._days.promised:
+                silence.since = max(silence.since, min(until, self._days.busy_until))
+            silence.since = max(silence.since, self._days.down_until)
+            waits = max(self._grouped_until(day), self._delayed_until(day, silence))
+            silence.excused_until = max(silence.excused_until, silence.since, min(until, waits))
+            if until > silence.excused_until + DELAY:
+                what = f"is {self._days.missing.get(day, STALE)} at {time_of(silence.excused_until)}"
+                raise Broken(SILENCE, f"{day} {what}, but no open alert covers it")
+
+    def _needs_message(self, day: Day) -> bool:
+        """Return whether a day is wrong, is not running, and belongs to no open alert."""
+        days = self._days
+        job = days.jobs[day.job]
+        is_subscribed = self._story.on_call or (day in days.missing and job.kind != "event")
+        if not is_subscribed or days.is_running(day) or not days.is_wrong(day):
+            return False
+        alerts = self._alerts_in(job.namespace)
+        upstream = days.prerequisites(day) & self._missing
+        if days.has_failed(day):
+            alerts = [alert for alert in alerts if not alert.is_stale]
+        else:
+            upstream |= days.upstream(day)
+        if any(day in alert.days or upstream & alert.days for alert in alerts):
+            return False
+        if days.missing.get(day) == ABSENT and days.has_upstream_work(day):  # it is only late
+            return False
+        return not any(days.is_wrong(one) and days.jobs[one.job].namespace == job.namespace for one in upstream)
+
+    def _grouped_until(self, day: Day) -> float:
+        """Return how long the open alerts with the same cause may delay the next one."""
+        alerts = self._alerts_in(self._days.jobs[day.job].namespace)
+        if day in self._days.missing:
+            similar = [one for one in alerts if not one.is_stale and self._cause(day) in map(self._cause, one.days)]
+        else:
+            similar = [one for one in alerts if one.is_stale and self._story.channel == "slack"]
+        if not similar:
+            return -inf
+        return max(alert.last.at for alert in similar) + min(INTERVAL * 2.0 ** (len(similar) - 1), PATIENCE)
+
+    def _delayed_until(self, day: Day, silence: _Silence) -> float:
+        """Return how long upstream or scheduled work may delay the message about a stale day."""
+        days = self._days
+        if day in days.missing:
+            return -inf
+        job = days.jobs[day.job]
+        is_rebuilt_soon = job.kind == "build" and (job.at - self._now) % DAY <= PATIENCE
+        ahead = days.work_ahead(day)
+        if ahead - days.promised and (job.lookback or job.on_stale == "run"):
+            return inf  # it may be queued in an automatic repair, whose plan the user never sees
+        is_planned_upstream = not days.promised.isdisjoint(days.prerequisites(day))
+        if is_rebuilt_soon or is_planned_upstream or days.has_upstream_work(day) or ahead - days.promised:
+            return silence.since + PATIENCE
+        return silence.since + POSTPONEMENT if ahead else -inf
+
+    # Commands work
+
+    def _check_command(self, message: Message) -> None:
+        """Check the result of a message's command, which the user ran after all faults had ended."""
+        days = self._days
+        named = self._named[message]
+        if message.kind == STALE:
+            named = named - self._missing
+        else:  # no follow-up replaces a command whose days have moved to another alert
+            others = (one for one in self._alerts_in(message.namespace) if one.first.key != message.key)
+            named = named.difference(*(other.days for other in others if not other.is_stale))
+        untouched = {day for day in named if days.is_wrong(day) and days[day].ran_at < message.at}
+        if message.kind == "failed_events" and untouched != named:  # the command retries one event
+            return
+        for day in sorted(untouched):
+            if not self._blockers([day]) and days.upstream(day).isdisjoint(self._stale):
+                raise Broken(ADVICE, f"the command of alert {message} leaves {day} wrong")
+
+    # One resolution
+
+    def _resolve(self, alert: Alert, message: Message) -> None:
+        others = [one.days for one in self._alerts_in(message.namespace)]
+        for day in sorted(alert.days.difference(*others)):
+            if self._keeps_open(day, alert):
+                raise Broken(RESOLUTION, f"alert {message} is resolved while {day} is still wrong")
+        disturbed_at = self._days.disturbed_at
+        if not alert.may_pass and disturbed_at < alert.first.at and message.at < disturbed_at + PATIENCE:
+            raise Broken(NO_NEWS, f"alert {alert.first} was about days that prime was already fixing")
+
+    def _keeps_open(self, day: Day, alert: Alert) -> bool:
+        """Return whether one of an alert's days is certainly wrong, and certainly belongs to it."""
+        days = self._days
+        if not days.is_wrong(day) or days.jobs[day.job].namespace != alert.first.namespace:
+            return False
+        if days.missing.get(day) == ABSENT:  # if it is blocked, another job is the root cause
+            return not self._blockers([day])
+        return not (alert.is_stale and days.is_overtaken(day))
+
+    def _check_lingering(self, until: float) -> None:
+        for alert in self._alerts.values():
+            if until > max(alert.fixed_at, self._days.down_until) + DELAY:
+                raise Broken(RESOLUTION, f"alert {alert.first} was fixed at {time_of(alert.fixed_at)}, but stays open")
+
+
+def _failure_in(text: str) -> str:
+    match = _FAILURE.search(text)
+    return match[0] if match else ""
+
+
+def _reason(message: Message) -> tuple[str, str]:
+    """Return what two alerts about one job must differ in."""
+    return message.kind, message.why if message.event == "problem" else ""
