@@ -11,6 +11,7 @@ from typing import Final, Generic
 from msgspec.structs import replace
 
 from agent.days.alerts.source import F, Source
+from agent.lineage.job_keys import applied_job, job_of
 from agent.runtable.rows.notification_rows import Announcement, Told
 from agent.runtable.table import Table
 from agent.runtable.ticks.job_names import meant
@@ -62,6 +63,8 @@ class Comparison(Generic[F]):
                 days = union(days, common(unlisted, source.unfixed(told.job, unlisted)))
             now[told.root, told.job] = replace(listed, days=days, named=told.named)
             is_spent |= bool(without(told.named, days))
+            if told.days and not days:  # a command fails if it names a deleted job
+                is_spent |= applied_job(self._table, job_of(told.job)) is None
 
         # A repair can succeed and leave every day wrong, if an input changed while it ran.
         repaired_ms = min((source.repaired_ms(told.job, told.named) for told in before if told.named), default=0)
@@ -71,9 +74,10 @@ class Comparison(Generic[F]):
         return OpenAlert(replace(row, told=_bounded(now.values()), needs=needs), findings, is_spent)
 
     def _adopted(self, row: Announcement) -> tuple[Told, ...]:
-        """Return the parts of an alert from 0.27.0. A running repair may be the one that its message asked for."""
+        """Return the parts of an alert from 0.27.0. As then, only its oldest root shows that its command was used."""
         parts = list(self._source.adopt(row))
-        return self.after_message(parts, {(told.root, told.job): told.days for told in parts})
+        anchor = meant(self._table, row.root)
+        return self.after_message(parts, {(told.root, told.job): told.days for told in parts if told.root == anchor})
 
     def _findings_of(self, before: Sequence[Told]) -> list[F]:
         """Return the findings with an alert's roots and cause, or else with the cause that its days have now."""
