@@ -57,7 +57,9 @@ def check(table: Table) -> None:
     for run in rows.runs.values():
         _check_mark(rows, run)
     for row in rows.finished.values():
-        _check_mark(rows, row)
+        is_of_forgotten_key = "." in row.job and f"{row.project}/{row.job}" not in rows.high_water
+        if not is_of_forgotten_key:  # its rows are dropped if the key returns
+            _check_mark(rows, row)
     _check_records(table)
     _check_agents(rows)
     _check_tests(rows)

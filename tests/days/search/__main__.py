@@ -11,7 +11,7 @@ from typing import Final
 
 from tests.chaos.mutants import patched
 from tests.chaos.search import commit, fix_order_of_sets, seconds
-from tests.days.search.mutants import MUTANTS
+from tests.days.search.mutants import ALL_MUTANTS
 from tests.days.search.seeds import DRAWS, Outcome, outcome_of, shrunk
 
 PROGRAM: Final = "python -m tests.days.search"
@@ -44,7 +44,7 @@ def _search(seeds: Iterable[int], kind: str | None, budget_s: float, failures_ma
 
 def _find(name: str, seeds: Sequence[int], *, is_brief: bool) -> bool:
     """Return whether one of the seeds finds a mutant, and print the first one that does."""
-    mutant = MUTANTS[name]
+    mutant = ALL_MUTANTS[name]
     for count, seed in enumerate(seeds, start=1):
         if outcome := mutant.shown_by(seed):
             with patched(mutant.patches):
@@ -65,13 +65,13 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, nargs="+", help="run these in place of a search")
     parser.add_argument("--kind", choices=DRAWS, help="only stories of this kind")
     parser.add_argument("--brief", action="store_true", help="print one line for a failure, and shrink nothing")
-    parser.add_argument("--bug", choices=[*MUTANTS, "all"], help="take a mend out, and search until that is found")
+    parser.add_argument("--bug", choices=[*ALL_MUTANTS, "all"], help="take a mend out, and search until that is found")
     asked = parser.parse_args()
     fix_order_of_sets()
     gc.freeze()  # else each collection visits all modules
     seeds = asked.seeds or range(asked.first_seed, asked.first_seed + asked.count)
     if asked.bug is not None:
-        names = MUTANTS if asked.bug == "all" else [asked.bug]
+        names = ALL_MUTANTS if asked.bug == "all" else [asked.bug]
         return sum(not _find(name, seeds[:SEEDS_MAX], is_brief=asked.brief) for name in names) > 0
     return _search(seeds, asked.kind, asked.budget, asked.max_failures, is_brief=asked.brief) > 0
 

@@ -28,8 +28,8 @@ class OnCall(Simulation):
     def running(self, *, alerts=True):
         return super().running(alerts=True)
 
-    def apply(self, files):
-        super().apply({namespace: list(map(self._subscribed, specs)) for namespace, specs in files.items()})
+    def apply(self, files, **options):
+        super().apply({namespace: list(map(self._subscribed, specs)) for namespace, specs in files.items()}, **options)
 
     def _subscribed(self, file):
         spec = json.loads(file["yaml"])

@@ -11,14 +11,19 @@ from typing import Final
 from tests.days.search.draw import story_of
 from tests.days.search.gap_play import GapPlayer
 from tests.days.search.gap_stories import GapStory, gap_story_of
+from tests.days.search.keys.draw import key_story_of
+from tests.days.search.keys.play import KeyPlayer
+from tests.days.search.keys.stories import KeyStory
 from tests.days.search.play import Player
 from tests.days.search.stories import FALSE_ALARM, NO_NEWS, RESOLUTION, Broken, Story
 from tests.days.search.wide_draw import wide_story_of
 
+AnyStory = Story | GapStory | KeyStory
+PLAYERS: Final = {Story: Player, GapStory: GapPlayer, KeyStory: KeyPlayer}
 ERROR: Final = "error"  # the check of an outcome in which prime or the simulation has raised an exception
 
 
-def _on_call_story_of(seed: int) -> Story | GapStory:
+def _on_call_story_of(seed: int) -> AnyStory:
     """Return a story of any kind, with a user who acts only on notifications."""
     kind = "wide" if seed % 4 == 1 else _usual_kind(seed)
     return replace(DRAWS[kind](seed), on_call=True)
@@ -28,11 +33,12 @@ def _usual_kind(seed: int) -> str:
     return "gaps" if seed % 4 == 3 else "days"
 
 
-DRAWS: Final[dict[str, Callable[[int], Story | GapStory]]] = {
+DRAWS: Final[dict[str, Callable[[int], AnyStory]]] = {
     "days": story_of,
     "gaps": gap_story_of,
     "wide": wide_story_of,
     "on-call": _on_call_story_of,
+    "keys": key_story_of,
 }
 
 
@@ -40,7 +46,7 @@ DRAWS: Final[dict[str, Callable[[int], Story | GapStory]]] = {
 class Outcome:
     """The result of a story. check: the one that has failed, "" = none."""
 
-    story: Story | GapStory
+    story: AnyStory
     check: str
     failure: str
     transcript: list[str]
@@ -55,10 +61,10 @@ class Outcome:
         return "\n".join((*self.transcript, repr(self.story), self.failure))
 
 
-def played(story: Story | GapStory) -> Outcome:
+def played(story: AnyStory) -> Outcome:
     """Play a story. Never raises: whatever goes wrong is the outcome."""
     began_s = time.process_time()
-    player = Player(story) if isinstance(story, Story) else GapPlayer(story)
+    player = PLAYERS[type(story)](story)
     check = failure = ""
     try:
         player.play()

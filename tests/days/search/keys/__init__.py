@@ -1,0 +1,1 @@
+"""The search for partitioned jobs, whose keys come and go."""

@@ -1,0 +1,116 @@
+"""The sources and tables of a story about families, and their correct rows. It imports nothing from prime.
+
+Every table has a row per key and day. A fan-in copies each key's row, so its table shows which keys it included.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+
+from tests.days.data import ABSENT, DAY, derived, loaded
+from tests.days.search.keys.key_dates import KeyDates
+from tests.days.search.keys.stories import KeyJob
+from tests.days.search.stories import FALSE_GREEN, Broken, date_of
+
+KeyRows = dict[tuple[str, int], str]  # versions by key and day
+
+
+class KeyWarehouse:
+    """All data.
+
+    Attributes:
+        arrivals: when late rows reached the source, by key and day.
+        empty: the keys and days for which the source has nothing, so that the load skips.
+        dismissed: the jobs, keys and days that the user has given up on.
+    """
+
+    def __init__(self, jobs: Sequence[KeyJob]) -> None:
+        self.jobs = {job.name: job for job in jobs}
+        self.keys = KeyDates(jobs)
+        self.tables: dict[str, KeyRows] = {name: {} for name in self.jobs}
+        self.revisions: Counter[str] = Counter()
+        self.arrivals: dict[tuple[str, int], list[float]] = defaultdict(list)
+        self.empty: set[tuple[str, int]] = set()
+        self.dismissed: set[tuple[str, str, int]] = set()
+
+    def upstream(self, job: KeyJob) -> list[KeyJob]:
+        return [self.jobs[name] for name in job.above]
+
+    def compute(
+        self, job: KeyJob, key: str, days: Sequence[int], revision: int, tables: Mapping[str, KeyRows]
+    ) -> KeyRows:
+        """Return the rows that a task makes from these tables. Its first input decides which rows exist."""
+        if not job.above:
+            places = [(key, day) for day in days if (key, day) not in self.empty]
+            return {place: loaded(job.name, revision, len(self.arrivals[place])) for place in places}
+        places = [(other, day) for other, day in tables[job.above[0]] if day in days and (job.shared or other == key)]
+        return {
+            place: derived(job.name, revision, (_read(one, tables[one.name], *place) for one in self.upstream(job)))
+            for place in sorted(places)
+        }
+
+    def write(self, job: KeyJob, key: str, days: Iterable[int], rows: KeyRows) -> None:
+        """Replace some days. A member replaces only its own rows."""
+        table = self.tables[job.name]
+        for other, day in list(table):
+            if day in days and (job.shared or other == key):
+                del table[other, day]
+        table.update(rows)
+
+    def forget(self, key: str) -> None:
+        """Forget a key, and delete its members' rows. Getting them out of the fan-ins is up to prime."""
+        self.keys.forget(key)
+        for job in self.keys.jobs:
+            self.tables[job.name] = {place: row for place, row in self.tables[job.name].items() if place[0] != key}
+
+    def is_excused(self, job: KeyJob, key: str, day: int) -> bool:
+        """Return whether a row may be wrong, because it or one of its inputs was dismissed or never needed."""
+        if (job.name, key, day) in self.dismissed:
+            return True
+        if (job.name, key, day) in self.keys.optional and (key, day) not in self.tables[job.name]:
+            return True
+        window = job.days_of(job.tick_of(day))
+        return any(self.is_excused(one, key, other) for one in self.upstream(job) for other in window)
+
+    def check(self, now: float) -> None:
+        """Raise Broken unless each table follows from its inputs. Call it only if prime lists nothing."""
+        for job in self.jobs.values():
+            for day in job.due_days(now):
+                for key in self.keys.of(job):
+                    if self.keys.has_day(job, key, day):
+                        self._check_day(job, key, day)
+
+    def _check_day(self, job: KeyJob, key: str, day: int) -> None:
+        table = self.tables[job.name]
+        right = self.compute(job, key, [day], self.revisions[job.name], self.tables)
+        if all(self.is_excused(job, *place) for place in right):
+            return  # the run may be skipped, which leaves any old rows in place
+        keys = {other for other, _day in (*table, *right)} if job.fans_in else {key}
+        for other in sorted(keys):
+            found, expected = table.get((other, day)), right.get((other, day))
+            if found != expected and not self._may_differ(job, other, day, found):
+                rows = f"has {found or 'no row'} for {other} on {date_of(day)}, not {expected}"
+                raise Broken(FALSE_GREEN, f"nothing is listed, but {job.name} {rows}")
+
+    def _may_differ(self, job: KeyJob, key: str, day: int, found: str | None) -> bool:
+        if self.is_excused(job, key, day):
+            return True
+        if job.kind == "mail":
+            return found is not None or (job.name, key, day) in self.keys.history
+        return job.kind == "load" and found in self._allowed_loads(job, key, day)
+
+    def _allowed_loads(self, job: KeyJob, key: str, day: int) -> list[str]:
+        """Return the versions that a loaded row may have. It needs the late rows from before its last lookback."""
+        newest = max((other for owner, other in self.tables[job.name] if owner == key), default=day)
+        last_look = min(job.tick_of(day) + job.lookback * DAY, job.tick_of(newest))
+        arrivals = self.arrivals[key, day]
+        needed = sum(at < last_look for at in arrivals)
+        return [loaded(job.name, self.revisions[job.name], late) for late in range(needed, len(arrivals) + 1)]
+
+
+def _read(upstream: KeyJob, table: KeyRows, key: str, day: int) -> str:
+    """Return what one key reads of a day: all rows of a shared job, but only its own through a full rebuild."""
+    if upstream.shared and upstream.kind != "build":
+        return "|".join(f"{owner}:{row}" for (owner, other), row in sorted(table.items()) if other == day) or ABSENT
+    return table.get((key, day), ABSENT)
