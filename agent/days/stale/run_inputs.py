@@ -77,10 +77,16 @@ class RunInputs:
         return roots
 
     async def overlooked_keys(self) -> Roots:
-        """Return the members that have data for a skipped fan-in. They were added after its gates were made."""
+        """Return the members that have data for a skipped fan-in.
+
+        They were added after its gates were made, or a full rebuild in between has yet to read them.
+        """
         job = await self._links.job(self._key)
-        roots: Roots = {}
-        for read in () if job is None else reads(job, self._result.tick_ms, TICKS_MAX):
+        if job is None:
+            return {}
+        unread = changed_inputs(self._table, job, self._result.tick_ms, self._result.end_index)
+        roots = dict.fromkeys(unread, StaleCause.INPUT)
+        for read in reads(job, self._result.tick_ms, TICKS_MAX):
             states = map(record_of(self._table, read.job).states.at, read.awaited)
             if read.direct and partitions.fans_in(self._table, self._key, read.job) and TickState.SUCCESS in states:
                 roots[read.job] = StaleCause.INPUT
