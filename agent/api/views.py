@@ -89,7 +89,12 @@ async def runs(context: ApiContext, rows: Sequence[Run], *, provisional: bool = 
 
 def _gate(row: Gate) -> r.GateView:
     return r.GateView(
-        kind=row.plan.kind, what=what_of(row), state=row.state, since=moment(row.since_ms), until=maybe(row.due_ms)
+        kind=row.plan.kind,
+        what=what_of(row),
+        state=row.state,
+        since=moment(row.since_ms),
+        until=maybe(row.due_ms),
+        fan_in=row.plan.fan_in,
     )
 
 
@@ -266,6 +271,8 @@ def schedule(status: ScheduleStatus, now_ms: int, days: JobWindows | None = None
         project=status.project,
         namespace=status.job.namespace,
         job=status.name,
+        family=status.job.family or None,
+        partition=status.job.partition or None,
         interval=status.job.interval,
         location=(timetable.location or "UTC") if timetable is not None else None,
         state=status.state,
@@ -336,10 +343,11 @@ def explanation(row: Explanation) -> r.ExplanationView:
     )
 
 
-def gate_explanation(row: GateExplanation, days: JobWindows) -> r.GateExplanationView:
+def gate_explanation(row: GateExplanation, gate: Gate, days: JobWindows) -> r.GateExplanationView:
     """Convert the explanation of a gate."""
     return r.GateExplanationView(
         kind=row.kind,
+        fan_in=gate.plan.fan_in,
         what=row.what,
         state=row.state,
         why=row.why,

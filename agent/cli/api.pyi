@@ -393,6 +393,7 @@ class DayCell(TypedDict, closed=True):
     awaits_load: bool
     blocked: bool
     shown_as: str
+    keys: dict[str, int]
 
 DayData: TypeAlias = Literal["complete", "gap", "missing", "none", "running", "stale", "unloaded"]
 
@@ -566,6 +567,7 @@ class ExplainAnswer(TypedDict, closed=True):
     progress: Progress | None
     outlook: OutlookView | None
     trigger: str | None
+    grouped_gates: list[GateExplanationView]
 
 class ExplanationView(TypedDict, closed=True):
     instance: str
@@ -621,6 +623,13 @@ class FailedJobView(TypedDict, closed=True):
     data: DataDays | None
     exception: str
 
+class FamilyStateView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    name: str
+    state: JobState
+    keys: KeyCounts
+
 class FamilyView(TypedDict, closed=True):
     name: str
     namespace: str
@@ -665,6 +674,7 @@ class GateExplanationView(TypedDict, closed=True):
     state: str
     since: str
     until: str | None
+    fan_in: bool
     why: str
     count: int
     awaited: list[AwaitedView]
@@ -676,6 +686,7 @@ class GateView(TypedDict, closed=True):
     state: str
     since: str
     until: str | None
+    fan_in: bool
 
 class GivenBody(TypedDict):
     exit_code: NotRequired[int]
@@ -793,6 +804,9 @@ class JobDays(TypedDict, closed=True):
     cells: list[DayCell]
     note: str
     sources: list[str]
+    family: str | None
+    partition: str | None
+    keys: KeyCounts | None
 
 class JobDetailView(TypedDict, closed=True):
     job: JobView
@@ -803,6 +817,13 @@ class JobDetailView(TypedDict, closed=True):
     variables: list[str]
     schedule: ScheduleView | None
     files: dict[str, str]
+
+class JobGroup(TypedDict, closed=True):
+    project: str
+    namespace: str
+    job: str
+    count: int
+    keys: str
 
 class JobModelsView(TypedDict, closed=True):
     job: str
@@ -853,6 +874,9 @@ class JobStateView(TypedDict, closed=True):
     on_event: bool
     dag: bool
     paused: PauseView | None
+    family: str | None
+    partition: str | None
+    keys: KeyCounts | None
 
 class JobStatesAnswer(TypedDict, closed=True):
     jobs: list[JobStateView]
@@ -913,9 +937,15 @@ class JobsBody(TypedDict):
 
 class JobsView(TypedDict, closed=True):
     jobs: list[JobView]
+    notes: list[str]
 
 class JwtBody(TypedDict):
     jwt: str
+
+class KeyCounts(TypedDict, closed=True):
+    total: int
+    healthy: int
+    attention: list[str]
 
 class LackingTickView(TypedDict, closed=True):
     scheduled_at: str
@@ -958,6 +988,7 @@ class LeftOutTickView(TypedDict, closed=True):
     data_from: str | None
     data_to: str | None
     data: DataDays | None
+    partition: str | None
 
 class LimitsAnswer(TypedDict, closed=True):
     limits: LimitsView
@@ -1170,6 +1201,9 @@ class NodeView(TypedDict, closed=True):
     run: str | None
     latest_run: str | None
     owner: str
+    family: str | None
+    partition: str | None
+    keys: KeyCounts | None
 
 class NoteBody(TypedDict):
     note: str
@@ -1246,6 +1280,7 @@ class OverviewAnswer(TypedDict, closed=True):
     open_ticks: int
     outdated: bool
     meta: MetaView
+    families: list[FamilyStateView]
 
 PartitionKeyView = TypedDict("PartitionKeyView", {
     "key": str,
@@ -1492,6 +1527,8 @@ class ProblemGroupView(TypedDict, closed=True):
     dismiss_command: str
     exception: str
     remedy: SuggestedCommand | None
+    grouped_roots: list[JobGroup]
+    grouped_blocks: list[JobGroup]
 
 class ProblemModelView(TypedDict, closed=True):
     id: str
@@ -1689,6 +1726,7 @@ class RepairedTickView(TypedDict, closed=True):
     data_to: str | None
     data: DataDays | None
     covers_all_days: bool
+    partition: str | None
 
 class ReplayAnswer(TypedDict, closed=True):
     replay: ReplayView
@@ -1776,6 +1814,9 @@ class ReplayedJobView(TypedDict, closed=True):
     counts: dict[str, int]
     cursor: str | None
     data: DataDays | None
+    family: str | None
+    partition: str | None
+    keys: KeyCounts | None
 
 class ReplaysAnswer(TypedDict, closed=True):
     replays: list[ReplayView]
@@ -1962,6 +2003,8 @@ class ScheduleView(TypedDict, closed=True):
     last_data: DataDays | None
     due_data: DataDays | None
     next_data: DataDays | None
+    family: str | None
+    partition: str | None
 
 class SchedulesAnswer(TypedDict, closed=True):
     schedules: list[ScheduleView]
@@ -2029,6 +2072,8 @@ class StaleGroupView(TypedDict, closed=True):
     automatic_advice: list[str]
     revised_jobs: list[str]
     revised_job_count: int
+    grouped_roots: list[JobGroup]
+    grouped_jobs: list[JobGroup]
 
 class StartedRepairAnswer(TypedDict, closed=True):
     plan: RepairPlanView
@@ -2085,6 +2130,8 @@ class TableAnswer(TypedDict, closed=True):
     uncovered_since: str | None
     uncovered_day: str | None
     blocked: bool
+    grouped_writers: list[JobGroup]
+    grouped_readers: list[JobGroup]
     upstream: list[str]
     downstream: list[str]
     above: list[TableLinkView]
@@ -2097,6 +2144,7 @@ class TableAnswer(TypedDict, closed=True):
     columns: list[TableColumnView]
     columns_cut: bool
     lineage: LineageView | None
+    grouped_causes: list[JobGroup]
     meta: MetaView
 
 class TableColumnView(TypedDict, closed=True):
@@ -2159,6 +2207,8 @@ class TableView(TypedDict, closed=True):
     uncovered_since: str | None
     uncovered_day: str | None
     blocked: bool
+    grouped_writers: list[JobGroup]
+    grouped_readers: list[JobGroup]
 
 class TablesAnswer(TypedDict, closed=True):
     tables: list[TableView]
@@ -2349,11 +2399,13 @@ class WrittenDays(TypedDict, closed=True):
 class OverviewQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
+    grouped: NotRequired[bool | None]
     project: NotRequired[str | None]
 
 class ListJobStatesQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
+    grouped: NotRequired[bool | None]
     project: NotRequired[str | None]
     namespace: NotRequired[str | None]
     job: NotRequired[str | None]
@@ -2458,10 +2510,13 @@ class GetTickRecordQuery(TypedDict):
 class ListDaysQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
+    grouped: NotRequired[bool | None]
     project: NotRequired[str | None]
     namespace: NotRequired[str | None]
     search: NotRequired[str | None]
     names: NotRequired[str | None]
+    family: NotRequired[str | None]
+    partitions: NotRequired[str | None]
     only_problems: NotRequired[bool | None]
     until: NotRequired[str | None]
     days: NotRequired[int | None]
@@ -2473,6 +2528,7 @@ class ListDaysQuery(TypedDict):
 class ListReplayDaysQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
+    grouped: NotRequired[bool | None]
     job_offset: NotRequired[int | None]
     day_offset: NotRequired[int | None]
 
@@ -2600,6 +2656,7 @@ class WaitForPipelineQuery(TypedDict):
 class JobGraphQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
+    grouped: NotRequired[bool | None]
     job: NotRequired[str | None]
     upstream: NotRequired[bool | None]
     downstream: NotRequired[bool | None]
@@ -2609,6 +2666,7 @@ class JobGraphQuery(TypedDict):
 class ListReplaysQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
+    grouped: NotRequired[bool | None]
     project: NotRequired[str | None]
     job: NotRequired[str | None]
     state: NotRequired[ReplayState | None]
@@ -2617,6 +2675,7 @@ class ListReplaysQuery(TypedDict):
 class ShowReplayQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
+    grouped: NotRequired[bool | None]
 
 class WaitForReplayQuery(TypedDict):
     min_index: NotRequired[int | None]

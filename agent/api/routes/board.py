@@ -29,7 +29,15 @@ async def _list(request: web.Request, sent: b.JobStatesQuery) -> b.JobStatesAnsw
     if sent.job is not None:
         names = frozenset([sent.job] if names is None or sent.job in names else [])
     wanted = JobFilter(
-        sent.project, sent.namespace, names, sent.q, sent.label, sent.state, sent.recently_failed, reach(request)
+        sent.project,
+        sent.namespace,
+        names,
+        sent.q,
+        sent.label,
+        sent.state,
+        sent.recently_failed,
+        reach(request),
+        sent.grouped,
     )
     page = await context.service.job_search.find(wanted, sent.sort, sent.limit, sent.cursor)
     now_ms = context.service.context.now_ms()
@@ -51,7 +59,10 @@ def _job(row: JobRow, traits: Traits, runs: list[RecentRunView], days: JobWindow
     return b.JobStateView(
         project=row.project,
         namespace=row.job.namespace,
-        name=row.name,
+        name=row.title,
+        family=row.job.family or None,
+        partition=None if row.keys else row.job.partition or None,
+        keys=row.keys,
         description=row.job.description,
         owner=row.job.owner,
         task=row.job.task,
@@ -77,7 +88,7 @@ def _seconds(length_ms: int | None) -> float | None:
 async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAnswer:
     context = context_of(request)
     newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
-    found = await context.service.overviews.of(sent.project, newest, reach(request))
+    found = await context.service.overviews.of(sent.project, newest, reach(request), grouped=sent.grouped)
     finder = context.service.data_days
     rows = (*(trouble.row for trouble in found.troubles), *found.next)
     days = await finder.of_jobs(row.key for row in rows)
@@ -94,6 +105,13 @@ async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAn
         failures=[_failed(failed, data[failed.run.id]) for failed in found.failures],
         open_ticks=found.open_ticks,
         outdated=outdated,
+        families=[
+            b.FamilyStateView(
+                project=row.project, namespace=row.job.namespace, name=row.title, state=row.state, keys=row.keys
+            )
+            for row in found.families
+            if row.keys
+        ],
         meta=msgspec.structs.replace(views.meta(context), outdated=outdated),
     )
 
@@ -149,7 +167,7 @@ def _next(row: JobRow, days: JobWindows) -> b.NextTickView:
     assert row.schedule.next_ms is not None
     at = moment(row.schedule.next_ms)
     data = days.of(row.key, row.schedule.next_ms)
-    return b.NextTickView(project=row.project, namespace=row.job.namespace, job=row.name, at=at, data=data)
+    return b.NextTickView(project=row.project, namespace=row.job.namespace, job=row.title, at=at, data=data)
 
 
 def _failed(failed: FailedJob, data: DataDays | None) -> b.FailedJobView:
@@ -209,7 +227,7 @@ async def _job_code(request: web.Request, sent: b.CodeQuery) -> JobCode:
     service = context_of(request).service
     project = request.match_info["project"]
     catalog = service.catalog
-    blob = await catalog.job_blob(catalog.job(project, request.match_info["job"]))
+    blob = await catalog.job_blob(catalog.definition(project, request.match_info["job"]))
     return await code_of(service.context, catalog.archives, blob, catalog.plugins(project), sent.file)
 
 

@@ -26,6 +26,7 @@ from agent.service.context import JobFile
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependency_plans import DependencyPlanView
 from agent.service.jobs.environments import environment_of, refuse_first
+from agent.service.jobs.job_choice import JobChoice
 from agent.service.jobs.notes.warning_plans import WarningPlan
 from agent.service.jobs.unchanged_jobs import unchanged_jobs
 from agent.service.tests import owns
@@ -161,7 +162,8 @@ async def _jobs(request: web.Request, namespace: str | None, only: Container[Job
     if only is not None:
         jobs = {name: row for name, row in jobs.items() if (project, name) in only}
     rows = in_slices(jobs.items())
-    return c.JobsView(jobs=[views.job(project, name, row, service.schedules) async for name, row in rows])
+    notes = JobChoice(project=project, namespace=namespace).empty_set_notes(service.catalog.table, reach(request))
+    return c.JobsView(jobs=[views.job(project, name, row, service.schedules) async for name, row in rows], notes=notes)
 
 
 async def _show_job(request: web.Request, _parameters: s.ReadQuery) -> c.JobDetailView:

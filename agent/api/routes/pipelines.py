@@ -16,10 +16,13 @@ from agent.api.schemas.run_schema import RetryBody
 from agent.api.server import sse
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
-from agent.days.board.job_board import Board, JobKey, JobState, RecentRun
+from agent.days.board.family_rows import grouped_rows
+from agent.days.board.job_board import URGENCY, Board, JobKey, JobState, RecentRun
+from agent.lineage.partitions import family_key
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import RUN_FINAL
-from agent.service.jobs.graph import GraphAnswer, NodeView
+from agent.service.auth.reach import UNLIMITED
+from agent.service.jobs.graph import GraphAnswer, NodeView, grouped_graph
 from agent.service.pipelines import AcceptedPipeline, Pipeline, Scope
 from agent.util.clock import loop_time
 from agent.util.pacing import Steps, paced
@@ -111,6 +114,13 @@ async def _graph(request: web.Request, parameters: p.GraphQuery) -> GraphAnswer:
     if parameters.at is not None:
         keys = [key for node in graph.nodes if (key := _job_key(node.id)) in board]
         then = await service.board.at(keys, milliseconds(parameters.at))
+    table = service.context.replica.table
+    if parameters.grouped and table.rows.families:
+        graph = await paced(grouped_graph(graph))
+        board = {(row.project, row.title): row for row in grouped_rows(table, board, None, UNLIMITED)}
+        if then is not None:
+            by_urgency = sorted(then, key=lambda key: URGENCY[JobState(then[key].state)], reverse=True)
+            then |= {family_key(table, key): then[key] for key in by_urgency}
     return msgspec.structs.replace(graph, nodes=await paced(_with_states(graph.nodes, board, then)))
 
 
@@ -132,7 +142,12 @@ def _with_states(nodes: list[NodeView], board: Board, then: Mapping[JobKey, Rece
             if node.owner is not msgspec.UNSET:
                 newest = latest = None
             node = msgspec.structs.replace(
-                node, namespace=row.job.namespace, state=state, run=newest, latest_run=latest
+                node,
+                namespace=row.job.namespace,
+                state=state,
+                run=newest,
+                latest_run=latest,
+                keys=row.keys if then is None else None,
             )
         found.append(node)
         yield

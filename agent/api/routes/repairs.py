@@ -10,6 +10,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from agent.api import views
+from agent.api.grouped_views import REPAIR_STATES
 from agent.api.routes.replays import backfill_view
 from agent.api.routes.runs import body_hash, idempotency_key
 from agent.api.row_watchers import ROW_WATCHERS
@@ -25,8 +26,10 @@ from agent.jobspec.data_windows import data_of
 from agent.lineage.job_keys import path_of
 from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.indexes.families import partition_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Replay, ReplayState
+from agent.runtable.table import Table
 from agent.service.data_days import DaySpan
 from agent.service.day_options import tick_argument
 from agent.service.jobs.job_choice import JobChoice
@@ -37,7 +40,6 @@ from agent.util.timestamps import milliseconds, moment
 
 # See `body_hash`.
 _LATER_KEYS: Final = ("reason", "upstream", "downstream", "backfill", "from", "to", "full_refresh", "all", "old_code")
-_STATES: Final = (ReplayState.RUNNING, ReplayState.CANCELLED, ReplayState.FAILED, ReplayState.SUCCESS)
 """A repair has the first of these that one of its replays has."""
 
 
@@ -82,10 +84,11 @@ def _days(plan: RepairPlan, tick: PlannedTick) -> dict[str, Any]:
     return {"data_from": first, "data_to": last, "data": data_of(windows, tick.tick_ms)}
 
 
-def _repaired(plan: RepairPlan, tick: PlannedTick) -> r.RepairedTickView:
+def _repaired(table: Table, plan: RepairPlan, tick: PlannedTick) -> r.RepairedTickView:
     return r.RepairedTickView(
         project=tick.key[0],
         job=tick.key[1],
+        partition=partition_of(table.rows, *tick.key) or None,
         scheduled_at=moment(tick.tick_ms),
         state=tick.state,
         action=tick.action,
@@ -100,12 +103,13 @@ def _repaired(plan: RepairPlan, tick: PlannedTick) -> r.RepairedTickView:
     )
 
 
-def _left_out(plan: RepairPlan, tick: PlannedTick) -> r.LeftOutTickView:
+def _left_out(table: Table, plan: RepairPlan, tick: PlannedTick) -> r.LeftOutTickView:
     exclusion = tick.exclusion
     assert exclusion is not None
     return r.LeftOutTickView(
         project=tick.key[0],
         job=tick.key[1],
+        partition=partition_of(table.rows, *tick.key) or None,
         scheduled_at=moment(tick.tick_ms),
         state=tick.state,
         reason=exclusion.reason,
@@ -173,7 +177,7 @@ async def _alike(ticks: Sequence[PlannedTick]) -> list[list[PlannedTick]]:
     return [*groups.values()]
 
 
-async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
+async def _plan_view(table: Table, plan: RepairPlan) -> r.RepairPlanView:
     ticks = plan.ticks
     left_out = plan.left_out
     return r.RepairPlanView(
@@ -186,14 +190,18 @@ async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
         unloaded_total=sum(tick.unloaded_source is not None for tick in left_out),
         done_total=plan.done,
         jobs=len({tick.key for tick in ticks}),
-        ticks=[_repaired(plan, tick) async for tick in in_slices(ticks[: r.LISTED_MAX])],
-        left_out=[_left_out(plan, tick) async for tick in in_slices(left_out[: r.LISTED_MAX])],
+        ticks=[_repaired(table, plan, tick) async for tick in in_slices(ticks[: r.LISTED_MAX])],
+        left_out=[_left_out(table, plan, tick) async for tick in in_slices(left_out[: r.LISTED_MAX])],
         more_ticks=[
-            r.RepairedRangeView(first=_repaired(plan, some[0]), last=_repaired(plan, some[-1]), count=len(some))
+            r.RepairedRangeView(
+                first=_repaired(table, plan, some[0]), last=_repaired(table, plan, some[-1]), count=len(some)
+            )
             async for some in in_slices(await _alike(ticks[r.LISTED_MAX :]))
         ],
         more_left_out=[
-            r.LeftOutRangeView(first=_left_out(plan, some[0]), last=_left_out(plan, some[-1]), count=len(some))
+            r.LeftOutRangeView(
+                first=_left_out(table, plan, some[0]), last=_left_out(table, plan, some[-1]), count=len(some)
+            )
             async for some in in_slices(await _alike(left_out[r.LISTED_MAX :]))
         ],
         models=[_model(key, work) for key, of_job in plan.models.items() async for work in in_slices(of_job)],
@@ -212,7 +220,7 @@ async def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
     own = reach(request)
     first = whole[0]
     days = await context_of(request).service.data_days.of_jobs(seen.running_jobs(first))
-    state = next(state for state in _STATES if any(part.state is state for part in whole))
+    state = next(state for state in REPAIR_STATES if any(part.state is state for part in whole))
     parts = [part for replay in whole if (part := seen.own(replay, own)) is not None]
     return r.RepairView(
         id=first.parts[0],
@@ -235,13 +243,13 @@ async def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
 
 async def _plan(request: web.Request, sent: r.RepairBody) -> r.RepairPlanAnswer:
     plan = await context_of(request).service.repairs.plan(_repair_request(request, sent))
-    return r.RepairPlanAnswer(plan=await _plan_view(plan))
+    return r.RepairPlanAnswer(plan=await _plan_view(context_of(request).service.catalog.table, plan))
 
 
 async def _start(request: web.Request, sent: r.RepairBody) -> r.StartedRepairAnswer:
     done = await context_of(request).service.repairs.start(_repair_request(request, sent), caller(request))
     repair = await _view(request, done.parts) if done.parts else None
-    plan = await _plan_view(done.plan)
+    plan = await _plan_view(context_of(request).service.catalog.table, done.plan)
     return r.StartedRepairAnswer(plan=plan, repair=repair, index=done.index, duplicate=done.duplicate)
 
 

@@ -9,6 +9,7 @@ import msgspec
 from aiohttp import web
 
 from agent.api import views
+from agent.api.grouped_views import grouped_replay
 from agent.api.routes.runs import body_hash, idempotency_key
 from agent.api.row_watchers import ROW_WATCHERS
 from agent.api.schemas import replay_schema as r
@@ -17,11 +18,15 @@ from agent.api.server import sse
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.errors import Refusal
+from agent.runtable.indexes import families
 from agent.runtable.notify.notifications import is_forgotten
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Progress, Replay, ReplayJob
+from agent.runtable.runs.replays import parts_of
+from agent.runtable.table import Table
 from agent.runtable.views.run_progress import asks
 from agent.service.data_days import JobWindows
+from agent.service.job_groups import membership
 from agent.service.replays.replays import AcceptedReplay, Replays
 from agent.service.replays.request import ReplayRequest
 from agent.util.clock import loop_time
@@ -44,7 +49,8 @@ async def _view(request: web.Request, whole: Replay) -> r.ReplayView:
         raise Refusal("unknown_replay", f"there is no replay {whole.id!r}", 404)
     plan = row.plan
     explanation = replays.parts.explain(whole, own, days)
-    jobs = [_job(job, progress, days) for job, progress in zip(plan.jobs, row.progress, strict=True)]
+    table = context_of(request).service.catalog.table
+    jobs = [_job(table, job, progress, days) for job, progress in zip(plan.jobs, row.progress, strict=True)]
     return r.ReplayView(
         id=row.id,
         project=jobs[0].project,
@@ -80,16 +86,29 @@ async def _view(request: web.Request, whole: Replay) -> r.ReplayView:
     )
 
 
+async def _grouped_view(request: web.Request, replay: Replay) -> r.ReplayView:
+    """Convert the whole repair that a replay belongs to, if it runs members of a family."""
+    table = context_of(request).service.catalog.table
+    parts = [part for part in parts_of(table, replay) if _replays(request).parts.own(part, reach(request))]
+    jobs = (job for part in parts for job in part.plan.jobs)
+    if not table.rows.families or not any(families.owner(table.rows.families, job.project, job.job) for job in jobs):
+        return await _view(request, replay)
+    return grouped_replay(table, [await _view(request, part) async for part in in_slices(parts)])
+
+
 def backfill_view(replay: Replay) -> r.BackfillView | None:
     """Convert the days of a backfill's replay."""
     days = replay.plan.repair.backfill if replay.plan.repair is not None else None
     return None if days is None else r.BackfillView(first=days.first, last=days.last, again=days.again)
 
 
-def _job(job: ReplayJob, progress: Progress, days: JobWindows) -> r.ReplayedJobView:
+def _job(table: Table, job: ReplayJob, progress: Progress, days: JobWindows) -> r.ReplayedJobView:
+    family, partition = membership(table, (job.project, job.job))
     return r.ReplayedJobView(
         project=job.project,
         job=job.job,
+        family=family,
+        partition=partition,
         start=moment(job.first_ms),
         end=moment(job.stretches[-1][1]),
         ticks=job.total,
@@ -151,20 +170,30 @@ async def _plan(request: web.Request, sent: r.ReplayBody) -> r.PlanAnswer:
 async def _list(request: web.Request, parameters: r.ReplaysQuery) -> r.ReplaysAnswer:
     replays = _replays(request)
     own = reach(request)
-    rows = replays.list(parameters.project, parameters.job, parameters.state, parameters.limit, own)
-    return r.ReplaysAnswer(replays=[await _view(request, row) for row in rows], meta=views.meta(context_of(request)))
+    view_of = _grouped_view if parameters.grouped else _view
+    found: list[r.ReplayView] = []
+    merged = set[str]()
+    for row in replays.list(parameters.project, parameters.job, parameters.state, None, own):
+        if len(found) == parameters.limit:
+            break
+        if row.id not in merged:
+            view = await view_of(request, row)
+            merged.update(row.parts if parameters.grouped and any(job.family for job in view.jobs) else ())
+            if parameters.state in (None, view.state):
+                found.append(view)
+    return r.ReplaysAnswer(replays=found, meta=views.meta(context_of(request)))
 
 
 def _find(request: web.Request) -> Replay:
     return _replays(request).find(request.match_info["replay"], reach(request))
 
 
-async def _detail(request: web.Request, row: Replay) -> r.ReplayAnswer:
+async def _detail(request: web.Request, row: Replay, *, grouped: bool = False) -> r.ReplayAnswer:
     replays = _replays(request)
     own = reach(request)
     events = context_of(request).service.notifications.of(row.id, own)
     whole = replays.parts.is_whole(row, own)
-    replay = await _view(request, row)
+    replay = await (_grouped_view if grouped else _view)(request, row)
     reason = (await replays.obstacle(row) if whole else "") or replay.why
     return r.ReplayAnswer(
         replay=msgspec.structs.replace(replay, why=reason),
@@ -174,13 +203,14 @@ async def _detail(request: web.Request, row: Replay) -> r.ReplayAnswer:
     )
 
 
-async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.ReplayAnswer:
+async def _show(request: web.Request, parameters: s.GroupedQuery) -> r.ReplayAnswer:
     row = _find(request)
     changed = list[str]()
     with suppress(Refusal):  # a resume reports why the jobs cannot be compared
         changed += await _replays(request).changed(row, reach(request))
     notes = await _replays(request).notes_on_overrides(row, reach(request))
-    return msgspec.structs.replace(await _detail(request, row), changed=changed, notes=list(notes))
+    detail = await _detail(request, row, grouped=parameters.grouped)
+    return msgspec.structs.replace(detail, changed=changed, notes=list(notes))
 
 
 async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.ReplayAnswer:

@@ -88,6 +88,9 @@ async def _days(request: web.Request, asked: c.DaysQuery) -> c.DaysAnswer:
         names=None if asked.names is None else frozenset(asked.names.split(",")),
         only_problems=asked.only_problems,
         by_data=asked.by == "data",
+        grouped=asked.grouped,
+        family=asked.family,
+        partitions=frozenset(asked.partitions.split(",")) - {""},
         reach=reach(request),
     )
     await context.service.stale.catch_up()
@@ -97,7 +100,8 @@ async def _days(request: web.Request, asked: c.DaysQuery) -> c.DaysAnswer:
 
 async def _replay_days(request: web.Request, asked: c.ReplayDaysQuery) -> ReplayGrid:
     jobs, days = (slice(offset, offset + PAGE) for offset in (asked.job_offset, asked.day_offset))
-    return await context_of(request).service.replay_grids.page(request.match_info["replay"], reach(request), jobs, days)
+    grids = context_of(request).service.replay_grids
+    return await grids.page(request.match_info["replay"], reach(request), jobs, days, grouped=asked.grouped)
 
 
 ROUTES: Final = (

@@ -8,13 +8,14 @@ from typing import Annotated, Literal
 import msgspec
 
 from agent.api.schemas.schedule_schema import PauseView, ScheduleView
-from agent.api.schemas.schema import MetaView, Name, ReadQuery, View
+from agent.api.schemas.schema import GroupedQuery, MetaView, Name, ReadQuery, View
 from agent.days.board.job_board import JobState
 from agent.days.board.job_search import Order, RecentRunView
 from agent.jobspec.data_windows import DataDays
+from agent.service.job_groups import KeyCounts
 
 
-class JobStatesQuery(ReadQuery, frozen=True):
+class JobStatesQuery(GroupedQuery, frozen=True):
     """Which jobs to list.
 
     - `job`: the exact name. `names`: several, with commas between them.
@@ -23,6 +24,7 @@ class JobStatesQuery(ReadQuery, frozen=True):
     - `state`: as in `JobStateView`.
     - `recently_failed`: only jobs of whose newest runs one has failed.
     - `sort`: `state` (the most urgent first), `name`, `next` (by the next tick) or `duration` (the longest first).
+    - `grouped`: return one entry for each job family, with `keys`, instead of its members.
     - `cursor`: the `next_cursor` of the previous page.
     """
 
@@ -61,6 +63,7 @@ class JobStateView(View, frozen=True):
     - `on_event`: whether a webhook starts it.
     - `dag`: whether it is a DAG of Airflow, which can be paused also without a schedule.
     - `paused`: null unless it is a paused DAG.
+    - `family`, `partition`: as in `JobView`. `keys`: only for a family, which has its worst key's state and runs.
     """
 
     project: str
@@ -81,6 +84,9 @@ class JobStateView(View, frozen=True):
     on_event: bool = False
     dag: bool = False
     paused: PauseView | None = None
+    family: str | None = None
+    partition: str | None = None
+    keys: KeyCounts | None = None
 
 
 class JobStatesAnswer(View, frozen=True):
@@ -99,8 +105,8 @@ class JobStatesAnswer(View, frozen=True):
     meta: MetaView
 
 
-class OverviewQuery(ReadQuery, frozen=True):
-    """Whose overview. Default: all projects."""
+class OverviewQuery(GroupedQuery, frozen=True):
+    """Whose overview. Default: all projects. `grouped`: count each job family as one job."""
 
     project: str | None = None
 
@@ -193,6 +199,16 @@ class FailedJobView(View, frozen=True):
     exception: str = ""
 
 
+class FamilyStateView(View, frozen=True):
+    """A job family, with its worst key's state."""
+
+    project: str
+    namespace: str
+    name: str
+    state: JobState
+    keys: KeyCounts
+
+
 class OverviewAnswer(View, frozen=True):
     """The state of all jobs at a glance.
 
@@ -202,6 +218,7 @@ class OverviewAnswer(View, frozen=True):
     - `running`, `next`, `failures`: at most 8 each.
     - `open_ticks`: their number. Each job that has one needs attention.
     - `outdated`: the same as `meta.outdated`.
+    - `families`: with `grouped`, the 50 most urgent job families.
     """
 
     counts: dict[str, int]
@@ -215,6 +232,7 @@ class OverviewAnswer(View, frozen=True):
     open_ticks: int
     outdated: bool
     meta: MetaView
+    families: list[FamilyStateView] = []
 
 
 class GridQuery(ReadQuery, frozen=True):

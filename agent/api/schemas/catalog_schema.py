@@ -229,9 +229,10 @@ class JobView(View, frozen=True):
 
 
 class JobsView(View, frozen=True):
-    """Jobs, sorted by name."""
+    """Jobs, sorted by name. `notes` name the families that have no keys, and therefore no jobs."""
 
     jobs: list[JobView]
+    notes: list[str] = []
 
 
 class JobDetailView(View, frozen=True):

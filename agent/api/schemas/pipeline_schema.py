@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from agent.api.schemas.run_schema import CancelBody, RunBody, RunView
-from agent.api.schemas.schema import MetaView, Moment, ReadQuery, View, WaitQuery
+from agent.api.schemas.schema import GroupedQuery, MetaView, Moment, View, WaitQuery
 
 
 class PipelineBody(RunBody, frozen=True):
@@ -62,12 +62,13 @@ class PipelineWaitQuery(WaitQuery, frozen=True):
     """How long to wait for the end of all runs, as in `WaitQuery`."""
 
 
-class GraphQuery(ReadQuery, frozen=True):
+class GraphQuery(GroupedQuery, frozen=True):
     """Which jobs to show. Default: all of the project.
 
     - `job`: only this job and the jobs around it.
     - `upstream`, `downstream`: only the jobs in this direction. Default: both directions.
     - `depth`: only the jobs at most so many steps from `job`. Default: any number.
+    - `grouped`: return one entry for each job family, with `keys`, instead of its members.
     - `at`: show the states of the runs that were the newest at this time. Default: the states now.
     """
 

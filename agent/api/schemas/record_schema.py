@@ -7,8 +7,8 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from agent.api.schemas.schema import MetaView, Moment, ReadQuery, View
-from agent.days.board.day_grid import Day, JobDays
+from agent.api.schemas.schema import GroupedQuery, MetaView, Moment, ReadQuery, View
+from agent.days.board.day_views import Day, JobDays
 from agent.jobspec.data_windows import DataDays
 
 
@@ -76,7 +76,7 @@ class RecordAnswer(View, frozen=True):
     meta: MetaView
 
 
-class DaysQuery(ReadQuery, frozen=True):
+class DaysQuery(GroupedQuery, frozen=True):
     """Which jobs and days to show.
 
     - `search`: words, each of which is in the name of the job. `names`: exact names, with commas between them.
@@ -84,6 +84,9 @@ class DaysQuery(ReadQuery, frozen=True):
     - `until`: the last day; default: today. `zone`: the time zone in which days begin.
     - `by`: `tick` puts a tick on the day of its time. `data` puts it on each day that its window overlaps, in the time
       zone of the window, as a backfill does.
+    - `grouped`: return one entry for each job family, with `keys`, instead of its members.
+    - `family`: only this family's members, worst first. `search` and `names` then apply to their keys.
+    - `partitions`: only the members with these keys, with commas between them.
     - `cursor`: the `next_cursor` of the previous page.
     """
 
@@ -91,6 +94,8 @@ class DaysQuery(ReadQuery, frozen=True):
     namespace: str | None = None
     search: Annotated[str, msgspec.Meta(max_length=200)] = ""
     names: str | None = None
+    family: str | None = None
+    partitions: str = ""
     only_problems: bool = False
     until: date | None = None
     days: Annotated[int, msgspec.Meta(ge=1, le=100)] = 14
@@ -100,8 +105,8 @@ class DaysQuery(ReadQuery, frozen=True):
     cursor: str = ""
 
 
-class ReplayDaysQuery(ReadQuery, frozen=True):
-    """Which part of the grid to show: at most 100 jobs and 100 days, after skipping so many."""
+class ReplayDaysQuery(GroupedQuery, frozen=True):
+    """Which part of the grid to show: at most 100 jobs and 100 days, after skipping so many. `grouped`: by family."""
 
     job_offset: Annotated[int, msgspec.Meta(ge=0)] = 0
     day_offset: Annotated[int, msgspec.Meta(ge=0)] = 0

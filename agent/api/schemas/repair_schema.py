@@ -131,6 +131,7 @@ class RepairedTickView(View, frozen=True):
     - `data_from`, `data_to`: the first and the last day of its data, null if unknown. Without a window they are the
       day of the tick, and `data` is null.
     - `covers_all_days`: its job rebuilds all its data, and this one run serves all days of the plan.
+    - `partition`: the key of a family's member, or null.
     """
 
     project: str
@@ -148,10 +149,11 @@ class RepairedTickView(View, frozen=True):
     data_to: date | None
     data: DataDays | None = None
     covers_all_days: bool = False
+    partition: str | None = None
 
 
 class LeftOutTickView(View, frozen=True):
-    """A tick that a repair leaves out. `state`, `run` and the days are as in `RepairedTickView`.
+    """A tick that a repair leaves out. `state`, `run`, `partition` and the days are as in `RepairedTickView`.
 
     - `why`: its `cause`, followed by the `advice` for the command line, which can be empty.
     - `topic`: equal for ticks whose causes differ only in the day of an input.
@@ -178,6 +180,7 @@ class LeftOutTickView(View, frozen=True):
     data_from: date | None
     data_to: date | None
     data: DataDays | None = None
+    partition: str | None = None
 
 
 class RepairedRangeView(View, frozen=True):

@@ -7,9 +7,21 @@ from typing import Annotated, Any
 
 import msgspec
 
-from agent.api.schemas.schema import AuditView, Config, EventView, MetaView, Name, ReadQuery, Request, View, When, Words
+from agent.api.schemas.schema import (
+    AuditView,
+    Config,
+    EventView,
+    GroupedQuery,
+    MetaView,
+    Name,
+    Request,
+    View,
+    When,
+    Words,
+)
 from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState, Reprocess
+from agent.service.job_groups import KeyCounts
 
 
 class ReplayBody(Request, frozen=True):
@@ -62,8 +74,8 @@ class ResumeReplayBody(Request, frozen=True):
     reason: Words = ""
 
 
-class ReplaysQuery(ReadQuery, frozen=True):
-    """Which replays to list."""
+class ReplaysQuery(GroupedQuery, frozen=True):
+    """Which replays to list. With `grouped`, a repair with job families is one entry, and so is each family."""
 
     project: str | None = None
     job: str | None = None
@@ -77,6 +89,7 @@ class ReplayedJobView(View, frozen=True):
     - `start`, `end`: the period of its ticks.
     - `ticks`, `made`, `passed`, `counts`: as in `ReplayView`, for this job.
     - `cursor`: the last tick that the replay has processed, null if none.
+    - `family`, `partition`: as in `JobView`. `keys`: only for a family, whose keys need attention if a run failed.
     """
 
     project: str
@@ -89,6 +102,9 @@ class ReplayedJobView(View, frozen=True):
     counts: dict[str, int]
     cursor: datetime | None
     data: DataDays | None = None
+    family: str | None = None
+    partition: str | None = None
+    keys: KeyCounts | None = None
 
 
 class BackfillView(View, frozen=True):

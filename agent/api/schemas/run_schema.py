@@ -278,13 +278,17 @@ class InstanceView(View, frozen=True):
 
 
 class GateView(View, frozen=True):
-    """Something that a run waits for before it starts. `state` is waiting, open, failed or skipped."""
+    """Something that a run waits for before it starts. `state` is waiting, open, failed or skipped.
+
+    `fan_in`: it waits for one of a family's keys, and the run has such a gate for each key.
+    """
 
     kind: str
     what: str
     state: str
     since: datetime
     until: datetime | None
+    fan_in: bool = False
 
 
 class UnsentView(View, frozen=True):
@@ -486,7 +490,7 @@ class AwaitedView(View, frozen=True):
     asking: bool = False
 
 
-class GateExplanationView(GateView, frozen=True):
+class GateExplanationView(GateView, frozen=True, kw_only=True):
     """Why a gate is in its state.
 
     - `count`: how many runs or ticks it waits for.
@@ -506,6 +510,7 @@ class ExplainAnswer(View, frozen=True):
     - `explanations`: one for each instance.
     - `events`, `events_forgotten`: as in `RunDetailAnswer`.
     - `gates`: what the run waits for before it starts.
+    - `grouped_gates`: for a fan-in, `gates` with a summary and the three worst gates of each family. Otherwise empty.
     - `progress`: what the run does now, like `state` in `RecentRunView`. Null if it has ended.
     - `outlook`: its root cause and expected end. Null if it has succeeded.
     - `trigger`: the event that has started it, with its key and the beginning of its body. Null for other runs.
@@ -519,6 +524,7 @@ class ExplainAnswer(View, frozen=True):
     progress: Progress | None = None
     outlook: OutlookView | None = None
     trigger: str | None = None
+    grouped_gates: list[GateExplanationView] = []
 
 
 class RunsQuery(ReadQuery, frozen=True):

@@ -75,6 +75,7 @@ class ScheduleView(View, frozen=True):
     - `due_tick`: the oldest tick that is due and waits for its run. `late_s`: since how many seconds.
     - `next_tick`: the next tick from now on, null if the schedule is disabled or has ended.
     - `last_data`, `due_data`, `next_data`: the data of these ticks.
+    - `family`, `partition`: as in `JobView`.
     """
 
     project: str
@@ -95,6 +96,8 @@ class ScheduleView(View, frozen=True):
     last_data: DataDays | None = None
     due_data: DataDays | None = None
     next_data: DataDays | None = None
+    family: str | None = None
+    partition: str | None = None
 
 
 class PauseView(View, frozen=True):

@@ -204,6 +204,12 @@ class WaitQuery(ReadQuery, frozen=True):
     timeout: Annotated[float, msgspec.Meta(ge=0, le=300)] = 30
 
 
+class GroupedQuery(ReadQuery, frozen=True):
+    """`grouped`: return one entry for each job family, with `keys`, instead of one for each member."""
+
+    grouped: bool = False
+
+
 class JobChoiceQuery(ReadQuery, frozen=True):
     """Which jobs. Default: all.
 

@@ -10,9 +10,10 @@ import click
 
 from agent.cli.commands.days import option_of_a_day, zones_of_choice
 from agent.cli.common import USAGE, fail, folder_here, format_option, online, project_name
+from agent.cli.families import partitions_option
 from agent.cli.lazy import Command
 from agent.cli.option_types import Day, now, resolved
-from agent.cli.terminal import formatting
+from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.day_grid import grid_lines
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ WIDTH: Final = 80  # without a terminal
 @click.argument("words", nargs=-1, metavar="[WORD...]")
 @click.option("-p", "--project", help="Only this project. Default: from optimus.yaml; outside a project folder, all.")
 @click.option("--namespace", help="Only jobs in this namespace.")
+@partitions_option
 @click.option("--problems", is_flag=True, help="Only jobs with missing or stale data on these days.")
 @option_of_a_day("--from", "first", text=f"First day to show. Default: show {DAYS} days.")
 @option_of_a_day("--to", "last", text=f"Last day to show. Default: today in UTC, up to {DAYS_MAX} days in all.")
@@ -42,12 +44,14 @@ def days(
     first: Day | None,
     last: Day | None,
     limit: int,
+    partitions: Sequence[str],
     *,
     problems: bool,
 ) -> None:
     """Show which days of data are complete, missing or stale, with a row for each scheduled job.
 
     Each search word must be part of the job's name. A day with several runs shows the most urgent of their states.
+    A partitioned job has one row. Name it to see its keys, worst first; further words then search the keys.
     """
     project = project_name(project) if project or folder_here() is not None else None
     zones = zones_of_choice(client, project, {"jobs": [f"*{word}*" for word in words], "namespace": namespace})
@@ -61,24 +65,40 @@ def days(
         "until": last.isoformat(),
         "days": (last - first).days + 1,
     }
-    jobs: list[api.JobDays] = []
-    while len(jobs) < limit:
-        response = client.get(("days",), **query | {"limit": min(limit - len(jobs), PAGE)})
-        jobs += response["jobs"]
-        if not response["next_cursor"]:
-            break
-        query["cursor"] = response["next_cursor"]
+    if partitions:
+        query["partitions"] = ",".join(partitions)
+    response = _read(client, query, limit)
+    families = {row.get("family") for row in response["jobs"]} - {None}  # agents before 0.28.0 have none
+    if families and not partitions and families.isdisjoint(words) and formatting.groups_families():
+        response = _read(client, query | {"grouped": True}, limit)
+    if family := next((row["family"] for row in response["jobs"] if row.get("family") in words), None):
+        search = " ".join(word for word in words if word != family)
+        response = _read(client, query | {"family": family, "search": search}, limit)
+    jobs = response["jobs"]
 
     if jobs:
-        formatting.output({**response, "jobs": jobs}, lambda _: _show(response["days"], jobs))
+        formatting.output(response, lambda _: _show(response["days"], jobs))
     elif problems:
         formatting.output(response, f"no matching job has missing or stale data from {first} to {last}")
-    elif words or namespace:
+    elif words or namespace or partitions:
         formatting.output(response, "no scheduled jobs match")
     else:
         formatting.output(response, "no scheduled jobs; add a schedule to a job and run `prime job apply`")
     if response["next_cursor"]:
-        formatting.note("there are more jobs; use --problems or a search word, or raise --limit")
+        formatting.note(
+            f"there are more {'keys' if family else 'jobs'}; use --problems or a search word, or raise --limit"
+        )
+
+
+def _read(client: api.Client, query: api.ListDaysQuery, limit: int) -> api.DaysAnswer:
+    """Return the first rows as one page."""
+    jobs: list[api.JobDays] = []
+    while True:
+        response = client.get(("days",), **query | {"limit": min(limit - len(jobs), PAGE)})
+        jobs += response["jobs"]
+        if len(jobs) >= limit or not response["next_cursor"]:
+            return {**response, "jobs": jobs}
+        query = query | {"cursor": response["next_cursor"]}
 
 
 def _period(first: date | None, last: date | None) -> tuple[date, date]:
@@ -102,10 +122,17 @@ def _period(first: date | None, last: date | None) -> tuple[date, date]:
 def _show(columns: Sequence[api.Day], jobs: Sequence[api.JobDays]) -> None:
     has_projects = len({row["project"] for row in jobs}) > 1
     rows = {f"{row['project']}/{row['job']}" if has_projects else row["job"]: row for row in jobs}
-    states_by_job = {name: [_state(cell) for cell in row["cells"]] for name, row in rows.items()}
+    families = {name: keys for name, row in rows.items() if (keys := row.get("keys"))}
+    width = max(map(len, families), default=0)
+    titles = {name: f"{name:<{width}}  {job_groups.health(keys)}" for name, keys in families.items()}
+    states_by_job = {titles.get(name, name): [_state(cell) for cell in row["cells"]] for name, row in rows.items()}
     dates = [date.fromisoformat(column["day"]) for column in columns]
     for line in grid_lines(dates, states_by_job, formatting.terminal_width() or WIDTH):
         click.echo(line)
+    troubled = {name: job_groups.attention(keys) for name, keys in families.items() if keys["attention"]}
+    for names in job_groups.grouped(troubled, troubled.get):
+        first = rows[names[0]]["job"]
+        formatting.advice(f"check {troubled[names[0]]} in {', '.join(names)}: `prime days {first}`")
     for name, row in rows.items():
         if row["note"]:
             formatting.note(f"note: {name} is shown by scheduled time, because its window is unknown: {row['note']}")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import click
 
 from agent.cli.common import count, show_applied
-from agent.cli.terminal import formatting
+from agent.cli.terminal import formatting, job_groups
 from agent.util.suggested_commands import Argument
 
 if TYPE_CHECKING:
@@ -46,6 +46,17 @@ class _Line(NamedTuple):
     def job(self) -> str:
         """Its job, with the project."""
         return f"{self.tick['project']}/{self.tick['job']}"
+
+    @property
+    def family(self) -> str:
+        """Its job's family, or else the job."""
+        key = self.tick.get("partition")
+        return self.job.removesuffix(f".{key}") if key else self.job
+
+    def without_key(self, text: str) -> str:
+        """Return a text with the members for its key replaced by their families, for comparison with other keys."""
+        key = self.tick.get("partition")
+        return text.replace(f".{key}", "") if key else text
 
     @property
     def days(self) -> list[str]:
@@ -184,14 +195,12 @@ def _table(first: str, last: str, lines: Sequence[_Line]) -> None:
 
 
 def _groups(lines: Sequence[_Line]) -> list[list[_Line]]:
-    """Return the successive ticks of each job and topic. If that gives too many rows, they need not be successive."""
+    """Return the successive ticks of each job and topic. With many rows or several keys, group all of a family."""
     groups = [list(group) for _kind, group in groupby(lines, key=lambda line: (line.job, line.topic))]
-    if len(groups) <= ROWS_MAX:
+    keys = {line.tick.get("partition") for line in lines} - {None}
+    if len(groups) <= ROWS_MAX and len(keys) <= 1:
         return groups
-    merged: dict[tuple[str, str], list[_Line]] = {}
-    for line in lines:
-        merged.setdefault((line.job, line.topic), []).append(line)
-    return list(merged.values())
+    return job_groups.grouped(lines, lambda line: (line.family, line.without_key(line.topic)))
 
 
 def _row(group: Sequence[_Line]) -> tuple[object, ...]:
@@ -200,6 +209,9 @@ def _row(group: Sequence[_Line]) -> tuple[object, ...]:
     text = first.text
     if any(line.text != text for line in group):
         text += " (likewise for the others)"
-    if len(group) == 1 and first.tick.get("covers_all_days"):
-        return first.job, 1, "all days", None, text
-    return first.job, len(group), first.days[0], group[-1].days[-1], text
+    keys = [line.tick.get("partition") for line in group]
+    name = job_groups.label(first.job, keys)
+    if len(group) == len(set(keys)) and first.tick.get("covers_all_days"):
+        return name, len(group), "all days", None, text
+    by_time = sorted(group, key=lambda line: line.tick["scheduled_at"])
+    return name, len(group), by_time[0].days[0], by_time[-1].days[-1], text

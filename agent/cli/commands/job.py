@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -68,7 +69,7 @@ from agent.cli.project.environment import (
     refuse_run,
     switches,
 )
-from agent.cli.terminal import formatting
+from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.progress import Progress
 from agent.util.collector import rare_collections
 
@@ -297,10 +298,10 @@ def _from_stdin(folder: Folder) -> FolderJob:
 @list_format_option
 @online
 def list_jobs(client: api.Client, project: str | None, **options: Any) -> None:
-    """List applied jobs. JOB is a name or a pattern such as 'ingest.*'."""
+    """List applied jobs. JOB is a name or a pattern such as 'ingest.*'. Name a partitioned job to list its keys."""
     choice = take_choice(options)
     response = client.get(("projects", project_name(project), "jobs"), **as_query(choice))
-    formatting.output(response, lambda _: _show_jobs(response, choice.get("namespace")))
+    formatting.output(response, lambda _: _show_jobs(response, choice.get("namespace"), choice.get("jobs", ())))
 
 
 def _state_of(job: api.JobView) -> str | None:
@@ -310,20 +311,25 @@ def _state_of(job: api.JobView) -> str | None:
     return None if state == "none" else state
 
 
-def _show_jobs(response: api.JobsView, namespace: str | None) -> None:
+def _show_jobs(response: api.JobsView, namespace: str | None, named: Sequence[str]) -> None:
+    def likeness(job: api.JobView) -> tuple[str, str | None]:
+        is_grouped = formatting.groups_families() and job.get("family") not in named
+        return (is_grouped and job.get("family")) or job["name"], _state_of(job)
+
     rows = [
         (
-            job["name"],
+            job_groups.label(job["name"], [one.get("partition") for one in (job, *alike)]),
             job["namespace"],
             job["task"],
             job["interval"] or None,
             _state_of(job),
             job["owner"],
         )
-        for job in response["jobs"]
+        for job, *alike in job_groups.grouped(response["jobs"], likeness)
     ]
     formatting.table(["NAME", "NAMESPACE", "TASK", "SCHEDULE", "STATE", "OWNER"], rows)
-    if not rows:
+    show_applied(response)
+    if not rows and not response.get("notes"):
         formatting.note("no jobs are applied" + (f" in the namespace {namespace!r}" if namespace else ""))
 
 
@@ -471,10 +477,14 @@ def graph(
     if fold and form == "json":
         fail("--fold only affects diagrams; omit it with -o json", USAGE)
     project = project_name(project)
-    response = client.get(("projects", project, "graph"), job=name, upstream=upstream, downstream=downstream)
+    url: Final = ("projects", project, "graph")
+    response = client.get(url, job=name, upstream=upstream, downstream=downstream)
     if form == "json":
         formatting.show_json(response)
         return
+    members = {node["id"] for node in response["nodes"] if node.get("partition")}
+    if any(node.get("family") for node in response["nodes"]) and f"{project}/{name}" not in members:
+        response = client.get(url, job=name, upstream=upstream, downstream=downstream, grouped=True)
     try:
         shown = drawings.folded(response, project, fold)
     except ValueError as error:

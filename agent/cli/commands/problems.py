@@ -30,7 +30,7 @@ from agent.cli.completion import applied_jobs
 from agent.cli.families import members_of, partitions_option
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import TIME, period_of_ticks
-from agent.cli.terminal import formatting
+from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.suggestions import completed
 from agent.util.table_names import short_name
 
@@ -178,7 +178,8 @@ def _without_ticks(response: api.ProblemsAnswer, names: _Names) -> Iterator[str]
 def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     """Print a report. whole: it is about one problem, whose jobs are all listed."""
     lines = [] if whole else [summary(response)]
-    if sys.stdout.isatty() and response.get("grouped_stale"):  # older agents do not send it
+    grouped = response.get("grouped_stale", [])  # older agents do not send it
+    if grouped and (sys.stdout.isatty() or any(entry["grouped_roots"] for entry in grouped)):
         response = _with_grouped_revisions(response)
     entries = [entry for group in response["problems"] for entry in (*group["roots"], *group["blocks"])]
     entries += [entry for group in response["stale"] for entry in group["ticks"]]
@@ -216,7 +217,7 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
 
 
 def _with_grouped_revisions(response: api.ProblemsAnswer) -> api.ProblemsAnswer:
-    """Return the report with one stale entry for each deployment, instead of one for each revised job."""
+    """Return the report with one stale entry for each deployment or family, instead of one for each job."""
     grouped = response["grouped_stale"]
     left_out = response["grouped_stale_count"] - len(grouped)
     findings: list[api.FindingView] = [
@@ -255,6 +256,12 @@ class _Names:
 
     def one(self, entry: OfJob) -> str:
         return formatting.cell(f"{entry['project']}/{entry['job']}" if self.with_project else entry["job"])
+
+    def grouped(self, groups: Sequence[api.JobGroup] | None, number: int = 0) -> str:
+        """Return the first of a number of names with each family once, or "" if the agent has merged none."""
+        if not groups:
+            return ""
+        return job_groups.names_of(groups[:NAMES_MAX], number, "" if self.with_project else groups[0]["project"])
 
     def some(self, entries: Sequence[api.JobTicksView], number: int, roots: Sequence[api.JobTicksView] = ()) -> str:
         """Return the first of a number of names. roots: entries with other ticks, perhaps of the same jobs."""
@@ -336,9 +343,11 @@ def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
     if error := formatting.error_line(problem):
         yield f"  {formatting.cell(error)}"
     if not alone:
-        yield _line("jobs", names.some(problem["roots"], problem["root_jobs"]))
+        roots = names.grouped(problem.get("grouped_roots"), problem["root_jobs"])
+        yield _line("jobs", roots or names.some(problem["roots"], problem["root_jobs"]))
     if problem["blocks"]:
-        yield _line("blocks", names.some(problem["blocks"], problem["blocked_jobs"], problem["roots"]))
+        blocked = names.grouped(problem.get("grouped_blocks"), problem["blocked_jobs"])
+        yield _line("blocks", blocked or names.some(problem["blocks"], problem["blocked_jobs"], problem["roots"]))
     yield from _models(problem)
     yield from _tables(problem, "" if names.with_project else first["project"])
     for deadline in problem["deadlines"][:DEADLINES_MAX]:
@@ -368,19 +377,23 @@ def _stale_period(stale: api.StaleGroupView) -> str:
 
 def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.ProblemGroupView]) -> Iterator[str]:
     revised = stale.get("revised_job_count", 0)
-    if revised > 1:
+    families = names.grouped(stale.get("grouped_roots"), revised)
+    if revised > 1 and families:
+        why = f"written before the new revision of {families}"
+    elif revised > 1:
         why = f"written before the new revisions of {revised} jobs"
     elif stale.get("revision"):
         why = f"written before revision {stale['revision']} of {names.one(stale)}"
     elif stale.get("lookback"):
-        why = f"{names.one(stale)} reloads these days (lookback)"
+        why = f"{families or names.one(stale)} reloads these days (lookback)"
     else:
-        why = f"the input from {names.one(stale)} was rerun or marked as failed afterwards"
+        why = f"the input from {families or names.one(stale)} was rerun or marked as failed afterwards"
     alone = stale["stale_jobs"] == 1
-    jobs = names.some(stale["ticks"], stale["stale_jobs"])
+    number = stale["stale_jobs"]
+    jobs = names.grouped(stale.get("grouped_jobs"), number) or names.some(stale["ticks"], number)
     subject = jobs if alone else count(stale["stale_jobs"], "job")
     yield headline(f"{subject} ({_stale_period(stale)})", "stale", why)
-    if revised > 1:
+    if revised > 1 and not families:
         more = f" and {revised - NAMES_MAX} more" if revised > NAMES_MAX else ""
         yield _line("revised", formatting.cell(", ".join(stale["revised_jobs"][:NAMES_MAX])) + more)
     if not alone:

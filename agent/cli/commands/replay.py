@@ -28,7 +28,7 @@ from agent.cli.families import member_option
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import TICK_TIME
 from agent.cli.project.unapplied import note_difference, wait_for_dev
-from agent.cli.terminal import formatting
+from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.progress import TickProgress
 from agent.cli.terminal.streams import INTERRUPTED
 
@@ -185,6 +185,8 @@ def show_list(client: api.Client, selection: dict[str, Any], *, of_goals: bool) 
     limit = selection["limit"]
     selection["limit"] = LISTED_MAX if of_goals else limit
     response = client.get(("replays",), **selection)
+    if any(map(_needs_grouping, response["replays"])):
+        response = client.get(("replays",), **selection, grouped=True)
     response["replays"] = [one for one in response["replays"] if one["repair"] or not of_goals][:limit]
     if not response["replays"] and selection["project"]:  # an unknown project is an error, not an empty list
         url: Final = ("projects", selection["project"])
@@ -266,7 +268,7 @@ def _counted(progress: Progress) -> str:
 def show(client: api.Client, replay_id: str) -> None:
     """Show the progress of a backfill, repair or replay, what it is waiting for, and its notifications."""
     response = client.get(("replays", replay_id))
-    formatting.output(response, lambda _: _show(response["replay"]))
+    formatting.output(response, lambda _: _show(client, response["replay"]))
     if not formatting.wants_document():
         formatting.show_notifications(response)
         show_applied(response)
@@ -295,7 +297,7 @@ def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool,
     if wait:
         until_ended(client, whole_of(client, response["replay"]))
     final = client.get(("replays", response["replay"]["id"]))["replay"] if wait else response["replay"]
-    formatting.output({"replay": final} if wait else response, lambda _: _show(final))
+    formatting.output({"replay": final} if wait else response, lambda _: _show(client, final))
 
 
 @replay.command(epilog=IDS)
@@ -334,13 +336,15 @@ def _after(
 ) -> None:
     """Print a replay, or wait for its end first. new: it was just created, so its id is printed at once."""
     if not wait:
-        formatting.output(response, lambda _: (_show_id if new else _show)(response["replay"]))
+        formatting.output(
+            response, lambda _: _show_id(response["replay"]) if new else _show(client, response["replay"])
+        )
         return
     if new:
         formatting.note(f"replay {response['replay']['id']} is accepted")
     whole = until_ended(client, whole_of(client, response["replay"]))
     final = client.get(("replays", response["replay"]["id"]))["replay"] if "replays" in whole else whole
-    formatting.output({"replay": final}, lambda _: _show(final))
+    formatting.output({"replay": final}, lambda _: _show(client, final))
     if whole["state"] != "success":
         raise SystemExit(RUN_FAILED)
 
@@ -389,7 +393,18 @@ def until_ended(client: api.Client, replay: Whole) -> Whole:
     return replay
 
 
-def _show(replay: api.ReplayView) -> None:
+def _needs_grouping(replay: api.ReplayView) -> bool:
+    return formatting.groups_families() and any(job.get("family") for job in replay["jobs"])
+
+
+def _name(job: api.ReplayedJobView) -> str:
+    keys = job.get("keys")
+    return f"{job['project']}/{job['job']}" + (f" ({keys['total']} keys)" if keys else "")
+
+
+def _show(client: api.Client, replay: api.ReplayView) -> None:
+    if _needs_grouping(replay):
+        replay = client.get(("replays", replay["id"]), grouped=True)["replay"]
     state = formatting.coloured(replay["state"], formatting.COLOURS.get(replay["state"]))
     subject = f"{replay['project']}/{replay['job']}"
     if replay["repair"]:  # its first job is only one of many
@@ -399,6 +414,9 @@ def _show(replay: api.ReplayView) -> None:
         _show_jobs_of_repair(replay)
     else:
         _show_jobs_of_replay(replay)
+    for job in replay["jobs"]:
+        if (keys := job.get("keys")) and keys["attention"]:
+            click.echo(f"{job['job']} failed for {job_groups.attention(keys)}")
     asking = replay.get("asking", [])  # older agents do not send it
     running = ", ".join(run_id for run_id in replay["runs"] if run_id not in asking) or "none"
     waiting = f"; {formatting.ASKING}: {', '.join(asking)}" if asking else ""
@@ -427,10 +445,9 @@ def _show_jobs_of_repair(repair: api.ReplayView) -> None:
     """Print the progress of each job of a repair or backfill, with its days. A job without a window has times."""
     rows = []
     for job in repair["jobs"]:
-        name = f"{job['project']}/{job['job']}"
         times = "..".join(dict.fromkeys((job["start"], job["end"])))
         days = formatting.day(job) or times
-        rows.append((name, days, job["ticks"], job["made"], job["passed"], _counted(job) or None))
+        rows.append((_name(job), days, job["ticks"], job["made"], job["passed"], _counted(job) or None))
     formatting.table(["JOB", "DATA", "PLANNED", "RUNS", "SKIPPED", "ENDED"], rows)
     click.echo(f"{repair['parallel']} at once; by {repair['requested_by']}")
 
@@ -448,7 +465,7 @@ def _show_jobs_of_replay(replay: api.ReplayView) -> None:
         ["JOB", "DATA", "FROM", "TO", "TICKS", "RUNS", "SKIPPED", "ENDED"],
         [
             (
-                f"{job['project']}/{job['job']}",
+                _name(job),
                 formatting.day(job),
                 job["start"],
                 job["end"],

@@ -703,7 +703,7 @@ def _show_explained(response: api.ExplainAnswer) -> None:
     for text in formatting.exceptions(response, without=root_causes):
         click.echo(text)
     formatting.note_failed_logs(response["run"])
-    pipelines.show_gates(response["gates"])
+    pipelines.show_gates(response.get("grouped_gates") or response["gates"])
     formatting.show_notifications(response)
 
 

@@ -25,7 +25,7 @@ from agent.cli.completion import applied_jobs
 from agent.cli.families import member_option, members_of, partitions_option
 from agent.cli.lazy import Command, LazyGroup
 from agent.cli.option_types import TIME, TIME_OR_EMPTY, Time, duration_type, period_of_ticks
-from agent.cli.terminal import formatting
+from agent.cli.terminal import formatting, job_groups
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -58,11 +58,13 @@ def list_schedules(client: api.Client, due: float | None, limit: int, **selectio
     """
     found: list[api.ScheduleView] = []
     cursor: str | None = ""
-    while cursor is not None and (len(found) < limit or due is not None):
-        size = PAGE_MAX if due is not None else min(PAGE_MAX, limit - len(found))
+    reads_all = due is not None
+    while cursor is not None and (len(found) < limit or reads_all):
+        size = PAGE_MAX if reads_all else min(PAGE_MAX, limit - len(found))
         response = client.get(("schedules",), **selection, due_within=due, limit=size, cursor=cursor or None)
         found += response["schedules"]
         cursor = response["next_cursor"]
+        reads_all |= formatting.groups_families() and any(one.get("family") for one in response["schedules"])
     if due is not None:
         found.sort(key=lambda one: datetime.fromisoformat(one["due_tick"] or str(one["next_tick"])))
     filtered = due is not None or any(selection.values())
@@ -73,8 +75,10 @@ def list_schedules(client: api.Client, due: float | None, limit: int, **selectio
 
 
 def _show_schedules(found: list[api.ScheduleView], limit: int, *, filtered: bool, more: bool) -> None:
+    groups = job_groups.grouped(found, _likeness)
     formatting.table(
-        ["JOB", "STATE", "LAST TICK", "NEXT TICK", "LATE", "LAST DATA", "NEXT DATA", "REASON"], map(_row, found[:limit])
+        ["JOB", "STATE", "LAST TICK", "NEXT TICK", "LATE", "LAST DATA", "NEXT DATA", "REASON"],
+        map(_row, groups[:limit]),
     )
     if not found:
         formatting.note("no schedules match" if filtered else "no applied job has a schedule")
@@ -82,12 +86,19 @@ def _show_schedules(found: list[api.ScheduleView], limit: int, *, filtered: bool
         formatting.note(
             f"{count(elsewhere, 'job')} not taken over from another scheduler: see `prime job enable --help`"
         )
-    if len(found) > limit or more:
+    if len(groups) > limit or more:
         formatting.note("there are more schedules: use --limit or a filter")
 
 
-def _row(status: api.ScheduleView) -> list[object]:
-    job = f"{status['project']}/{status['job']}"
+def _likeness(status: api.ScheduleView) -> tuple[object, ...]:
+    """Return what the members of a family must have in common to share a row."""
+    name = (formatting.groups_families() and status.get("family")) or status["job"]
+    return status["project"], name, status["reason"], status["next_tick"], status["late_s"] >= 1
+
+
+def _row(group: Sequence[api.ScheduleView]) -> list[object]:
+    status = group[0]
+    job = job_groups.label(f"{status['project']}/{status['job']}", [one.get("partition") for one in group])
     days = [data and data["label"] for data in (status.get("last_data"), status.get("next_data"))]
     return [job, status["state"], status["last_tick"], next_of(status), _late(status), *days, reason_of(status) or None]
 

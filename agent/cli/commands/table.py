@@ -9,7 +9,7 @@ import click
 
 from agent.cli.common import USAGE, fail, folder_here, format_option, list_format_option, online, project_name
 from agent.cli.lazy import LazyGroup
-from agent.cli.terminal import formatting
+from agent.cli.terminal import formatting, job_groups
 from agent.util.table_names import short_name
 
 if TYPE_CHECKING:
@@ -102,7 +102,11 @@ class _Names:
     def table(self, name: str) -> str:
         return short_name(name, self._project)
 
-    def jobs(self, keys: Sequence[str], most: int | None = None) -> str | None:
+    def jobs(
+        self, keys: Sequence[str], groups: Sequence[api.JobGroup] | None = None, most: int | None = None
+    ) -> str | None:
+        if groups:
+            return job_groups.names_of(groups[:most], len(keys), self._project)
         shown = [key.removeprefix(f"{self._project}/") for key in keys[:most]]
         return ", ".join(shown) + (f" and {len(keys) - len(shown)} more" if len(keys) > len(shown) else "") or None
 
@@ -152,11 +156,11 @@ def _show_list(tables: Sequence[api.TableView], project: str | None) -> None:
     rows = [
         (
             names.table(one["name"]),
-            names.jobs(one["writers"], NAMES_MAX),
+            names.jobs(one["writers"], one.get("grouped_writers"), NAMES_MAX),
             _state_with_gaps(one),
             _through(one),
             _size(one),
-            names.jobs(one["readers"], NAMES_MAX),
+            names.jobs(one["readers"], one.get("grouped_readers"), NAMES_MAX),
             *(cells[place] for cells in more.values()),
         )
         for place, one in enumerate(tables)
@@ -173,11 +177,13 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
         "state": _state_with_gaps(found),
         "complete through": _through(found),
         "rows": _size(found),
-        "writers": names.jobs(found["writers"]),
-        "readers": names.jobs(found["readers"]),
+        "writers": names.jobs(found["writers"], found.get("grouped_writers")),
+        "readers": names.jobs(found["readers"], found.get("grouped_readers")),
         "upstream": _neighbours(found["upstream"], found["above"], names),
         "downstream": _neighbours(found["downstream"], found["below"], names),
     }
+    if found.get("grouped_causes"):
+        facts["held back by"] = names.jobs(found["causes"], found["grouped_causes"])
     if model is not None:
         facts |= {
             "model": f"{model['id']} ({model['result']})",
@@ -193,10 +199,11 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
     _show_parts(found, names)
     if found["ticks"]:
         click.echo()
-        _show_ticks(found["ticks"], names)
-    for job in found["jobs"]:
-        if job["job"] in found.get("causes", found["writers"]) and job["state"] in ("open", "stale"):
-            formatting.note(f"\n`prime problems --job {job['job']}` shows the cause and what repairs it")
+        _show_ticks(found["ticks"], names, of_family=bool(found.get("grouped_writers")))
+    lacking = [job["job"] for job in found["jobs"] if job["state"] in ("open", "stale")]
+    causes = [f"{group['project']}/{group['job']}" for group in found.get("grouped_causes", ())]
+    for path in causes or [path for path in lacking if path in found.get("causes", found["writers"])]:
+        formatting.note(f"\n`prime problems --job {path}` shows the cause and what repairs it")
     if found.get("uncovered_since"):
         writers = " ".join(f"--job {path}" for path in found["writers"][:NAMES_MAX])
         formatting.note(f"\n`prime problems {writers}` shows the gaps and what loads them")
@@ -235,8 +242,10 @@ def _neighbours(tables: Sequence[str], links: Sequence[api.TableLinkView], names
     return ", ".join(names.table(name) + states.get(name, "") for name in tables) or None
 
 
-def _show_ticks(ticks: Sequence[api.TableTickView], names: _Names) -> None:
+def _show_ticks(ticks: Sequence[api.TableTickView], names: _Names, *, of_family: bool) -> None:
     several = len({tick["job"] for tick in ticks}) > 1
+    if of_family and not several:
+        click.echo(f"latest ticks of {names.jobs([ticks[0]['job']])}:")
     rows = [
         (
             tick["scheduled_at"],

@@ -25,6 +25,8 @@ LEAST: Final = (
 """Columns that are left out of a table that is too wide, in this order."""
 GAP: Final = 2
 TEXT_MIN: Final = 30  # characters for a text in the last column before other columns are left out
+TEXT_MIN_BESIDE_DAYS: Final = 18  # that text shrinks this far before a day is shortened
+DAYS: Final = frozenset({"DATA FROM", "TO"})
 CELL_MIN: Final = 8  # characters that are left of a shortened cell
 UNITS: Final = (("d", 86_400), ("h", 3600), ("m", 60), ("s", 1))
 
@@ -51,7 +53,8 @@ def fit(head: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> list[
         columns = [column for number, column in enumerate(columns) if number == 0 or column[0] != name]
     last = [column for column in columns[1:][-1:] if not _has_texts(column)]
     for column in (*sorted(columns[1:-1], key=_width, reverse=True), *last):
-        room = max(CELL_MIN, _width(column) - (_total(columns) - width))
+        text_min = TEXT_MIN_BESIDE_DAYS if column[0] in DAYS else TEXT_MIN
+        room = max(CELL_MIN, _width(column) - (_total(columns, text_min) - width))
         column[:] = [text if len(text) <= room else f"{text[: room - 1]}…" for text in column]
     return [list(row) for row in zip(*columns, strict=True)]
 
@@ -69,9 +72,9 @@ def _has_texts(column: Sequence[str]) -> bool:
     return any(" " in text for text in column)
 
 
-def _total(columns: Sequence[Sequence[str]]) -> int:
+def _total(columns: Sequence[Sequence[str]], text_min: int = TEXT_MIN) -> int:
     """Return the width of a table. A last column with texts can be made narrower."""
     last = _width(columns[-1])
     if _has_texts(columns[-1]):
-        last = min(last, TEXT_MIN)
+        last = min(last, text_min)
     return sum(_width(column) + GAP for column in columns[:-1]) + last

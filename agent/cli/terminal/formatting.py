@@ -75,6 +75,11 @@ def wants_document() -> bool:
     return _form() in ("json", "yaml")
 
 
+def groups_families() -> bool:
+    """Return whether a job family is shown once. The formats for scripts list every member."""
+    return _form() not in ("json", "yaml", "name", "wide")
+
+
 def show_json(value: object) -> None:
     """Print a document, as JSON or, with `-o yaml`, as YAML."""
     text = json.dumps(value, indent=2, ensure_ascii=False)
@@ -321,9 +326,13 @@ def show_run(
         click.echo(f"in place of run {run['repeats']}")
     if run.get("unchanged"):
         click.echo("data: unchanged")
-    for gate in run.get("gates", ()):
-        if gate["state"] != "open":
+    unmet = [gate for gate in run.get("gates", ()) if gate["state"] != "open"]
+    keys = [gate for gate in unmet if gate.get("fan_in")]
+    for gate in unmet:
+        if len(keys) <= 1 or not gate["fan_in"]:
             click.echo(f"{'waits for' if gate['state'] == 'waiting' else 'ended by'} {cell(gate['what'])}")
+    if len(keys) > 1:
+        advice(f"{len(keys)} upstream keys are not ready; see `prime run explain {run['id']}`")
     if params:
         click.echo("params: " + ", ".join(f"{name}={inline_json(value)}" for name, value in params.items()))
     if run["instances"]:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from agent.cli.terminal import job_groups
 from agent.cli.terminal.formatting import cell
 from agent.jobspec.job_patterns import matches
 
@@ -36,7 +37,7 @@ def folded(graph: api.GraphAnswer, project: str, patterns: Sequence[str]) -> api
     nodes: dict[str, api.NodeView] = {}
     for node in graph["nodes"]:
         group = groups.get(node["id"])
-        nodes[group or node["id"]] = {**node, "id": group, "applied": True} if group else node
+        nodes[group or node["id"]] = {**node, "id": group, "applied": True, "keys": None} if group else node
     edges: dict[tuple[str, str], api.EdgeView] = {}
     for edge in graph["edges"]:
         job, on = (groups.get(name, name) for name in (edge["job"], edge["on"]))
@@ -126,4 +127,10 @@ def _names(graph: api.GraphAnswer) -> dict[str, str]:
 
 
 def _labels(graph: api.GraphAnswer) -> dict[str, str]:
-    return {node["id"]: f"{cell(node['id'])}{'' if node['applied'] else MISSING}" for node in graph["nodes"]}
+    return {node["id"]: cell(node["id"]) + _remark(node) for node in graph["nodes"]}
+
+
+def _remark(node: api.NodeView) -> str:
+    if keys := node.get("keys"):
+        return f"  {job_groups.health(keys)}" + (f", check {job_groups.attention(keys)}" if keys["attention"] else "")
+    return "" if node["applied"] else MISSING

@@ -218,6 +218,14 @@ export const getNewer = (path, parameters) =>
   get(path, parameters).catch((error) =>
     ["feature_level", "not_found"].includes(error.code) ? null : Promise.reject(error),
   );
+/**
+ * Like `get`, but with one entry for each job family. Agents before 0.28.0 have no families, and reject the option.
+ * @param {string} path @param {Record<string, unknown>} [parameters] @returns {Promise<any>}
+ */
+export const getGrouped = (path, parameters = {}, read = get) =>
+  read(path, { ...parameters, grouped: true }).catch((error) =>
+    error.status === 400 ? read(path, parameters) : Promise.reject(error),
+  );
 /** @param {string} path @param {unknown} [body] @returns {Promise<any>} */
 export const post = (path, body = {}) => call("POST", `/api/v1${path}`, body);
 /**

@@ -17,8 +17,8 @@ import { MINUTE, SECOND, ZONE, clock, now, seconds, withCommands } from "./forma
 import { hideHint } from "./hints.js";
 import cluster from "./cluster.js";
 import days from "./days.js";
+import jobOrFamily from "./family.js";
 import graph from "./graph.js";
-import job from "./job.js";
 import jobs from "./jobs.js";
 import overview from "./overview.js";
 import replays from "./replays.js";
@@ -35,11 +35,11 @@ import tables from "./tables.js";
 /** @type {[RegExp, string, (...names: string[]) => Screen][]} */
 const SCREENS = [
   [/^\/ui\/$/, "/ui/", overview],
-  [/^\/ui\/days$/, "/ui/days", days],
+  [/^\/ui\/days$/, "/ui/days", () => days()],
   [/^\/ui\/tables$/, "/ui/tables", tables],
   [/^\/ui\/table$/, "/ui/tables", table],
   [/^\/ui\/jobs$/, "/ui/jobs", jobs],
-  [/^\/ui\/jobs\/([^/]+)\/([^/]+)$/, "/ui/jobs", job],
+  [/^\/ui\/jobs\/([^/]+)\/([^/]+)$/, "/ui/jobs", jobOrFamily],
   [/^\/ui\/runs$/, "/ui/runs", runs],
   [/^\/ui\/runs\/([^/]+)$/, "/ui/runs", run],
   [/^\/ui\/graph$/, "/ui/graph", graph],

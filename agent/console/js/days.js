@@ -1,10 +1,11 @@
 // Jobs by days of data: where it is complete, missing or stale. A range of cells can be repaired or backfilled.
-import { get, getNewer, query } from "./api.js";
+import { get, getGrouped, getNewer, query } from "./api.js";
 import { showCodeChange } from "./code-diff.js";
 import { say } from "./dialogs.js";
 import { draw, el, own, thead } from "./dom.js";
 import { DAY, ZONE, count, dated, during, monthLabel } from "./format.js";
 import { showHint } from "./hints.js";
+import { health } from "./keys.js";
 import { button, pagedList } from "./paged-list.js";
 import { backfill, repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
@@ -33,6 +34,7 @@ export const CELLS = {
 /** @type {Record<string, Place>} */
 const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowDown: [1, 0] };
 
+const KEYS_PER_PAGE = 20;
 const WEEKDAY = new Intl.DateTimeFormat("en-GB", { weekday: "narrow", timeZone: "UTC" });
 /** An older agent sends no summary. @param {Cell} cell */
 export const stateOf = (cell) => cell.shown_as ?? cell.data ?? cell.state;
@@ -53,10 +55,15 @@ const openChange = (row, change) =>
   showCodeChange(row, change).catch((error) => say(`Could not load the code versions: ${error.message}`));
 /** The mark after the last day of a code. @param {Row} row @param {Cell} cell */
 function changeMark(row, { code_change: change }) {
-  if (!change) return null;
+  if (!change || row.keys) return null;
   const told = `Show the diff from version ${change.before} to ${change.after}`;
   const on = { click: () => openChange(row, change) };
   return el("button", { type: "button", class: "code-mark", tabindex: -1, "aria-label": told, "data-hint": told, on });
+}
+/** The link that expands a family into its keys. @param {Row} row @param {NonNullable<Row["keys"]>} keys */
+function keyCount(row, keys) {
+  const href = jobPath({ ...row, name: row.job }) + query({ until: parameters().get("until") });
+  return el("a", { class: "key-count", href, "data-hint": "Healthy keys. Select to see each key" }, health(keys));
 }
 /** @param {Cell[]} cells */
 const legend = (cells) => [
@@ -70,7 +77,7 @@ const legend = (cells) => [
 const lacksData = ({ data }) => data === "missing" || data === "stale";
 /**
  * The ranges of all jobs that have open or stale ticks on some days.
- * @param {string[]} days @param {import("./rights.js").Place} place
+ * @param {string[]} days @param {import("./rights.js").Place & {family?: string}} place
  */
 async function troubledRanges(days, place) {
   const wanted = { ...place, by: "data", until: days.at(-1), days: days.length, only_problems: "true", limit: 500 };
@@ -90,8 +97,13 @@ const keyOf = (row) => `${row.project}/${row.job}`;
 /** @template T @param {T[]} all @param {number} one @param {number} other */
 const between = (all, one, other) => all.slice(Math.max(0, Math.min(one, other)), Math.max(one, other) + 1);
 
-/** @returns {import("./session.js").Screen} */
-export default function days() {
+/**
+ * @param {{project: string, family: string}} [expanded] shows this family's keys instead of all jobs
+ * @returns {import("./session.js").Screen}
+ */
+export default function days(expanded) {
+  const Thing = expanded ? "Key" : "Job";
+  const thing = Thing.toLowerCase();
   /** @type {Answer | null} */
   let answer = null;
   /** @type {Answer | null} */
@@ -108,7 +120,7 @@ export default function days() {
     el("table", {
       class: "days",
       role: "grid",
-      "aria-label": "Jobs by days",
+      "aria-label": `${Thing}s by days`,
       "aria-multiselectable": "true",
       on: { pointerdown, pointerover, keydown, dblclick: (event) => open(placeOf(event)) },
     }),
@@ -120,11 +132,14 @@ export default function days() {
   addEventListener("resize", resized);
 
   const list = pagedList(
-    "Job",
-    (wanted) =>
-      getNewer("/days", { ...wanted, until: parameters().get("until"), days: fitting(), by: "data", zone: ZONE }),
+    Thing,
+    (wanted) => {
+      const period = { until: parameters().get("until"), days: fitting(), by: "data", zone: ZONE };
+      return getGrouped("/days", { ...wanted, ...period, ...expanded }, getNewer);
+    },
     (found) => (answer = found),
     () => (selected = null),
+    expanded && { size: KEYS_PER_PAGE, hasNamespaces: false },
   );
 
   // ---- selecting ----
@@ -194,7 +209,11 @@ export default function days() {
   /** Open the job with the ticks of a day. @param {Place | null} place */
   function open(place) {
     const row = place && answer?.jobs[place[0]];
-    if (row) session.go(jobPath({ ...row, name: row.job }) + query({ until: row.cells[place[1]].last }));
+    if (row)
+      session.go(
+        jobPath({ ...row, name: row.job }) +
+          query({ until: row.keys ? answer?.days[place[1]].day : row.cells[place[1]].last }),
+      );
   }
   /** @param {Row | undefined} row none = that of the days */
   const hasRow = (row) =>
@@ -217,13 +236,15 @@ export default function days() {
     const uncovered = cells.filter((cell) => cell.uncovered).length;
     const paged = next_cursor !== null || parameters().has("cursor");
     const all = !selected.jobs.length && paged && !parameters().has("search");
-    const place = { project: session.project, namespace: parameters().get("namespace") };
+    const place = expanded ?? { project: session.project, namespace: parameters().get("namespace") };
     const own = rows.filter((row) => may("operator", row));
     const dates = chosen.map((one) => one.day);
-    const whose = all ? "all jobs" : rows.length > 1 ? count(rows.length, "job") : fullName(rows[0]);
+    const whose = all ? `all ${thing}s` : rows.length > 1 ? count(rows.length, thing) : fullName(rows[0]);
     const name = `${whose}, ${during(dates)}`;
     const mend = async () => {
-      const ranges = all ? await troubledRanges(dates, place) : rows.flatMap((row) => rangeOf(row, within(row)));
+      const rangesOf = (/** @type {Row} */ row) =>
+        row.keys ? troubledRanges(dates, { project: row.project, family: row.job }) : rangeOf(row, within(row));
+      const ranges = all ? await troubledRanges(dates, place) : (await Promise.all(rows.map(rangesOf))).flat();
       // A job that rebuilds all its data is repaired by its newest tick, after these days of its sources.
       const builds = own.filter((row) => within(row).some(lacksData));
       const sources = new Set(builds.flatMap((row) => row.sources));
@@ -232,10 +253,11 @@ export default function days() {
       if (ranges.length || builds.length) repair(`Repair ${name}`, { ranges, jobs: builds.map(keyOf) });
       else say("Your jobs have no missing or stale data on these days.");
     };
+    const everything = expanded ? { project: expanded.project, jobs: [expanded.family] } : place;
     // The jobs above a gap can lack that time too, and a job with `after` gets its ticks from them.
-    const loaded = all ? place : { jobs: own.map(keyOf), upstream: uncovered > 0 };
+    const loaded = all ? everything : { jobs: own.map(keyOf), upstream: uncovered > 0 };
     const load = () => backfill(`Backfill ${name}`, loaded, dates);
-    const change = rows.length === 1 && cells.findLast((cell) => cell.code_change)?.code_change;
+    const change = rows.length === 1 && !rows[0].keys && cells.findLast((cell) => cell.code_change)?.code_change;
     /** @param {string} text @param {import("./dom.js").Props} props */
     const action = (text, props) =>
       el("button", guarded(lacksAll(all ? [place] : rows), { key: text, type: "button", ...props }), text);
@@ -284,21 +306,22 @@ export default function days() {
         : ticks > 1
           ? counts
           : [];
-      const told = [`${names[place]}: ${CELLS[state][1]}`, ...details, one.old_code && "old code"]
-        .filter(Boolean)
-        .join(", ");
+      const keys = Object.entries(one.keys ?? {}).map(([kind, number]) => `${count(number, "key")} ${CELLS[kind][1]}`);
+      const parts = [...(keys.length ? keys : [CELLS[state][1], ...details]), one.old_code && "old code"];
+      const told = `${names[place]}: ${parts.filter(Boolean).join(", ")}`;
       const kind = `cell ${state}${one.old_code ? " old-code" : ""}`;
       return el(
         "td",
         { key: days[place].day, class: kind, "data-cell": true, "aria-label": told, "data-hint": told },
         CELLS[state][0],
+        keys.length > 1 && state !== "complete" && one.keys[state] < 100 && el("small", {}, one.keys[state]),
         changeMark(row, one),
       );
     };
     draw(
       table,
       thead(
-        el("th", { scope: "col" }, "Job"),
+        el("th", { scope: "col" }, Thing),
         days.map(({ day }, place) =>
           el(
             "th",
@@ -320,8 +343,9 @@ export default function days() {
             el(
               "th",
               { scope: "row", class: "clip" },
-              named({ ...row, name: row.job }),
-              !session.chosen && session.projects.length > 1 && ` ${row.project}`,
+              row.keys && keyCount(row, row.keys),
+              named({ ...row, name: (expanded && row.partition) || row.job }, jobPath({ ...row, name: row.job })),
+              !expanded && !session.chosen && session.projects.length > 1 && ` ${row.project}`,
               row.note &&
                 el(
                   "span",
@@ -340,7 +364,7 @@ export default function days() {
     title: () => "Days",
     read: list.read,
     view() {
-      const title = el("h1", {}, "Days");
+      const title = expanded ? el("h2", {}, "Keys by day, worst first") : el("h1", {}, "Days");
       if (!answer)
         return el(
           "div",
@@ -378,7 +402,7 @@ export default function days() {
           : el(
               "div",
               { class: "empty" },
-              only ? "These jobs have no missing or stale data on these days." : "No scheduled jobs match.",
+              only ? `These ${thing}s have no missing or stale data on these days.` : `No scheduled ${thing}s match.`,
             ),
         list.pages(next_cursor),
       );

@@ -1,11 +1,12 @@
 // A project's jobs and dbt models as a graph, with their states now or at an earlier time, and their last days.
-import { get, getNewer, part } from "./api.js";
+import { get, getGrouped, getNewer, part } from "./api.js";
 import { CELLS, legendOf, stateOf } from "./days.js";
 import { say } from "./dialogs.js";
 import { el, svg, thead } from "./dom.js";
 import { DAY, ZONE, count, dated, during, now, when } from "./format.js";
 import { foldAll, foldButton, readFrames, tableOf, toggle, withModels, withRelatedModels } from "./frames.js";
 import { fold, suggested } from "./groups.js";
+import { health, keySummary } from "./keys.js";
 import { parameters, remember, session } from "./session.js";
 import { linksOf, reached, stageView } from "./stage.js";
 import { WORDS, badge, icon, isForeign, jobPath, otherTeam, runPath, word } from "./states.js";
@@ -14,7 +15,7 @@ import { tablePath } from "./table-names.js";
 /** @typedef {import("./session.js").Schemas} Schemas */
 /**
  * @typedef {{id: string, lane: string, name: string, job: string, project: string, state: string, run: string | null,
- * kind: string, applied: boolean, owner?: string, members?: Item[]}} Item
+ * kind: string, applied: boolean, owner?: string, members?: Item[], keys?: Schemas["KeyCounts"] | null}} Item
  */
 
 const LARGE = 150; // with more jobs the graph begins with the namespaces
@@ -131,8 +132,9 @@ export default function graph() {
     for (const { id } of jobs) into.set(id, []);
     for (const some of Map.groupBy(jobs, ({ job }) => Math.floor((length += job.length + 3) / NAMES_MAX)).values()) {
       const names = some.map((item) => item.job).join();
+      const wanted = { project, names, days: DAYS, by: "data", zone: ZONE, limit: DRAWN_MAX };
       /** @type {Schemas["DaysAnswer"] | null} */
-      const found = await getNewer("/days", { project, names, days: DAYS, by: "data", zone: ZONE, limit: DRAWN_MAX });
+      const found = await getGrouped("/days", wanted, getNewer);
       if (!found) return;
       for (const row of found.jobs) {
         const cells = row.cells.map(stateOf).map((kind, place) => ({
@@ -169,7 +171,7 @@ export default function graph() {
       project = session.chosen || parameters().get("project") || session.projects[0] || "";
       if (!project) return;
       const at = parameters().get("at");
-      const found = await get(`/projects/${part(project)}/graph`, { at });
+      const found = await getGrouped(`/projects/${part(project)}/graph`, { at });
       frames = at ? new Map() : await readFrames(project); // models are known only as they are now
       ({ edges, truncated } = found);
       links = linksOf(edges);
@@ -323,6 +325,7 @@ export default function graph() {
 /** Return the state of a box in words. @param {Item} item */
 function described(item) {
   if (!item.applied) return "Not applied";
+  if (item.keys?.total) return `${word(item.state)}, ${health(item.keys)} keys healthy`;
   if (!item.members) return word(item.state) + (isForeign(item) ? `, ${otherTeam(item)}` : "");
   const same = item.members.filter((one) => one.state === item.state).length;
   return `${word(item.state)}: ${same} of ${item.members.length}. Select to expand`;
@@ -338,6 +341,7 @@ function itemOf(node, project) {
     kind: node.kind,
     applied: node.applied,
     owner: node.owner,
+    keys: node.keys,
     project: owner,
     job: name,
     state: node.state || "none",
@@ -473,7 +477,9 @@ function side(job, items, edges, reached, pick, toggle, only, always) {
       { class: "side" },
       section(
         "Needs attention",
-        items.filter((item) => PROBLEMS.includes(item.state)).map((item) => ({ id: item.id, note: "" })),
+        items
+          .filter((item) => PROBLEMS.includes(item.state))
+          .map((item) => ({ id: item.id, note: item.keys ? health(item.keys) : "" })),
       ),
     );
   const near = edges.filter((edge) => known.has(edge.on) && known.has(edge.job));
@@ -491,6 +497,7 @@ function side(job, items, edges, reached, pick, toggle, only, always) {
           : job.name,
       ),
       badge(job.state),
+      job.keys && el("p", { class: "soft small" }, keySummary({ ...job, name: job.job }, job.keys)),
       isForeign(job) && el("p", { class: "soft small capital" }, otherTeam(job)),
       el("p", { class: "quiet small" }, `${count(reached.up, "job")} upstream, ${reached.down} downstream in total`),
     ),

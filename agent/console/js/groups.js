@@ -47,7 +47,7 @@ export function fold(items, edges, patterns, foldable) {
     const states = members.map((item) => item.state);
     const state = [...URGENT, ...states.filter((one) => one !== "success")].find((one) => states.includes(one));
     const [id, name] = [`group ${pattern}`, `${pattern} (${count(members.length, "job")})`];
-    const group = { ...members[0], id, name, job: pattern, kind: "group", applied: true, members };
+    const group = { ...members[0], id, name, job: pattern, kind: "group", applied: true, members, keys: null };
     group.state = state ?? "success";
     for (const member of members) groups.set(member.id, group);
   }

@@ -1,6 +1,6 @@
 // A job: whether it fails and since when, its runs by instance, its next ticks, what it depends on, and its code.
 import { openMany } from "./actions.js";
-import { Problem, get, getNewer, part, post, postOnce, query } from "./api.js";
+import { Problem, get, getGrouped, getNewer, part, post, postOnce, query } from "./api.js";
 import { callbackLines } from "./callbacks.js";
 import { codeView } from "./code.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
@@ -28,6 +28,7 @@ import {
   withCommands,
 } from "./format.js";
 import { jobState } from "./job-state.js";
+import { health } from "./keys.js";
 import { outdatedLines } from "./outdated.js";
 import { eventLines, problemLines, readProblems, staleLines } from "./problems.js";
 import { backfill } from "./repair.js";
@@ -108,6 +109,8 @@ export default function job(project, name) {
       row = found.jobs[0];
       session.agent = found.meta.agent;
       if (!row) throw new Problem(404, { detail: `Job ${name} does not exist in project ${project}.` });
+      if (!row.family && graph.nodes.some((node) => node.family))
+        graph = await getGrouped(`/projects/${part(project)}/graph`, { job: name, depth: 1 });
       [record, problems, state] = await Promise.all([
         row.schedule && getNewer(`${path}/record`, { limit: ranges, until: parameters().get("until") }),
         readProblems({ project, job: name }),
@@ -116,10 +119,7 @@ export default function job(project, name) {
       ]);
     },
     view() {
-      const edges = {
-        up: graph.edges.filter((edge) => edge.job === `${project}/${name}`),
-        down: graph.edges.filter((edge) => edge.on === `${project}/${name}`),
-      };
+      const readers = graph.edges.filter((edge) => edge.on === `${project}/${name}`);
       const lines = problems
         ? [...problemLines(problems), ...eventLines(problems), ...callbackLines(problems), ...staleLines(problems)]
         : [];
@@ -140,6 +140,7 @@ export default function job(project, name) {
           [
             el("a", { href: "/ui/jobs" }, "Jobs"),
             [projectMark(row), el("a", { href: `/ui/jobs?namespace=${part(row.namespace)}` }, row.namespace)],
+            ...(row.family ? [el("a", { href: jobPath({ project, name: row.family }) }, row.family)] : []),
           ],
           [el("h1", {}, jobName(row)), badge(row.state)],
           [row.description && el("p", { class: "soft" }, row.description), facts(row)],
@@ -163,7 +164,7 @@ export default function job(project, name) {
             hasSwitch(row) &&
               el(
                 "button",
-                action(row, () => toggle(row, edges.down.length)),
+                action(row, () => toggle(row, readers.length)),
                 switchedOff(row) ? "Enable" : "Disable",
               ),
           ),
@@ -201,25 +202,14 @@ export default function job(project, name) {
                 ),
             ),
             failures(grid),
-            el(
-              "section",
-              { "aria-labelledby": "code-title" },
-              el("div", { class: "head" }, el("h2", { id: "code-title" }, "Code")),
-              code.view(),
-            ),
-            el(
-              "details",
-              { key: "spec" },
-              el("summary", {}, "Definition ", el("span", { class: "quiet" }, "applied ", time(detail.job.updated_at))),
-              el("pre", { tabindex: 0 }, detail.yaml),
-            ),
+            source(code, detail),
           ),
           el(
             "div",
             { class: "stack" },
             upcoming(row, ticks, !record),
             state && jobState(state),
-            around(graph, edges, project, name),
+            around(graph, project, name),
           ),
         ),
       );
@@ -242,8 +232,24 @@ export default function job(project, name) {
   };
 }
 
+/** The code and the definition. @param {ReturnType<typeof codeView>} code @param {Schemas["JobDetailView"]} detail */
+export const source = (code, detail) => [
+  el(
+    "section",
+    { "aria-labelledby": "code-title" },
+    el("div", { class: "head" }, el("h2", { id: "code-title" }, "Code")),
+    code.view(),
+  ),
+  el(
+    "details",
+    { key: "spec" },
+    el("summary", {}, "Definition ", el("span", { class: "quiet" }, "applied ", time(detail.job.updated_at))),
+    el("pre", { tabindex: 0 }, detail.yaml),
+  ),
+];
+
 /** @param {Job} row */
-function facts(row) {
+export function facts(row) {
   const { schedule } = row;
   return el(
     "div",
@@ -672,11 +678,15 @@ function upcoming(row, ticks, withMissed) {
 }
 /**
  * @param {Schemas["GraphAnswer"]} graph
- * @param {{up: Schemas["EdgeView"][], down: Schemas["EdgeView"][]}} edges
  * @param {string} project
  * @param {string} name
  */
-function around(graph, edges, project, name) {
+export function around(graph, project, name) {
+  const edges = {
+    up: graph.edges.filter((edge) => edge.job === `${project}/${name}`),
+    down: graph.edges.filter((edge) => edge.on === `${project}/${name}`),
+  };
+  const box = graph.nodes.find((node) => node.id === `${project}/${name}`)?.family ?? name;
   const nodes = new Map(graph.nodes.map((node) => [node.id, node]));
   /** @param {string} title @param {[string, Schemas["EdgeView"]][]} list */
   const section = (title, list) =>
@@ -702,6 +712,7 @@ function around(graph, edges, project, name) {
                   node?.kind === "job" && node.applied && !isForeign(node)
                     ? named(told)
                     : el("span", {}, node?.kind === "job" ? told.name : id.split(" of ")[0]),
+                  node?.keys && el("span", { class: "quiet small" }, health(node.keys)),
                 ),
                 el(
                   "span",
@@ -727,7 +738,7 @@ function around(graph, edges, project, name) {
       "div",
       { class: "head" },
       el("h2", {}, "Dependencies"),
-      el("a", { class: "small quiet", href: `/ui/graph?project=${part(project)}&job=${part(name)}` }, "View in graph"),
+      el("a", { class: "small quiet", href: `/ui/graph?project=${part(project)}&job=${part(box)}` }, "View in graph"),
     ),
     el(
       "div",
@@ -746,7 +757,8 @@ function around(graph, edges, project, name) {
 
 // ---- actions ----
 /** The properties of a button for operators. @param {Job} row @param {() => unknown} click @param {string} [look] */
-const action = (row, click, look) => guarded(lacks("operator", row), { class: look, type: "button", on: { click } });
+export const action = (row, click, look) =>
+  guarded(lacks("operator", row), { class: look, type: "button", on: { click } });
 /** @param {Schemas["RecentRunView"][]} failed */
 const retry = (failed) =>
   Promise.all(failed.map(async (one) => (await get(`/runs/${one.id}`)).run)).then(
@@ -755,7 +767,7 @@ const retry = (failed) =>
   );
 
 /** The days that a backfill offers: the week up to the latest data. @param {Schemas["RecordAnswer"] | null} record */
-function lastWeek(record) {
+export function lastWeek(record) {
   const last = Date.parse(record?.ranges[0]?.data?.to ?? local(now() - DAY).slice(0, 10));
   return [last - 6 * DAY, last].map((one) => new Date(one).toISOString().slice(0, 10));
 }
@@ -866,7 +878,7 @@ function replay(row) {
 }
 const PAUSED = "It ignores asset updates, and runs triggered by tasks or the Airflow API will wait";
 /** @param {Job} row @param {number} waiting */
-function toggle(row, waiting) {
+export function toggle(row, waiting) {
   const off = switchedOff(row);
   ask({
     title: `${off ? "Enable" : "Disable"} ${row.dag ? "the DAG" : "the schedule for"} ${row.name}`,

@@ -1,8 +1,9 @@
 // The list of jobs. The agent filters and sorts; the address has the filters, so that a view can be shared.
-import { get, part, post } from "./api.js";
+import { getGrouped, part, post } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
 import { at, el, own, thead } from "./dom.js";
 import { ZONE, count, listed, now, rough, span, tickTime, time } from "./format.js";
+import { keySummary } from "./keys.js";
 import { guarded, lacks } from "./rights.js";
 import { describeSchedule, hasSwitch, switchedOff, unscheduled } from "./schedule.js";
 import { parameters, remember, session } from "./session.js";
@@ -70,7 +71,7 @@ export default function jobs() {
     let found;
     do {
       const page = { limit: Math.min(1000, most - all.size), cursor: found?.next_cursor };
-      found = /** @type {Schemas["JobStatesAnswer"]} */ (await get("/jobs", { ...given, ...page }));
+      found = /** @type {Schemas["JobStatesAnswer"]} */ (await getGrouped("/jobs", { ...given, ...page }));
       if (mine !== asked) return;
       for (const job of found.jobs) all.set(`${job.project}/${job.name}`, job);
     } while (found.next_cursor && all.size < most);
@@ -80,7 +81,7 @@ export default function jobs() {
   async function more() {
     if (!answer?.next_cursor || !at("rows") || JSON.stringify(wanted()) !== filters) return;
     const mine = (asked += 1);
-    const found = await get("/jobs", { ...wanted(), limit: PAGE, cursor: answer.next_cursor });
+    const found = await getGrouped("/jobs", { ...wanted(), limit: PAGE, cursor: answer.next_cursor });
     if (mine !== asked) return;
     answer = { ...found, counts: answer.counts };
     const known = new Set(rows.map((job) => `${job.project}/${job.name}`));
@@ -323,14 +324,14 @@ function row(job, selected) {
         {},
         fullyNamed(job),
         " ",
-        lacking(job),
+        job.keys ? el("span", { class: "lacking" }, keySummary(job, job.keys), " ") : lacking(job),
         el("span", { class: "quiet", title: job.description }, job.description),
       ),
     ),
     el(
       "td",
       { class: "plan soft nowrap" },
-      !job.schedule && unscheduled(job),
+      !job.schedule && job.keys?.total !== 0 && unscheduled(job),
       job.schedule &&
         el(
           "span",

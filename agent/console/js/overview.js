@@ -1,5 +1,5 @@
 // Overview: problems and their reasons, the activity of the day, active runs, next ticks, recent failures, the cluster.
-import { get } from "./api.js";
+import { get, getGrouped } from "./api.js";
 import { approvalList } from "./approvals.js";
 import { callbackLines } from "./callbacks.js";
 import { draw, el, own, svg } from "./dom.js";
@@ -19,6 +19,7 @@ import {
   when,
   withCode,
 } from "./format.js";
+import { keySummary } from "./keys.js";
 import {
   closedIds,
   doubtLines,
@@ -84,9 +85,9 @@ export default function overview() {
     async read() {
       const project = session.project;
       [data, cluster, replays, events, problems] = await Promise.all([
-        get("/overview", { project }),
+        getGrouped("/overview", { project }),
         get("/cluster"),
-        get("/replays", { project, state: "running", limit: 5 }).then((found) => found.replays),
+        getGrouped("/replays", { project, state: "running", limit: 5 }).then((found) => found.replays),
         get("/events", { limit: 1 }),
         readProblems({ project, limit }),
         approvals.read(),
@@ -110,6 +111,7 @@ export default function overview() {
         problems && stale(problems, more),
         problems && uncovered(problems, more),
         problems && doubtful(problems, more),
+        data.families?.length > 0 && families(data),
         activity(data, ruler),
         el("div", { class: "thirds" }, active(data, replays), next(data), failures(data)),
         agents(cluster, events),
@@ -171,13 +173,15 @@ function verdictOf(problems) {
 function verdict(data, problems, all, more, paused) {
   const jobs = data.attention.filter((one) => !problems || !one.open_ticks);
   const unlisted = data.attention_count > data.attention.length ? data.attention_count : 0;
-  const troubled = Math.max((problems?.open_jobs ?? 0) + jobs.length, unlisted);
+  // The list of problems counts every member of a family.
+  const lacking = data.families?.length ? data.attention.length - jobs.length : (problems?.open_jobs ?? 0);
+  const troubled = Math.max(lacking + jobs.length, unlisted);
   const rest = Object.entries(LABELS)
     .filter(([state]) => data.counts[state] && !(troubled && state === "failed"))
     .map(([state, word]) => `${count(data.counts[state], "job")} ${word}`);
   const apart = jobs.filter((one) => !problems?.failed_events?.some((event) => event.run === one.run)); // have a list
   const shown = apart.length > SHOWN + 2 ? apart.slice(0, SHOWN) : apart;
-  const hidden = troubled - (problems?.open_jobs ?? 0) - (jobs.length - apart.length) - shown.length;
+  const hidden = troubled - lacking - (jobs.length - apart.length) - shown.length;
   const open = problems?.open_ticks
     ? `${count(problems.problem_count, "problem")}, ${count(problems.open_ticks, `missing ${missingUnit(problems)}`)}`
     : "";
@@ -504,6 +508,15 @@ const section = (title, lines, kind, empty) =>
         : el("li", { class: "quiet" }, el("span", { class: "wide" }, empty)),
     ),
   );
+
+/** @param {Schemas["OverviewAnswer"]} data */
+function families(data) {
+  const lines = data.families.map((one) => {
+    const keys = el("span", { class: "soft" }, keySummary(one, one.keys));
+    return el("li", { key: `${one.project}/${one.name}` }, badge(one.state), el("p", {}, fullyNamed(one), " ", keys));
+  });
+  return section("Partitioned jobs", lines, "list families", "");
+}
 
 /** @param {Schemas["OverviewAnswer"]} data @param {Schemas["ReplayView"][]} replays */
 function active(data, replays) {

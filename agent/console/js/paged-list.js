@@ -16,8 +16,9 @@ export const button = (text, click) =>
  * @param {(wanted: Record<string, string | number | null>) => Promise<Answer>} ask requests a page
  * @param {(answer: Answer) => void} take gets the page of the newest request
  * @param {() => void} [changed] is called when a filter or the page changes
+ * @param {{size?: number, hasNamespaces?: boolean}} [options]
  */
-export function pagedList(Thing, ask, take, changed = () => {}) {
+export function pagedList(Thing, ask, take, changed = () => {}, { size = PAGE, hasNamespaces = true } = {}) {
   const thing = Thing.toLowerCase();
   /** @type {string[]} */
   let namespaces = [];
@@ -30,11 +31,11 @@ export function pagedList(Thing, ask, take, changed = () => {}) {
     const names = ["namespace", "search", "only_problems", "cursor"];
     const given = Object.fromEntries(names.map((name) => [name, parameters().get(name)]));
     const [answer, jobs] = await Promise.all([
-      ask({ ...given, project, limit: PAGE }),
+      ask({ ...given, project, limit: size }),
       get("/jobs", { project, limit: 1 }),
     ]);
     if (mine !== asked) return;
-    namespaces = jobs.namespaces;
+    namespaces = hasNamespaces ? jobs.namespaces : [];
     take(answer);
   }
   /** Change the address and stay on the page. @param {Record<string, string | null>} changes */

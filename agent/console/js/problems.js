@@ -16,6 +16,7 @@ import {
   withCode,
   withCommands,
 } from "./format.js";
+import { groupLinks } from "./keys.js";
 import { repair } from "./repair.js";
 import { ran, splitBar } from "./replay-grid.js";
 import { guarded, lacks, lacksAll, may } from "./rights.js";
@@ -234,10 +235,15 @@ export const problemLines = (answer) =>
       el(
         "div",
         { class: "what" },
-        el("p", {}, firstJobs(one.roots, one.root_jobs)),
+        el("p", {}, groupLinks(one.grouped_roots, one.root_jobs) ?? firstJobs(one.roots, one.root_jobs)),
         el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
         one.blocked_jobs > 0 &&
-          el("p", { class: "soft small", key: "blocks" }, "Blocks ", firstJobs(one.blocks, one.blocked_jobs)),
+          el(
+            "p",
+            { class: "soft small", key: "blocks" },
+            "Blocks ",
+            groupLinks(one.grouped_blocks, one.blocked_jobs) ?? firstJobs(one.blocks, one.blocked_jobs),
+          ),
         tables(one),
         one.deadlines
           .slice(0, NAMED)
@@ -314,20 +320,23 @@ function staleCause(one) {
     projectMark(one),
     may("viewer", one) ? el("a", { href: jobPath({ ...one, name }) }, name) : name,
   ];
+  const families = groupLinks(one.grouped_roots, one.revised_job_count);
+  if (families && one.revision) return ["Written before the new revision of ", families];
   if (one.revised_job_count > 1) {
     const named = one.revised_jobs.slice(0, NAMED).map((name, place) => [place > 0 && ", ", job(name)]);
     const more = one.revised_job_count - named.length;
     return ["Written before the new revisions of ", named, more > 0 && ` and ${more} more`];
   }
   if (one.revision) return [`Written before revision ${one.revision} of `, job(one.job)];
-  if (one.lookback) return ["Reloaded by the lookback of ", job(one.job)];
-  return ["Used data from ", job(one.job), " that has since changed"];
+  if (one.lookback) return ["Reloaded by the lookback of ", families ?? job(one.job)];
+  return ["Used data from ", families ?? job(one.job), " that has since changed"];
 }
 
 /** The entries of a list of stale ticks, one for each root or deployment. @param {Problems} answer */
 export const staleLines = (answer) =>
   answer.stale.map((one) => {
-    const roots = one.revised_job_count > 1 ? `${one.revised_job_count} revised jobs` : fullName(one);
+    const roots =
+      one.revised_job_count > 1 ? `${one.revised_job_count} revised jobs` : fullName(one.grouped_roots?.[0] ?? one);
     const name = `the days downstream of ${roots}`;
     const mend = (/** @type {string} */ title) => repair(title, { ...selection(one, answer), stale: true });
     const dismissal = guarded(lacksAll(one.ticks), {
@@ -343,7 +352,7 @@ export const staleLines = (answer) =>
       el(
         "div",
         { class: "what" },
-        el("p", {}, firstJobs(one.ticks, one.stale_jobs)),
+        el("p", {}, groupLinks(one.grouped_jobs, one.stale_jobs) ?? firstJobs(one.ticks, one.stale_jobs)),
         el("p", { class: "soft" }, staleCause(one)),
         tables(one),
         followsRefresh(one, answer) &&

@@ -11,7 +11,10 @@ import { fullName, projectMark } from "./states.js";
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RepairPlanAnswer"]["plan"]} Plan */
 /** @typedef {Tick & {state: string, cause: string, topic: string, options: string[], ends_run?: boolean}} LeftOut */
-/** @typedef {{project: string, job: string, scheduled_at: string, data?: import("./format.js").Data | null}} Tick */
+/**
+ * @typedef {{project: string, job: string, scheduled_at: string, data?: import("./format.js").Data | null,
+ * partition?: string | null}} Tick
+ */
 
 const LISTED = 200; // jobs in the plan
 const NAMED = 4; // jobs beside a reason
@@ -20,6 +23,18 @@ const NAMED = 4; // jobs beside a reason
 const keyOf = (tick) => `${tick.project}/${tick.job}`;
 /** @template {Tick} T @param {T[]} ticks */
 const byJob = (ticks) => [...groups(ticks, keyOf).values()];
+/** A tick's family, or else its job. @param {Tick} tick */
+const familyOf = ({ job, partition }) => (partition ? job.slice(0, -partition.length - 1) : job);
+/** @param {Tick} tick */
+const rowOf = (tick) => `${tick.project}/${familyOf(tick)}`;
+/** Replace a key's jobs in a text with their families. @param {Tick} tick @param {string} text */
+const withoutKey = ({ partition }, text) => (partition ? text.replaceAll(`.${partition}`, "") : text);
+/** The name of a job, or of a family with these keys. @param {Tick[]} ticks */
+function titleOf(ticks) {
+  const keys = [...new Set(ticks.map((tick) => tick.partition))];
+  if (keys.length === 1) return ticks[0].job;
+  return `${familyOf(ticks[0])} (${keys.length < NAMED ? keys.join(", ") : count(keys.length, "key")})`;
+}
 /** @template T @param {T[]} all @param {(one: T) => string} key */
 function groups(all, key) {
   /** @type {Map<string, T[]>} */
@@ -41,7 +56,7 @@ function rangeOf(ticks) {
 /** The data of some ticks of a job, or else their times. @param {Tick[]} ticks */
 function spanOf(ticks) {
   const [first] = ticks;
-  if (ticks.length === 1 && "covers_all_days" in first && first.covers_all_days) return "all days";
+  if ("covers_all_days" in first && first.covers_all_days && ticks.length === byJob(ticks).length) return "all days";
   const ends = ticks.flatMap((tick) => tick.data?.label.split("..") ?? []).sort();
   return period({
     ...rangeOf(ticks),
@@ -75,7 +90,7 @@ const OPTIONS = {
  * @param {LeftOut} tick
  */
 function optionsOf(tick) {
-  if (tick.options.includes("name")) return [`name ${tick.state} ${tick.topic}`];
+  if (tick.options.includes("name")) return [`name ${tick.state} ${withoutKey(tick, tick.topic)}`];
   const switches = tick.options.filter((name) => name in OPTIONS);
   return switches.length ? switches : [""];
 }
@@ -145,17 +160,20 @@ export const backfill = (title, jobs, days, replay = undefined) =>
 
 /**
  * Show the plan of a repair, start it, and open its progress.
- * @param {string} title @param {Record<string, any>} selection as the agent takes it
+ * @param {string} title @param {Record<string, any>} selection as the agent takes it. With `partitions`, the user
+ * chooses the days and keys
  * @param {string[]} [closed] problems with closed roots. A repair of only these includes the roots, others offer them.
  * @param {() => void} [replay] as for `backfill`
  */
 export function repair(title, selection, closed = [], replay = undefined) {
-  const asksDays = Boolean(replay);
+  const asksDays = Boolean(replay || selection.partitions);
   const kind = selection.backfill ? "Backfill" : "Repair";
   /** @param {Tick[]} ticks */
   const named = (ticks) =>
     listed(
-      byJob(ticks).map((some) => `${fullName(some[0])} (${spanOf(some)})`),
+      [...groups(ticks, rowOf).values()].map(
+        (some) => `${fullName({ ...some[0], job: titleOf(some) })} (${spanOf(some)})`,
+      ),
       NAMED,
     );
   /** The options that offer a tick. A backfill cannot name ticks, and has `again` for that. @param {LeftOut} tick */
@@ -187,6 +205,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
         upstream: form.upstream.checked,
         downstream: form.downstream.checked,
       }),
+      partitions: form.partitions?.value.split(/[\s,]+/).filter(Boolean),
       ticks,
       stale: chosen.has("stale"),
       older: chosen.has("older"),
@@ -218,6 +237,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
   }
   /** @param {Plan["ticks"]} ticks of one job @param {number} covered earlier runs that these make unnecessary */
   function line(ticks, covered) {
+    const title = titleOf(ticks);
     const kept = [...new Set(ticks.flatMap((tick) => tick.keeps))];
     const notes = [
       ticks.some((tick) => tick.changed) && "the job has changed",
@@ -225,26 +245,22 @@ export function repair(title, selection, closed = [], replay = undefined) {
       covered > 0 && `also covers ${count(covered, "earlier run")}`,
       kept.length > 0 && `keeps ${listed(kept, 3)}`,
     ].filter(Boolean);
-    const reasons = [...groups(ticks, (tick) => tick.why).values()];
+    const reasons = [...groups(ticks, (tick) => withoutKey(tick, tick.why)).values()];
+    /** A reason names its keys, unless it applies to all. @param {Plan["ticks"]} some */
+    const reasonOf = (some) =>
+      withoutKey(some[0], some[0].why) + (titleOf(some) === title ? "" : ` (${titleOf(some)})`);
     const spans = groups(reasons, spanOf); // ticks with different reasons can load the same day
     return el(
       "li",
       { key: keyOf(ticks[0]) },
-      el(
-        "span",
-        {},
-        projectMark(ticks[0]),
-        el("b", {}, ticks[0].job),
-        " ",
-        el("span", { class: "quiet" }, notes.join(", ")),
-      ),
+      el("span", {}, projectMark(ticks[0]), el("b", {}, title), " ", el("span", { class: "quiet" }, notes.join(", "))),
       el(
         "span",
         {},
         [ticks.length > 1 && count(ticks.length, "run"), spans.size === 1 && spanOf(ticks)].filter(Boolean).join(", "),
       ),
       [...spans].map(([span, same]) => {
-        const why = same.map(([tick]) => tick.why).join("; ");
+        const why = same.map(reasonOf).join("; ");
         return el(
           "p",
           { class: `wide small ${same.some(([tick]) => tick.ends_stale) ? "is-stale" : "quiet"}` },
@@ -271,6 +287,13 @@ export function repair(title, selection, closed = [], replay = undefined) {
     wide: true,
     body: [
       asksDays && el("div", { class: "row" }, dayField("from", "First day"), dayField("to", "Last day")),
+      selection.partitions &&
+        el(
+          "label",
+          { class: "field" },
+          el("span", {}, "Keys, separated by commas"),
+          el("input", { name: "partitions", placeholder: "All keys", autocomplete: "off" }),
+        ),
       selection.backfill &&
         el(
           "div",
@@ -303,7 +326,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
       if (!body.ticks.length) ranges = byJob([...plan.ticks, ...plan.left_out]).map(rangeOf);
       // A later run in the plan loads the data of superseded ticks, so they are not listed as left out.
       const superseded = plan.left_out.filter((tick) => tick.reason === "superseded");
-      const covered = groups(superseded, keyOf);
+      const covered = groups(superseded, rowOf);
       plan.left_out = plan.left_out.filter((tick) => tick.reason !== "superseded");
       const offered = [...new Set(plan.left_out.flatMap(offers))];
       const left = new Map(offered.map((name) => [name, plan.left_out.filter((tick) => offers(tick).includes(name))]));
@@ -311,8 +334,8 @@ export function repair(title, selection, closed = [], replay = undefined) {
       for (const [name, ticks] of left) if (name && !chosen.has(name)) options.set(name, ticks);
       const excluded = plan.left_out_total - plan.under_way_total - superseded.length;
       const unwell = (left.get("") ?? []).filter((tick) => !tick.under_way);
-      const fixed = [...groups(unwell, (tick) => tick.topic).values()];
-      const jobs = byJob(plan.ticks);
+      const fixed = [...groups(unwell, (tick) => withoutKey(tick, tick.topic)).values()];
+      const jobs = [...groups(plan.ticks, rowOf).values()];
       const stale = plan.ticks.filter((tick) => tick.ends_stale).length;
       const idle = options.size ? "Nothing will run unless you include runs below." : "Nothing will run.";
       const nothing = plan.open_total || selection.backfill ? idle : "Nothing needs to be repaired.";
@@ -322,7 +345,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
           {},
           plan.total
             ? [
-                el("b", {}, `Starts ${count(plan.total, "run")} of ${count(plan.jobs, "job")}`),
+                el("b", {}, `Starts ${count(plan.total, "run")} of ${count(jobs.length, "job")}`),
                 " in dependency order, using the current code.",
               ]
             : el("b", {}, nothing),
@@ -334,9 +357,9 @@ export function repair(title, selection, closed = [], replay = undefined) {
           el(
             "ul",
             { class: "list pairs choices", tabindex: 0, "aria-label": "Plan" },
-            jobs.slice(0, LISTED).map((ticks) => line(ticks, covered.get(keyOf(ticks[0]))?.length ?? 0)),
+            jobs.slice(0, LISTED).map((ticks) => line(ticks, covered.get(rowOf(ticks[0]))?.length ?? 0)),
           ),
-        plan.jobs > LISTED && el("p", {}, `And ${count(plan.jobs - LISTED, "more job")}.`),
+        jobs.length > LISTED && el("p", {}, `And ${count(jobs.length - LISTED, "more job")}.`),
         selection.stale &&
           plan.total > 0 &&
           el("p", {}, "These tasks already succeeded. Rerunning a task that appends rows creates duplicates."),

@@ -111,7 +111,7 @@ export function replayGrid() {
       const disabled = offsets[name] + step < 0 || offsets[name] + step >= total;
       return el("button", { key: words[index], type: "button", disabled, on: { click } }, words[index]);
     });
-  /** @param {Grid["jobs"][number]} row @param {string[]} days @param {Progress | undefined} job */
+  /** @param {Grid["jobs"][number]} row @param {string[]} days @param {Schemas["ReplayedJobView"] | undefined} job */
   function line(row, days, job) {
     const [key, source] = [`${row.project}/${row.job}`, JSON.stringify([row, days, job])];
     const node = lines.get(key) ?? own(el("tr"));
@@ -120,9 +120,10 @@ export function replayGrid() {
     sources.set(node, source);
     const cells = new Map(row.cells.map((cell) => [cell.day, cellOf(row, cell)]));
     const name = el("a", { class: "name", href: jobPath({ ...row, name: row.job }), title: row.job }, row.job);
+    const keys = job?.keys && el("span", { class: "quiet" }, ` ${count(job.keys.total, "key")}`);
     draw(
       node,
-      el("th", { scope: "row" }, el("div", { class: "clip" }, projectMark(row), name)),
+      el("th", { scope: "row" }, el("div", { class: "clip" }, projectMark(row), name, keys)),
       el("td", { class: "share", "data-hint": job && told(job) }, job && splitBar(job)),
       days.map((day) => el("td", { key: day }, cells.get(day))),
     );

@@ -1,5 +1,5 @@
 // Backfills, repairs and replays: how far each has come by job and day, what it waits for; cancel and resume.
-import { get, part, post } from "./api.js";
+import { get, getGrouped, part, post } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { crown, el, thead } from "./dom.js";
 import {
@@ -16,11 +16,12 @@ import {
   time,
   withCommands,
 } from "./format.js";
+import { keyLink } from "./keys.js";
 import { done, kindOf, ran, replayGrid, splitBar, told } from "./replay-grid.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
 import { KINDS, badge, fullName, projectMark } from "./states.js";
-import { jobOf } from "./table-names.js";
+import { firstOf, jobOf } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["ReplayView"] & {blocked?: number, changed?: string[]}} Replay */
@@ -46,10 +47,11 @@ const called = (replay) => `the ${kindOf(replay)} of ${jobsOf(replay)}`;
 /** Return a replay, or all replays of its repair as one. @param {string} id @returns {Promise<Replay>} */
 async function readReplay(id) {
   const read = async (/** @type {string} */ one) => (await get(`/replays/${part(one)}`)).replay;
-  const answer = await get(`/replays/${part(id)}`);
+  const answer = await getGrouped(`/replays/${part(id)}`);
   const replay = { ...answer.replay, changed: answer.changed };
   if (!replay.repair) return replay;
   const { repair } = await get(`/repairs/${replay.repair}`);
+  if (replay.jobs.some((/** @type {any} */ one) => one.family)) return { ...replay, ...repair }; // already merged
   const all = await Promise.all(
     repair.replays.map((/** @type {string} */ one) => (one === replay.id ? replay : read(one))),
   );
@@ -73,12 +75,12 @@ export default function replays(id) {
       if (id) {
         [one, days, runs] = await Promise.all([
           readReplay(id),
-          get(`/replays/${part(id)}/days`, grid.offsets),
+          getGrouped(`/replays/${part(id)}/days`, grid.offsets),
           get("/runs", { replay: id, limit: 60 }).then((found) => found.runs),
         ]);
         return;
       }
-      const found = await get("/replays", { project: session.project, limit: 200 });
+      const found = await getGrouped("/replays", { project: session.project, limit: 200 });
       all = found.replays;
       session.agent = found.meta.agent;
     },
@@ -222,8 +224,15 @@ function detail(replay, runs, grid) {
         el("p", { class: "reason" }, withCommands(sentence(replay.why))),
         replay.until && el("p", { class: "soft" }, "Times out ", time(replay.until)),
       ),
+    replay.jobs.map(failedKeys),
     grid,
   );
+}
+/** @param {Schemas["ReplayedJobView"]} one */
+function failedKeys({ project, job, keys }) {
+  if (!keys?.attention.length) return null;
+  const links = keys.attention.map((key) => keyLink({ project, name: job }, key));
+  return el("p", {}, el("b", {}, job), " failed for ", firstOf(links, keys.total - keys.healthy));
 }
 
 /** @param {Replay} replay */

@@ -101,7 +101,7 @@ function timeFields(day) {
 async function offerTicks(row, form) {
   const day = form.day.value;
   if (!day) throw new Error("Choose a day.");
-  if (form.at.dataset.day !== day) {
+  if (form.at.dataset.day !== `${row.name} ${day}`) {
     const path = `/projects/${part(row.project)}/jobs/${part(row.name)}/ticks`;
     /** @type {{of_day: {scheduled_at: string, due: boolean, data: {label: string} | null}[]}} */
     const { of_day } = await get(path, { day, limit: 1, next: 0 });
@@ -111,19 +111,25 @@ async function offerTicks(row, form) {
     );
     form.at.replaceChildren(...options);
     form.at.selectedIndex = Math.max(0, of_day.filter((tick) => tick.due).length - 1);
-    form.at.dataset.day = day;
+    form.at.dataset.day = `${row.name} ${day}`;
     form.at.closest("div").hidden = options.length < 2;
   }
   if (!form.at.value) throw new Error(`No scheduled run of ${row.name} covers ${day}.`);
   return ` for ${form.at.selectedOptions[0].text}`;
 }
-/** @param {Schemas["JobDetailView"]} detail @param {Job} row @param {string} [day] its latest day of data, if any */
-export function runNow(detail, row, day) {
+/**
+ * @param {Schemas["JobDetailView"]} detail @param {Job} job @param {string} [day] its latest day of data, if any
+ * @param {string[]} [keys] of a family, from which the user chooses one
+ */
+export function runNow(detail, job, day, keys) {
+  const chosen = (/** @type {HTMLFormElement} */ form) =>
+    keys ? { ...job, name: `${job.name}.${form.partition.value}` } : job;
+  const choices = keys && ["", ...keys].map((value) => el("option", { value }, value || "Choose…"));
   /** @type {[string, Param][]} */
   const params = Object.entries(detail.spec.params ?? {});
   /** Free text can become part of a script, so it is an override. @param {Param} param */
   const missing = (param) =>
-    ["string", "json"].includes(param.type) && !param.pattern && !param.choices ? lacks("user", row) : "";
+    ["string", "json"].includes(param.type) && !param.pattern && !param.choices ? lacks("user", job) : "";
   const given = new Map(params.map(([name, param]) => [name, param.default]));
   /** @param {HTMLFormElement} form */
   const values = (form) => {
@@ -143,9 +149,10 @@ export function runNow(detail, row, day) {
     return found;
   };
   ask({
-    title: `Run ${row.name} now`,
+    title: `Run ${job.name} now`,
     word: "Run now",
     body: [
+      keys && el("label", { class: "field" }, el("span", {}, "Key"), el("select", { name: "partition" }, choices)),
       timeFields(day),
       params.map(([name, param]) =>
         param.type === "boolean" && !isComputed(param)
@@ -181,6 +188,8 @@ export function runNow(detail, row, day) {
       check({ name: "wait" }, "Wait for dependencies", "Otherwise, the run starts immediately"),
     ],
     effect: async (form) => {
+      if (keys && !form.partition.value) throw new Error("Choose a key. To run all keys, use Backfill.");
+      const row = chosen(form);
       const scope = form.scope.value;
       form.wait.disabled = Boolean(scope); // the runs of a pipeline wait for each other
       const needed = params.find(([, param]) => isRequired(param) && missing(param));
@@ -196,6 +205,7 @@ export function runNow(detail, row, day) {
       );
     },
     act: async (form) => {
+      const row = chosen(form);
       const scope = form.scope.value;
       const answer = await postOnce(
         `/projects/${part(row.project)}/jobs/${part(row.name)}/${scope ? "pipelines" : "runs"}`,

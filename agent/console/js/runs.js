@@ -1,6 +1,6 @@
 // The list of runs, newest first, with actions on a selection. The address has the filters.
 import { openMany } from "./actions.js";
-import { get } from "./api.js";
+import { get, getGrouped } from "./api.js";
 import { el, own, thead } from "./dom.js";
 import { HOUR, SECOND, count, now, span, tickText, tickTime, time, withCode } from "./format.js";
 import { guarded, lacks } from "./rights.js";
@@ -44,7 +44,7 @@ export default function runs() {
     const { project } = session;
     const found = await Promise.all([
       get("/runs", { ...given, project, since, limit }),
-      get("/jobs", { project, q: given.job, sort: "name", limit: 10 }),
+      getGrouped("/jobs", { project, q: given.job, sort: "name", limit: 10 }),
     ]);
     if (mine !== asked) return;
     const [before, ids] = [answer?.runs ?? [], new Set(found[0].runs.map((/** @type {Run} */ run) => run.id))];

@@ -1,5 +1,5 @@
 // The search field of the header: jobs, tables and columns by name, runs by the beginning of their id.
-import { get, getNewer } from "./api.js";
+import { get, getGrouped, getNewer } from "./api.js";
 import { at, draw, el } from "./dom.js";
 import { tickText } from "./format.js";
 import { session } from "./session.js";
@@ -21,7 +21,7 @@ async function look() {
   await new Promise((done) => setTimeout(done, 120));
   if (mine !== asked) return;
   const [jobs, tables, runs] = await Promise.allSettled([
-    get("/jobs", { q: wanted, limit: 8, project: session.project, sort: "name" }),
+    getGrouped("/jobs", { q: wanted, limit: 8, project: session.project, sort: "name" }),
     getNewer("/tables", { search: wanted.slice(0, 200), limit: 6, project: session.project }),
     RUN.test(wanted.toLowerCase()) ? get("/runs", { id: wanted }) : null,
   ]);

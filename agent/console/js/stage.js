@@ -1,6 +1,7 @@
 // A graph of boxes and arrows that scrolls and zooms: the jobs of a project, or the steps of a run.
 import { draw, el, own, roving, svg } from "./dom.js";
 import { shortened } from "./format.js";
+import { health } from "./keys.js";
 import { FRAMED_TALL, FRAME_PAD, LANE_HEAD, PAD, STEP, TALL, WIDE, place } from "./layout.js";
 import { icon, looks } from "./states.js";
 
@@ -10,7 +11,8 @@ import { icon, looks } from "./states.js";
  * is of another kind than the rest. `days` are its last days of data, each with its class, sign and words.
  * A box within the `frame` of another has a `note` as its second line.
  * @typedef {{id: string, lane: string, name: string, title: string, state: string, told: string, members?: unknown[],
- * round?: boolean, frame?: string, note?: string, days?: {kind: string, sign: string, told: string}[]}} Box
+ * round?: boolean, frame?: string, note?: string, days?: {kind: string, sign: string, told: string}[],
+ * keys?: import("./keys.js").Keys | null}} Box
  */
 
 export const LETTERS = 22;
@@ -122,7 +124,9 @@ export function stageView(title, pick, keepsSize = false) {
     });
     const nodes = shown.map((item) => {
       const spot = /** @type {import("./layout.js").Spot} */ (plan.spots.get(item.id));
-      const label = item.name.length > LETTERS ? shortened(item.name, LETTERS - 2) : item.name;
+      const keys = item.keys ? health(item.keys) : "";
+      const letters = LETTERS - keys.length;
+      const label = item.name.length > letters ? shortened(item.name, letters - 2) : item.name;
       return svg(
         "g",
         {
@@ -135,7 +139,8 @@ export function stageView(title, pick, keepsSize = false) {
           "aria-label": `${item.name}: ${item.told}`,
           "data-hint": `${item.title}\n${item.told}`,
         },
-        item.members && svg("rect", { class: "box", x: 3.5, y: 3.5, width: WIDE - 1, height: tall - 1, rx: 5 }),
+        (item.members || keys) &&
+          svg("rect", { class: "box", x: 3.5, y: 3.5, width: WIDE - 1, height: tall - 1, rx: 5 }),
         svg("rect", {
           class: "box",
           x: 0.5,
@@ -146,6 +151,7 @@ export function stageView(title, pick, keepsSize = false) {
         }),
         icon(item.state || "none", { x: 7, y: 7, width: 14, height: 14 }),
         svg("text", { x: 28, y: 18.5 }, label),
+        keys && svg("text", { class: "note", x: WIDE - 8, y: 18.5, "text-anchor": "end" }, keys),
         item.note && svg("text", { class: "note", x: 28, y: 33 }, shortened(item.note, NOTE_LETTERS)),
         item.days?.map(({ kind, sign, told }, place) =>
           svg(

@@ -2,6 +2,7 @@
 import { get, query } from "./api.js";
 import { crown, el } from "./dom.js";
 import { count, withCommands } from "./format.js";
+import { groupLinks } from "./keys.js";
 import { refreshButton } from "./outdated.js";
 import { repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
@@ -73,25 +74,28 @@ export default function table() {
   /** @param {string[]} keys */
   const jobsOf = (keys) =>
     found.jobs.filter((one) => keys.includes(one.job)).map((one) => ({ ...one, ...jobOf(one.job) }));
-  /** @param {string} label @param {string[]} keys */
-  const jobFact = (label, keys) =>
+  /** @param {string} label @param {string[]} keys @param {typeof found.grouped_writers} [groups] */
+  const jobFact = (label, keys, groups) =>
     keys.length > 0 &&
     el(
       "li",
       { key: label },
       label,
-      firstOf(
-        jobsOf(keys)
-          .slice(0, NAMED)
-          .map((one) => el("span", {}, fullyNamed(one))),
-        keys.length,
-      ),
+      groupLinks(groups, keys.length) ??
+        firstOf(
+          jobsOf(keys)
+            .slice(0, NAMED)
+            .map((one) => el("span", {}, fullyNamed(one))),
+          keys.length,
+        ),
     );
 
   function repairButton() {
     const troubled = jobsOf(found.causes ?? found.writers).filter((one) => ["open", "stale"].includes(one.state));
     const jobs = troubled.filter((one) => may("operator", one)).map((one) => `${one.project}/${one.job}`);
     const isOfSource = jobs.some((key) => !found.writers.includes(key)); // then its build must run again
+    // The list of causes is cut, so it may lack some of a family's keys.
+    for (const one of found.grouped_causes ?? []) if (may("operator", one)) jobs.push(`${one.project}/${one.job}`);
     const click = () =>
       repair(`Repair ${shortName(found.name)}`, { jobs, stale: found.state === "stale" || isOfSource });
     return (
@@ -164,9 +168,11 @@ export default function table() {
               el("b", {}, rowCount(rows)),
               ` row${rows === 1 ? "" : "s"} written by its last ${model ? "build" : "successful run"}`,
             ),
-          jobFact("Written by ", found.writers),
-          jobFact("Missing data from ", found.causes?.filter((key) => !found.writers.includes(key)) ?? []),
-          jobFact("Read by ", found.readers),
+          jobFact("Written by ", found.writers, found.grouped_writers),
+          found.grouped_causes?.length
+            ? jobFact("Held back by ", found.causes, found.grouped_causes)
+            : jobFact("Missing data from ", found.causes?.filter((key) => !found.writers.includes(key)) ?? []),
+          jobFact("Read by ", found.readers, found.grouped_readers),
           owners && el("li", { key: "owner" }, "Owner ", owners),
           model && el("li", { key: "model" }, "Model ", el("b", {}, model.id), ": ", resultWord(model.result)),
           failed > 0 && el("li", { key: "tests", class: "is-failed" }, count(failed, "failed test")),

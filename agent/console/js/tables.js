@@ -1,6 +1,7 @@
 // The list of tables: how complete each is, and which jobs write and read it.
 import { getNewer } from "./api.js";
 import { el, thead } from "./dom.js";
+import { groupLinks } from "./keys.js";
 import { pagedList } from "./paged-list.js";
 import { parameters } from "./session.js";
 import { badge } from "./states.js";
@@ -23,8 +24,9 @@ const HEADS = ["State", "Table", "Complete through", "Rows", "Written", "Written
 /** What the columns of numbers mean. @type {Record<string, string>} */
 const NUMBERS = { Rows: "Total rows, if dbt counted them", Written: "Rows written by the last run" };
 
-/** @param {string[]} keys */
-const jobs = (keys) => firstOf(keys.slice(0, NAMED).map(jobLink), keys.length);
+/** @param {string[]} keys @param {Answer["tables"][number]["grouped_writers"]} groups */
+const jobs = (keys, groups) =>
+  groupLinks(groups, keys.length, NAMED) ?? firstOf(keys.slice(0, NAMED).map(jobLink), keys.length);
 /** @param {string} kind @param {string} label @param {import("./dom.js").Child} content */
 const cell = (kind, label, content) => el("td", { class: kind, "data-label": label }, content);
 /** @param {Answer["tables"][number]} table */
@@ -46,15 +48,18 @@ const line = (table) =>
     cell("through", "Complete through", completeThrough(table)),
     cell("right", "Rows", rowCount(table.total_rows)),
     cell("right", "Written", rowCount(table.rows)),
-    cell("soft", "Written by", jobs(table.writers)),
-    cell("soft", "Read by", jobs(table.readers)),
+    cell("soft", "Written by", jobs(table.writers, table.grouped_writers)),
+    cell("soft", "Read by", jobs(table.readers, table.grouped_readers)),
   );
 
 /** @param {string} text */
 const head = (text) => el("th", { scope: "col", class: text in NUMBERS && "right", "data-hint": NUMBERS[text] }, text);
 /** Return the tables in groups, by their first writers. @param {Answer["tables"]} all */
 function byJob(all) {
-  return [...Map.groupBy(all, (table) => table.writers[0] ?? "")].map(([key, own]) => {
+  /** @param {Answer["tables"][number]} table */
+  const writerOf = ({ writers, grouped_writers: [first] = [] }) =>
+    first ? `${first.project}/${first.job}` : (writers[0] ?? "");
+  return [...Map.groupBy(all, writerOf)].map(([key, own]) => {
     const title = el("th", { scope: "rowgroup", colspan: HEADS.length }, key ? jobLink(key) : "External tables");
     return el("tbody", { key }, el("tr", { class: "of-job" }, title), own.map(line));
   });

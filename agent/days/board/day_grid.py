@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from bisect import bisect_left
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from functools import lru_cache, partial
@@ -15,7 +16,9 @@ from typing import Final
 import msgspec
 
 from agent.days.board.build_days import BuildDays, DayData, TickDay
-from agent.days.board.code_marks import CodeStep, code_marks
+from agent.days.board.code_marks import code_marks
+from agent.days.board.day_views import SOURCES_MAX, Day, DayCell, JobDays
+from agent.days.board.family_days import family_row, worst_first
 from agent.days.board.gap_marks import uncovered_days
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.census.queued_ticks import Backfills
@@ -27,7 +30,8 @@ from agent.jobspec.data_windows import Bounds, DataWindows
 from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing.cron import load_location
 from agent.lineage import job_links
-from agent.lineage.job_keys import job_of, path_of, record_of
+from agent.lineage.job_keys import has_record, job_of, path_of, record_of
+from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.views.run_progress import asking_ticks
@@ -39,79 +43,16 @@ from agent.service.jobs.schedules import LOOKED_AT_MAX, SLICE
 from agent.service.schedules.recorded_ticks import TickRange, ranges_within
 from agent.service.schedules.undecided_ticks import EARLIER
 from agent.store.errors import BlobError
+from agent.util.pacing import in_slices, paced
 from agent.util.timestamps import milliseconds, moment
 
-SOURCES_MAX: Final = 500  # P12: that a row names
+SHARED_RANGES_MAX: Final = 100  # a row with more ranges is not cached
 _COMING: Final = UNFINISHED | {TickState.NONE}
 
 # The ticks of each day, as unbroken series from a first to a last tick. A day usually has one series, or none. It has
 # more after a daily job became weekly: its own daily tick, and the first weekly tick, with other days' ticks between.
 _Spans = tuple[tuple[Bounds, ...], ...]
-
-
-class Day(msgspec.Struct, frozen=True):
-    """A column of the grid. By ticks, it has those from `since` and before `until`."""
-
-    day: date
-    since: datetime
-    until: datetime
-
-
-class DayCell(msgspec.Struct, frozen=True):
-    """The past ticks of a job on one day.
-
-    - `state`: the first that applies: `missing` (a tick needs a repair), `stale`, `running` (also if a backfill has
-      queued it), `gap` (a tick has no data and needs no repair), `complete`, `none` (the job had no tick here).
-    - `ticks`: the number of all ticks. `open`, `stale`: how many of them are missing, and stale.
-    - `unloaded`: how many are from before the schedule began here and have had no run, although the job needs all its
-      ticks. They count as a `gap`, and a backfill loads them. For a job whose schedule has ended, only `by=data` counts
-      ticks from before the schedule began here.
-    - `first`, `last`: the first and the last tick, null if there is none.
-    - `asking`: how many are waiting for approval. They count as `running`, unless they are missing.
-    - `data`: for a job with `needs_ticks: latest` and `by=data`, the state of this day's data, whichever tick has built
-      it. It is `complete` if the day is so in the job's sources, and a successful run began after that. Else null.
-    - `outdated`: `data` is `stale` because an out-of-date dbt model covers this day.
-    - `awaits_load`: `data` describes only a part of the sources, because no tick of the day's load has been due.
-    - `doubtful`: how many have far fewer rows than usual. They count as `complete`, unless they are stale.
-    - `old_code`: how many have succeeded with other code than the applied one. That does not change their state.
-    - `code_change`: the last change of code that follows one of its successes; null if there is none.
-    - `uncovered`: no run has covered some of this day's data. That does not change its state.
-    - `blocked`: the day is missing only because upstream data is missing. The job itself has not failed.
-    - `shown_as`: the summary that the web UI and `prime days` show: `complete`, `missing`, `blocked`, `stale`,
-      `doubtful`, `running`, `approval`, `uncovered`, `unloaded`, `gap` or `none`.
-    """
-
-    state: str
-    ticks: int
-    open: int
-    stale: int
-    unloaded: int
-    first: datetime | None
-    last: datetime | None
-    asking: int = 0
-    doubtful: int = 0
-    data: DayData | None = None
-    outdated: bool = False
-    old_code: int = 0
-    code_change: CodeStep | None = None
-    uncovered: bool = False
-    awaits_load: bool = False
-    blocked: bool = False
-    shown_as: str = ""
-
-
-class JobDays(msgspec.Struct, frozen=True):
-    """A row of the grid, with a cell for each day. `note`: why its window is unknown, so that it is by ticks.
-
-    `sources`: the caller's jobs (`project/job`) from which the `data` of its cells is built, at most 500.
-    """
-
-    project: str
-    namespace: str
-    job: str
-    cells: list[DayCell]
-    note: str = ""
-    sources: list[str] = []
+_Ranges = tuple[tuple[int, int, int], ...]  # the first tick, the last tick and the number of ticks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -119,6 +60,7 @@ class JobFilter:
     """Which jobs the grid has. search: words that are all in the name. only_problems: with an open or stale tick.
 
     by_data: a tick is on the days of its data, and else on that of its time. names: exact names.
+    grouped: a matching family replaces its members. family: only its members, whose keys the search applies to.
     """
 
     project: str | None = None
@@ -128,6 +70,18 @@ class JobFilter:
     only_problems: bool = False
     by_data: bool = False
     reach: Reach = UNLIMITED
+    grouped: bool = False
+    family: str | None = None
+    partitions: frozenset[str] = frozenset()
+
+    def matches(self, name: str) -> bool:
+        """Return whether a name passes `names` and `search`."""
+        is_named = self.names is None or name in self.names
+        return is_named and all(word in name.lower() for word in self.search.lower().split())
+
+    def keeps(self, row: JobDays) -> bool:
+        """Return whether a row passes `only_problems`."""
+        return not self.only_problems or any(map(_is_troubled, row.cells))
 
 
 class DayGrids:
@@ -169,27 +123,48 @@ class DayGrids:
         finder = await self._problems.finder()
         dates = tuple(day.day for day in days)
         builds = BuildDays(finder, self._ledgers, dates, partial(self._tick_days, finder, dates))
-        words = wanted.search.lower().split()
+
+        async def rows_of(jobs: Sequence[JobKey]) -> list[JobDays]:
+            if len(jobs) > 1:
+                await self._problems.gaps.find(list(map(path_of, jobs)))  # much faster than one job at a time
+            return [row async for key in in_slices(jobs) if (row := await self._row(finder, builds, days, wanted, key))]
+
+        if wanted.family is not None:
+            return await self._members(rows_of, wanted, limit, cursor)
         found = list[JobDays]()
         number = 0
-        async for project, name in self._jobs_after(cursor, wanted):
-            if len(found) == limit or number == LOOKED_AT_MAX:
+        async for project, title, names in self._jobs_after(cursor, wanted):
+            if len(found) == limit or number >= LOOKED_AT_MAX:
                 return found, cursor
-            number += 1
-            cursor = f"{project}/{name}"
-            job = self._catalog.applied(project, name)
-            chosen = (
-                job is not None and wanted.namespace in {None, job.namespace} and cursor in finder.table.rows.records
-            )
-            if job is not None and chosen and all(word in name.lower() for word in words):
-                row = await self._row(finder, builds, JobDays(project, job.namespace, name, []), days, wanted)
-                found += [row] if row else []
-                if row or number % SLICE == 0:
-                    await asyncio.sleep(0)
+            number += len(names)
+            cursor = f"{project}/{title}"
+            rows = await rows_of([(project, name) for name in names])
+            if rows and names != [title]:
+                rows = [await paced(family_row(title, rows))]
+            found += filter(wanted.keeps, rows)
+            if rows or number % SLICE == 0:
+                await asyncio.sleep(0)
         return found, None
 
-    async def _jobs_after(self, cursor: str, wanted: JobFilter) -> AsyncIterator[tuple[str, str]]:
-        """Yield (project, name) in the order of the rows. If the cursor's job is gone, its project begins again."""
+    async def _members(
+        self, rows_of: Callable[[list[JobKey]], Awaitable[list[JobDays]]], wanted: JobFilter, limit: int, cursor: str
+    ) -> tuple[list[JobDays], str | None]:
+        """Return a page of one family's members, worst first. The cursor is the number of rows to skip."""
+        if not re.fullmatch("[0-9]{0,9}", cursor):
+            raise Refusal("invalid", "query: cursor: expected the next_cursor of the previous page", 422)
+        table = self._catalog.table
+        members = []
+        for path, family in table.rows.families.items():
+            project, name = job_of(path)
+            if name == wanted.family and wanted.project in (None, project) and wanted.reach.has_job(table, path):
+                members += [(project, f"{name}.{key}") for key in family.keys if wanted.matches(key)]
+        rows = list(filter(wanted.keeps, await rows_of(members)))
+        rows = await paced(worst_first(rows))
+        end = int(cursor or 0) + limit
+        return rows[end - limit : end], str(end) if end < len(rows) else None
+
+    async def _jobs_after(self, cursor: str, wanted: JobFilter) -> AsyncIterator[tuple[str, str, list[str]]]:
+        """Yield the project, name and jobs of each row. If the cursor's job is gone, its project begins again."""
         table = self._context.replica.table
         first, _, last = cursor.partition("/")
         projects = sorted(table.rows.jobs) if wanted.project is None else [wanted.project]
@@ -200,19 +175,27 @@ class DayGrids:
             graph = await self._graphs.of(project, None, upstream=True, downstream=False, reach=wanted.reach)
             start = f"{project}/"
             drawn = dict.fromkeys(node.id.removeprefix(start) for node in graph.nodes if node.id.startswith(start))
-            names = [*drawn, *(sorted({*own} - drawn.keys()) if graph.truncated else ())]
-            remaining_names = names[names.index(last) + 1 :] if project == first and last in names else names
-            for name in remaining_names:
-                if name in own and (wanted.names is None or name in wanted.names):
-                    yield project, name
+            rows: dict[str, list[str]] = {}
+            async for name in in_slices([*drawn, *(sorted({*own} - drawn.keys()) if graph.truncated else ())]):
+                family = families.owner(table.rows.families, project, name) if wanted.grouped else ""
+                rows.setdefault(family if family and wanted.matches(family) else name, []).append(name)
+            skipped = list(rows).index(last) + 1 if project == first and last in rows else 0
+            async for title, names in in_slices(list(rows.items())[skipped:]):
+                if names[0] in own and wanted.matches(title):
+                    yield project, title, names
 
     async def _row(
-        self, finder: OpenTickFinder, builds: BuildDays, row: JobDays, days: Sequence[Day], wanted: JobFilter
+        self, finder: OpenTickFinder, builds: BuildDays, days: Sequence[Day], wanted: JobFilter, key: JobKey
     ) -> JobDays | None:
         """Return a job's row with its cells, or None if it is not wanted."""
-        key = row.project, row.job
+        job = self._catalog.applied(*key)
+        if job is None or wanted.namespace not in {None, job.namespace} or not has_record(finder.table, key):
+            return None
+        if wanted.partitions and job.partition not in wanted.partitions:
+            return None
+        is_summed = wanted.grouped and job.family  # a family's row also counts its healthy keys
         shows_data = wanted.by_data and job_links.is_written_build(finder.table, key)
-        if wanted.only_problems and not shows_data:  # a row of data days can have problems that its own ticks lack
+        if wanted.only_problems and not (shows_data or is_summed):  # data days can have problems that its ticks lack
             path = path_of(key)
             has_problems = finder.open_ticks(path) or finder.stale_ticks(path)
             if not has_problems:
@@ -236,11 +219,11 @@ class DayGrids:
             marks = code_marks(record, timeline, [_first_and_last(of_day) for of_day in spans])
             cells = [msgspec.structs.replace(cell, **mark._asdict()) for cell, mark in zip(cells, marks, strict=True)]
         cells = await self._with_gaps(path_of(key), days, cells)
-        row = msgspec.structs.replace(row, cells=cells, note=note)
+        row = JobDays(
+            key[0], job.namespace, key[1], cells, note, family=job.family or None, partition=job.partition or None
+        )
         if shows_data and not note:
             row = await self._with_data(builds, row, wanted.reach)
-        if wanted.only_problems and not any(map(_is_troubled, row.cells)):
-            return None
         cells = [msgspec.structs.replace(cell, shown_as=_shown_as(cell)) for cell in row.cells]
         return msgspec.structs.replace(row, cells=cells)
 
@@ -360,6 +343,14 @@ def _cells(finder: OpenTickFinder, key: str, days: _Spans, *, needs_all: bool, e
         (one_tick(key, tick_ms, TickState.RUNNING) for tick_ms in asking_ticks(finder.table, project, job)),
         (one_tick(key, doubt.tick_ms, TickState.SUCCESS) for doubt in finder.records.doubts(key)),
     )
+    plain = tuple(tuple((each.first_ms, each.last_ms, each.count) for each in some) for some in kinds)
+    count_cells = _shared_cells if sum(map(len, plain)) <= SHARED_RANGES_MAX else _counted_cells
+    return list(count_cells(timeline, days, plain))
+
+
+def _counted_cells(timeline: Timeline, days: _Spans, kinds: tuple[_Ranges, ...]) -> list[DayCell]:
+    """Return the cells for the ranges of each kind of tick."""
+    spans = [span for of_day in days for span in of_day]
     count_by_span = _by_ordered_span if _is_ordered(spans) else _by_any_span
     counts = zip(*(count_by_span(timeline, spans, some) for some in kinds), strict=True)  # of each span, by kind
     cells = []
@@ -372,6 +363,9 @@ def _cells(finder: OpenTickFinder, key: str, days: _Spans, *, needs_all: bool, e
         totals = tuple(sum(of_kind) for of_kind in zip(*of_spans, strict=True))
         cells.append(_cell(ends, totals))
     return cells
+
+
+_shared_cells: Final = lru_cache(maxsize=200)(_counted_cells)  # a family's healthy keys have the same ranges
 
 
 def _queued(finder: OpenTickFinder, key: str, ranges: list[TickRange]) -> Iterator[Ticks]:
@@ -399,23 +393,22 @@ def _is_ordered(spans: Sequence[Bounds]) -> bool:
     return all(one[0] <= later[0] and one[1] <= later[1] for one, later in pairwise(spans))
 
 
-def _by_any_span(timeline: Timeline, spans: list[Bounds], ranges: Iterable[TickRange | Ticks]) -> list[int]:
+def _by_any_span(timeline: Timeline, spans: list[Bounds], ranges: _Ranges) -> list[int]:
     """Return how many ticks of some ranges each span has. The spans can be in any order."""
-    listed = list(ranges)
-    return [sum(_by_ordered_span(timeline, [span], listed)) for span in spans]
+    return [sum(_by_ordered_span(timeline, [span], ranges)) for span in spans]
 
 
-def _by_ordered_span(timeline: Timeline, spans: list[Bounds], ranges: Iterable[TickRange | Ticks]) -> list[int]:
+def _by_ordered_span(timeline: Timeline, spans: list[Bounds], ranges: _Ranges) -> list[int]:
     """Return how many ticks of some ranges each span has. The spans are in order, and can overlap."""
     counts = [0] * len(spans)
-    for each in ranges:
-        for day in range(bisect_left(spans, each.first_ms, key=itemgetter(1)), len(spans)):
-            first_ms = max(spans[day][0], each.first_ms)
-            last_ms = min(spans[day][1], each.last_ms)
+    for from_ms, to_ms, count in ranges:
+        for day in range(bisect_left(spans, from_ms, key=itemgetter(1)), len(spans)):
+            first_ms = max(spans[day][0], from_ms)
+            last_ms = min(spans[day][1], to_ms)
             if first_ms > last_ms:
                 break
-            is_whole = (first_ms, last_ms) == (each.first_ms, each.last_ms)
-            counts[day] += each.count if is_whole else _count(timeline, first_ms - 1, last_ms)
+            is_whole = (first_ms, last_ms) == (from_ms, to_ms)
+            counts[day] += count if is_whole else _count(timeline, first_ms - 1, last_ms)
     return counts
 
 

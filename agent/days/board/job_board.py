@@ -32,6 +32,7 @@ from agent.runtable.ticks.tick_runs import tick_run
 from agent.runtable.views.run_progress import LATE_MS, Progress, late_from_ms, progress_of
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
+from agent.service.job_groups import KeyCounts
 from agent.service.schedules.status import INVALID, ScheduleStatus, TickFinder
 from agent.store.history.history import START, HistoryGap
 from agent.store.history.summaries import RunSummary
@@ -126,6 +127,7 @@ class JobRow:
         lacking_ms: the first open tick, or else the first stale one; None = it has neither.
         newest_id: the newest run that no replay has created.
         pause: of a paused DAG.
+        keys: set if the row stands for its whole family (`family_rows.py`).
     """
 
     project: str
@@ -144,6 +146,12 @@ class JobRow:
     newest_id: str | None = None
     is_dag: bool = False
     pause: Off | None = None
+    keys: KeyCounts | None = None
+
+    @property
+    def title(self) -> str:
+        """The name under which it is listed."""
+        return self.job.family if self.keys and self.job.family else self.name
 
     @property
     def key(self) -> str:

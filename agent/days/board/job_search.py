@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from agent.days.board.family_rows import grouped_rows
 from agent.days.board.job_board import URGENCY, JobBoard, JobRow, JobState, rows_of, seconds_of
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataDays
@@ -75,6 +76,7 @@ class JobFilter:
         text: words, each of which is in the name, the description or the owner.
         label: `name=value`, or the name alone.
         recently_failed: one of the newest runs has failed.
+        grouped: a matching family replaces its members. A search for a key still finds members.
     """
 
     project: str | None = None
@@ -85,6 +87,7 @@ class JobFilter:
     state: JobState | None = None
     recently_failed: bool = False
     reach: Reach = UNLIMITED
+    grouped: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +127,12 @@ class JobSearch:
         """Return a page of jobs. Raises Refusal("unknown_project", "invalid")."""
         after = _place(cursor) if cursor else None
         wanted.reach.require_project(self._context.replica.table, wanted.project)
-        rows = rows_of(await self._board.read(), wanted.project, wanted.reach)
+        board = await self._board.read()
+        rows = rows_of(board, wanted.project, wanted.reach)
+        if wanted.grouped:
+            grouped = grouped_rows(self._context.replica.table, board, wanted.project, wanted.reach)
+            families = {(row.project, row.title): row for row in grouped if row.keys and _matches(row, wanted)}
+            rows = [*families.values(), *(row for row in rows if (row.project, row.job.family) not in families)]
         namespaces = sorted(set(map(attrgetter("job.namespace"), rows)))
         if wanted.namespace is not None or wanted.names is not None or wanted.text:
             rows = [row for row in rows if _matches(row, wanted)]
@@ -186,11 +194,13 @@ class JobSearch:
 
 
 def _matches(row: JobRow, wanted: JobFilter) -> bool:
-    if wanted.namespace not in (None, row.job.namespace) or (wanted.names is not None and row.name not in wanted.names):
+    if wanted.namespace not in (None, row.job.namespace) or (
+        wanted.names is not None and row.title not in wanted.names
+    ):
         return False
     if not wanted.text:
         return True
-    text = f"{row.name} {row.job.description} {row.job.owner}".lower()
+    text = f"{row.title} {row.job.description} {row.job.owner}".lower()
     return all(word in text for word in wanted.text.lower().split())
 
 
@@ -205,10 +215,10 @@ def _next_ms(row: JobRow) -> int:
 
 
 _PLACES: Final[Mapping[Order, Callable[[JobRow], Place]]] = {
-    Order.STATE: lambda row: (100 * URGENCY[row.state] - len(row.failed), row.name, row.project),
-    Order.NAME: lambda row: (0, row.name, row.project),
-    Order.NEXT: lambda row: (_next_ms(row), row.name, row.project),
-    Order.DURATION: lambda row: (LAST if row.median_ms is None else -row.median_ms, row.name, row.project),
+    Order.STATE: lambda row: (100 * URGENCY[row.state] - len(row.failed), row.title, row.project),
+    Order.NAME: lambda row: (0, row.title, row.project),
+    Order.NEXT: lambda row: (_next_ms(row), row.title, row.project),
+    Order.DURATION: lambda row: (LAST if row.median_ms is None else -row.median_ms, row.title, row.project),
 }
 
 

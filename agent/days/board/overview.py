@@ -12,6 +12,7 @@ from itertools import islice, product
 from typing import Final, NamedTuple
 
 from agent.days.board import troubles
+from agent.days.board.family_rows import grouped_rows
 from agent.days.board.job_board import ATTENTION, URGENCY, Board, JobBoard, JobRow, JobState, rows_of
 from agent.days.board.troubles import Trouble
 from agent.days.problems.freshness import is_too_old
@@ -92,6 +93,7 @@ class Overview:
     failures: list[FailedJob]
     open_ticks: int
     changes: tuple[int, int]
+    families: list[JobRow]
 
 
 class _Part(NamedTuple):
@@ -99,6 +101,7 @@ class _Part(NamedTuple):
 
     project: str | None
     reach: Reach
+    grouped: bool
 
     def runs(self, state: RunState | None = None, since_ms: int | None = None) -> RunFilter:
         """Return the filter for its runs."""
@@ -134,13 +137,16 @@ class Overviews:
         """How often the board and the causes of failures have changed."""
         return self._board.changes, self._problems.endings.count
 
-    async def of(self, project: str | None, min_index: int = 0, reach: Reach = UNLIMITED) -> Overview:
+    async def of(
+        self, project: str | None, min_index: int = 0, reach: Reach = UNLIMITED, *, grouped: bool = False
+    ) -> Overview:
         """Return the overview of a project, or of all. However many clients ask, it is made only from time to time.
 
-        min_index: the log index that it must include. Raises Refusal("unknown_project").
+        min_index: the log index that it must include. grouped: a family counts as one job.
+        Raises Refusal("unknown_project").
         """
         reach.require_project(self._context.replica.table, project)
-        part = _Part(project, reach)
+        part = _Part(project, reach, grouped)
         async with self._making:
             board = await self._board.read(min_index)
             now_s = loop_time()
@@ -158,7 +164,8 @@ class Overviews:
             return overview
 
     async def _make(self, part: _Part, board: Board, min_index: int) -> Overview:
-        rows = rows_of(board, *part)
+        jobs = rows_of(board, part.project, part.reach)
+        rows = grouped_rows(self._context.replica.table, board, part.project, part.reach) if part.grouped else jobs
         changes = self.changes
         now_ms = self._context.now_ms()
         troubled = [row for row in rows if row.state in ATTENTION or row.open_ticks]
@@ -167,18 +174,18 @@ class Overviews:
         )
         explained = await self._troubles(first, min_index, part.reach)
         blocked = await self._blocked(rows)
-        scheduled = [row for row in rows if row.schedule is not None and row.schedule.next_ms is not None]
         return Overview(
             Counter(row.state for row in rows),
             sum(row.recently_failed for row in rows),
             [*explained, *blocked][:ATTENTION_MAX],
             len(troubled) + len(blocked),
-            await self._steps(scheduled, part, now_ms),
+            await self._steps(_scheduled(jobs), part, now_ms),
             self._running(part, board),
-            heapq.nsmallest(LISTED_MAX, scheduled, key=_next_ms),
+            heapq.nsmallest(LISTED_MAX, _scheduled(rows), key=_next_ms),
             await self._failures(part, now_ms, board),
             sum(row.open_ticks for row in rows),
             changes,
+            heapq.nsmallest(ATTENTION_MAX, (row for row in rows if row.keys), key=lambda row: URGENCY[row.state]),
         )
 
     # -- what needs attention ----------------------------------------------------------------------------------------
@@ -288,6 +295,10 @@ class Overviews:
         has_data = record.states.at(run.scheduled_at_ms) is TickState.SUCCESS
         is_dismissed = record.dismissed.at(run.scheduled_at_ms) is not TickState.NONE
         return run.origin in TICK_ORIGINS and is_dismissed and not has_data
+
+
+def _scheduled(rows: Sequence[JobRow]) -> list[JobRow]:
+    return [row for row in rows if row.schedule is not None and row.schedule.next_ms is not None]
 
 
 def _next_ms(row: JobRow) -> tuple[int, str]:

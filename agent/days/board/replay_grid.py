@@ -11,6 +11,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.data_windows import DataWindows
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.runs.replays import parts_of
 from agent.runtable.ticks.replay_ticks import is_ahead, key_of
@@ -18,10 +19,11 @@ from agent.runtable.ticks.tick_runs import run_state, tick_run
 from agent.runtable.views.run_progress import progress_of
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
+from agent.service.job_groups import by_family
 from agent.service.replays.replays import Replays
 from agent.service.submit.gates import replayed_link
 from agent.util.pacing import in_slices
-from agent.util.timestamps import moment
+from agent.util.timestamps import milliseconds, moment
 
 KEPT_TICKS_MAX: Final = 300_000  # whose days are kept between requests
 URGENCY: Final = (
@@ -74,14 +76,25 @@ class ReplayGrids:
         self._kept: dict[tuple[str, int], _Days] = {}  # by replay and position; a plan does not change
         self._kept_ticks = 0
 
-    async def page(self, replay_id: str, reach: Reach, jobs: slice, days: slice) -> ReplayGrid:
+    async def page(
+        self, replay_id: str, reach: Reach, jobs: slice, days: slice, *, grouped: bool = False
+    ) -> ReplayGrid:
         """Return some jobs and days of a replay, or of all replays of its repair. Raises Refusal, BlobError."""
         parts = parts_of(self._context.replica.table, self._replays.find(replay_id, reach))
         readable = [(part, position) for part in parts for position in self._replays.parts.positions(part, reach)]
-        laid_out = [(part, position, await self._days(part, position)) for part, position in readable[jobs]]
-        every = sorted({day for _part, _position, by_day in laid_out for day in by_day})
-        rows = [await self._row(*each, every[days]) for each in laid_out]
-        return ReplayGrid(every[days], len(every), rows, len(readable))
+        groups = [(_job_at(place), [place]) for place in readable]
+        if grouped:
+            groups = list(by_family(self._context.replica.table, readable, _job_at).items())
+        places = in_slices([place for _key, members in groups[jobs] for place in members])
+        laid_out = {(part.id, position): await self._days(part, position) async for part, position in places}
+        every = sorted({day for by_day in laid_out.values() for day in by_day})
+        rows = []
+        for key, members in groups[jobs]:
+            own = [
+                await self._row(part, at, laid_out[part.id, at], every[days]) async for part, at in in_slices(members)
+            ]
+            rows.append(own[0] if len(own) == 1 else ReplayRow(*key, await _merged_cells(own)))
+        return ReplayGrid(every[days], len(every), rows, len(groups))
 
     async def _days(self, replay: Replay, position: int) -> _Days:
         found = self._kept.get((replay.id, position))
@@ -135,6 +148,22 @@ class ReplayGrids:
             return progress_of(run, self._context.now_ms()).value, run_id
         state = run_state(table, run_id)
         return None if state is None else (state.value, run_id)
+
+
+def _job_at(place: tuple[Replay, int]) -> JobKey:
+    replay, position = place
+    return replay.plan.jobs[position].project, replay.plan.jobs[position].job
+
+
+async def _merged_cells(rows: list[ReplayRow]) -> list[ReplayCell]:
+    """Add up the cells of a family's members. Each day leads to its most urgent run."""
+    ticks: dict[date, list[tuple[str, str | None]]] = defaultdict(list)
+    last = {}
+    async for cell in in_slices(cell for row in rows for cell in row.cells):
+        for state, count in cell.counts.items():
+            ticks[cell.day] += [(state, cell.run)] * count
+        last[cell.day] = cell.last
+    return [_cell(day, ticks[day], milliseconds(last[day])) async for day in in_slices(sorted(ticks))]
 
 
 def _cell(day: date, ticks: list[tuple[str, str | None]], last_ms: int) -> ReplayCell:

@@ -1,49 +1,54 @@
-"""Groups the stale ticks of the jobs that got a new `revision` in the same apply.
+"""Groups the stale ticks of the jobs that got a new `revision` in the same apply, or that belong to one family.
 
-Each revised job keeps its own entry and ID. The deployment has one more ID, which selects all of them.
+Each job keeps its own entry and ID. The group has one more ID, which selects all of them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from agent.days.problems.survey.groups import id_of
 from agent.days.problems.survey.survey import Census, stale_id
 from agent.days.problems.tick_ranges import ByJob, Ticks
 from agent.days.stale.tick_links import parts
-from agent.lineage.job_keys import job_of, record_of
+from agent.lineage.job_keys import job_of, path_of, record_of
+from agent.lineage.partitions import family_key
 from agent.runtable.rows.tick_rows import Ranges, Span, StaleCause, TickState
 from agent.util.pacing import Steps
 
 
-def deployment_id(census: Census, root: str) -> str:
-    """Return the ID of the apply that last changed a job's revision, or "" if none did."""
+def shared_id(census: Census, root: str) -> str:
+    """Return the ID of the deployment that revised a root, or else of its family and cause, or else ""."""
     index = record_of(census.finder.table, job_of(root)).revised_index
-    return id_of("deployment", str(index)) if index else ""
+    if index and census.cause_of(root) is StaleCause.REVISION:
+        return id_of("deployment", str(index))
+    family = _family_of(census, root)
+    return "" if family == root else id_of("family", family, str(census.cause_of(root)))
 
 
-def stale_roots(census: Census, ids: Container[str]) -> list[str]:
-    """Return the roots of the stale ticks that some IDs select."""
+def _family_of(census: Census, root: str) -> str:
+    return path_of(family_key(census.finder.table, job_of(root)))
+
+
+def stale_roots(census: Census, ids: Collection[str]) -> list[str]:
+    """Return the roots of the stale ticks that some IDs select. A family's own ID selects all its members."""
+    wanted = set(ids) - {""}
     return [
         root
         for root in census.stale_by
-        if stale_id(root) in ids or (deployment_id(census, root) in ids and _is_revised(census, root))
+        if wanted and wanted & {stale_id(root), stale_id(_family_of(census, root)), shared_id(census, root)}
     ]
 
 
-def _is_revised(census: Census, root: str) -> bool:
-    return bool(deployment_id(census, root)) and census.cause_of(root) is StaleCause.REVISION
-
-
-def by_deployment(census: Census, roots: Collection[str]) -> Steps[list[list[str]]]:
-    """Group some roots. If several belong to one deployment, their group is that whole deployment."""
+def by_shared_id(census: Census, roots: Collection[str]) -> Steps[list[list[str]]]:
+    """Group some roots. If several share an ID, their group has all the roots with that ID."""
     wanted = set(roots)
-    deployments: dict[str, list[str]] = {}
+    by_id: dict[str, list[str]] = {}
     for root in sorted(census.stale_by):
-        if _is_revised(census, root):
-            deployments.setdefault(deployment_id(census, root), []).append(root)
+        if group_id := shared_id(census, root):
+            by_id.setdefault(group_id, []).append(root)
         yield
-    groups = [revised for revised in deployments.values() if len(wanted.intersection(revised)) > 1]
+    groups = [group for group in by_id.values() if len(wanted.intersection(group)) > 1]
     return groups + [[root] for root in wanted.difference(*groups)]
 
 

@@ -14,6 +14,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
 from agent.service.data_days import JobWindows
+from agent.service.job_groups import JobGroup
 from agent.service.schedules.ending_lists import EndingScheduleView
 from agent.util.suggested_commands import SuggestedCommand
 from agent.util.timestamps import moment
@@ -103,6 +104,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `names_ticks`: `command` runs ticks that a repair of this `id` leaves out, such as dismissed or cancelled ones.
     - `exclusion`: the exact cause if `backfill --except` left the roots out, else "". Show it instead of `why`.
     - `dismiss_command`: dismisses such roots, else "".
+    - `grouped_roots`, `grouped_blocks`: the first jobs, with one entry per family. Empty unless that merges jobs.
     - `remedy`: `command` in structured form.
     """
 
@@ -144,6 +146,8 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     dismiss_command: str = ""
     exception: str = ""
     remedy: SuggestedCommand | None = None
+    grouped_roots: list[JobGroup] = []
+    grouped_blocks: list[JobGroup] = []
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -163,6 +167,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `automatic_advice`: the part of `advice` that says that prime may repair the ticks by itself.
     - `revised_jobs`: the first of the `revised_job_count` jobs whose new revision is the cause. Only an entry of
       `grouped_stale` has several. Its `job` and `revision` are then those of the first.
+    - `grouped_roots`, `grouped_jobs`: the changed and the stale jobs, grouped as in `ProblemGroupView`.
     """
 
     id: str
@@ -187,6 +192,8 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     automatic_advice: list[str] = []
     revised_jobs: list[str] = []
     revised_job_count: int = 0
+    grouped_roots: list[JobGroup] = []
+    grouped_jobs: list[JobGroup] = []
 
 
 class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):
@@ -344,7 +351,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `open_ticks`, `open_jobs`, `stale_ticks`, `stale_jobs`: of the selected jobs.
     - `problems`, `stale`: the groups that concern these jobs, the most urgent first, each as a whole. `problem_count`
       and `stale_count` are their numbers before the limit.
-    - `grouped_stale`: `stale` with one entry for the jobs that one apply revised; empty if that would be the same list.
+    - `grouped_stale`: `stale` with one entry per deployment of revisions, or per family; empty if nothing merges.
       `grouped_stale_count` is the number of these entries before the limit.
     - `unread`: failed ticks whose cause is still being read. Their groups can change; ask again.
     - `index`: the log index that the report includes.

@@ -13,7 +13,9 @@ from typing import Final, NamedTuple
 from agent.days.tables import views as v
 from agent.days.tables.index import Entry
 from agent.days.tables.look import Look
+from agent.lineage.job_keys import job_of, path_of
 from agent.lineage.listing import Listing
+from agent.lineage.partitions import family_key
 from agent.util.pacing import in_slices
 
 TABLES_MAX: Final = 500  # P12: in the whole lineage of a table
@@ -21,7 +23,7 @@ EDGES_MAX: Final = 5000
 
 
 class Link(NamedTuple):
-    """A table directly above or below another one, and the path of the job that makes one from the other."""
+    """A table directly above or below another one, and the path of the job or family that makes one from the other."""
 
     job: str
     table: Entry
@@ -82,7 +84,9 @@ class Lineage:
     async def _visible(self, links: Iterable[Link], start: Entry) -> list[Link]:
         """Return the links of the table `start` that lead to another table which the caller may know."""
         others = (link for link in links if link.table is not start)
-        return [link async for link in in_slices(others) if self._look.sees(link.table)]
+        table = self._look.finder.table
+        merged = {Link(path_of(family_key(table, job_of(job))), entry): None async for job, entry in in_slices(others)}
+        return [link async for link in in_slices(merged) if self._look.sees(link.table)]
 
     async def whole(self, entry: Entry) -> v.LineageView:
         """Return the ancestors and the descendants of a table, the nearest first, up to the limits."""

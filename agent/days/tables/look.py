@@ -18,13 +18,24 @@ from agent.days.tables.data_ends import DataEnd
 from agent.days.tables.failed_models import Damage, ticks_that_spare
 from agent.days.tables.index import Entry, TableIndex
 from agent.days.tables.model_history import RUNS, History
-from agent.days.tables.progress import LACKING, Progress, TableState, progress_of, state_of, still_lacking, worst
+from agent.days.tables.progress import (
+    LACKING,
+    Progress,
+    TableState,
+    complete_ticks,
+    progress_of,
+    state_of,
+    still_lacking,
+    worst,
+)
 from agent.days.tables.shared import Shared
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of, path_of
 from agent.lineage.ledger_rows import OutdatedCause
 from agent.lineage.listing import NO_MODELS, Listing
+from agent.lineage.partitions import removed_key
 from agent.lineage.standing import Standing
+from agent.runtable.indexes import families
 from agent.service.auth.reach import Reach, namespace_of
 from agent.store.history.listing import RunFilter
 from agent.util.pacing import in_slices
@@ -185,6 +196,20 @@ class Look:
                 # A source appears several times if the table is made from several of its tables.
                 by_job[path] = worst(progress, by_job[path]) if path in by_job else progress
         return by_job
+
+    def complete_ticks(self, entry: Entry) -> dict[str, int]:
+        """Return the tick through which each job of a table is complete. Idle keys count only if no other job does."""
+        by_job = self.progress(entry)
+        return complete_ticks({path: one for path, one in by_job.items() if not self.is_idle_key(path)} or by_job)
+
+    def is_idle_key(self, path: str) -> bool:
+        """Return whether a job is a member that owes no data, because its key was removed or has yet to start."""
+        if not families.partition_of(self.finder.table.rows, *job_of(path)):
+            return False
+        state = self.progress_of(path).state
+        if state is not TableState.EMPTY and not removed_key(self.finder.table, job_of(path)):
+            return False
+        return not (state in LACKING or self.finder.unfinished_ticks(path) or self.finder.queued_ticks(path))
 
     def progress_of(self, path: str, entry: Entry | None = None) -> Progress:
         """Return the progress of one job, without its sources. With `entry`, only what counts for that table."""

@@ -7,7 +7,7 @@ import math
 from typing import Final, NamedTuple
 
 from agent.days.tables.look import Look
-from agent.days.tables.progress import LACKING, complete_ticks
+from agent.days.tables.progress import LACKING
 from agent.runtable.rows.model import NEVER
 from agent.util.pacing import in_slices
 
@@ -44,7 +44,7 @@ async def table_ends(look: Look) -> TableEnds:
     await look.prepare(look.index.entries)
     candidates = []
     async for entry in in_slices(look.index.entries):
-        tick_by_job = complete_ticks(look.progress(entry))
+        tick_by_job = look.complete_ticks(entry)
         is_well = look.state(entry) not in LACKING
         if tick_by_job or not is_well:
             through_ms = min(tick_by_job.values(), default=NEVER)

@@ -10,12 +10,13 @@ from agent.days.gaps.readers import FirstGap, GapReaders
 from agent.days.tables.index import Entry
 from agent.days.tables.look import Look
 from agent.days.tables.model_history import History
-from agent.days.tables.progress import TableState, complete_ticks
+from agent.days.tables.progress import TableState
 from agent.days.tables.row_counts import JobTick, Written
 from agent.days.tables.views import TableView
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of
 from agent.runtable.rows.model import NEVER, Run, RunState
+from agent.service.job_groups import job_groups
 from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
 
@@ -40,12 +41,14 @@ async def summaries(look: Look, gaps: GapReaders, matched_columns: Mapping[Entry
 
 async def _summary(look: Look, entry: Entry, written: Mapping[str, Written], matched_columns: list[str]) -> TableView:
     """Return the entry of a table, without the keys about its dbt model. `written` has the reports of its writers."""
-    tick_by_job = complete_ticks(look.progress(entry))
+    tick_by_job = look.complete_ticks(entry)
     end = await look.end(tick_by_job)
     return TableView(
         name=entry.name,
         writers=list(entry.writers),
         readers=look.readers(entry),
+        grouped_writers=job_groups(look.finder.table, entry.writers),
+        grouped_readers=job_groups(look.finder.table, look.readers(entry)),
         state=look.state(entry),
         complete_through=moment(min(tick_by_job.values())) if tick_by_job else None,
         complete_until=moment(end.until_ms) if end else None,
@@ -89,7 +92,7 @@ def _rows(look: Look, entry: Entry, written: Mapping[str, Written]) -> int | Non
     """Return the rows that the scheduled writers of a table have reported together. None if one has reported none."""
     counts = []
     for path in entry.writers:
-        if look.progress_of(path).state is TableState.UNSCHEDULED:
+        if look.progress_of(path).state is TableState.UNSCHEDULED or look.is_idle_key(path):
             continue
         if path not in written:
             return None

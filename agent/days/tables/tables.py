@@ -20,7 +20,7 @@ from agent.days.tables.lineage import Lineage, Link
 from agent.days.tables.look import Look
 from agent.days.tables.model_graph import JobModelsView, model_graph
 from agent.days.tables.model_history import History
-from agent.days.tables.progress import LACKING, TableState
+from agent.days.tables.progress import LACKING, TableState, state_of
 from agent.days.tables.shared import Shared
 from agent.days.tables.table_ages import TableEnds, table_ends
 from agent.days.tables.table_search import TableFilter, TableSearch, table_named
@@ -28,8 +28,10 @@ from agent.days.tables.table_summaries import summaries, written_by_last_runs
 from agent.errors import Refusal
 from agent.jobspec.tables.dbt_models import Model, Node
 from agent.lineage.job_keys import job_of
+from agent.runtable.indexes import families
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context, not_found
+from agent.service.job_groups import by_family, job_groups
 from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import in_slices
 from prime._dbt_contract import COLUMNS_MAX
@@ -110,7 +112,7 @@ class Tables:
         look = await self._look(reach)
         entry = await table_named(look, name, project)
         (summary,) = await summaries(look, self._gaps, {entry: []})
-        writers = look.readable(entry.writers)[:WRITERS_MAX]
+        writers = _representative_writers(look, entry)[:WRITERS_MAX]
         builder = await look.builder(entry)
         model = await builder.history.view(entry.identity, builder.path) if builder else None
         if model is not None and await self._has_old_code(model.job, entry):
@@ -123,7 +125,7 @@ class Tables:
         links_below = await _most_urgent_links(look, below)
         causes = _causes(look, entry)
         jobs_below = [link.job for link in links_below]
-        jobs = [*entry.writers, *causes, *summary.readers[:LINKS_MAX], *jobs_below]
+        jobs = [*entry.writers, *causes[:LINKS_MAX], *summary.readers[:LINKS_MAX], *jobs_below]
         return v.TableDetails(
             **asdict(summary),
             upstream=_table_names(above),
@@ -133,7 +135,8 @@ class Tables:
             jobs=await self._job_views(look, jobs),
             ticks=await self._ticks(look, entry, writers),
             model=model,
-            causes=causes,
+            causes=causes[:LINKS_MAX],
+            grouped_causes=job_groups(look.finder.table, causes),
             description=facts.declared.text,
             columns=facts.columns[:COLUMNS_MAX],
             columns_cut=len(facts.names) > COLUMNS_MAX,
@@ -171,17 +174,31 @@ class Tables:
 
     async def _job_views(self, look: Look, paths: Iterable[str]) -> list[v.TableJobView]:
         """Return each of some jobs once, with its owner and the state of its own data."""
+        rows = look.finder.table.rows
         views = []
         async for path in in_slices(dict.fromkeys(paths)):
-            job = self._catalog.applied(*job_of(path))
+            project, name = job_of(path)
+            job = self._catalog.defined(project, name)
             view = v.TableJobView(
                 job=path,
                 namespace=job.namespace if job else "",
                 owner=job.owner if job else "",
-                state=look.progress_of(path).state,
+                state=state_of(
+                    [look.progress_of(f"{project}/{one}") for one in families.expanded(rows, project, [name])]
+                ),
             )
             views.append(view)
         return views
+
+
+def _representative_writers(look: Look, entry: Entry) -> list[str]:
+    """Return the caller's writers of a table, with only the worst member of each family."""
+
+    def urgency(path: str) -> tuple[int, bool]:
+        return _URGENCY[look.progress_of(path).state], look.is_idle_key(path)
+
+    groups = by_family(look.finder.table, look.readable(entry.writers), job_of)
+    return [min(members, key=urgency) for members in groups.values()]
 
 
 def _is_called(test: Node, name: str) -> bool:
@@ -210,7 +227,7 @@ def _causes(look: Look, entry: Entry) -> list[str]:
         may_be_named = path in entry.writers or look.reach.has_job(look.finder.table, path)
         if progress.state in LACKING and may_be_named:
             causes.append(path)
-    return sorted(causes)[:LINKS_MAX]
+    return sorted(causes)
 
 
 def _table_names(links: Iterable[Link]) -> list[str]:

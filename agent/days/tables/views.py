@@ -9,6 +9,7 @@ import msgspec
 from agent.days.tables.progress import TableState
 from agent.jobspec.data_windows import DataDays
 from agent.lineage.ledger_rows import OutdatedCause
+from agent.service.job_groups import JobGroup
 
 
 class TableView(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,6 +37,7 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
       is time that no run has covered. It changes neither `state` nor the keys `complete_*`.
     - `uncovered_day`: the day of that start, in the time zone of the job with the gap.
     - `blocked`: the state is `open` only because an upstream job or dbt model lacks data.
+    - `grouped_writers`, `grouped_readers`: the first jobs, with one entry per family. Empty unless that merges jobs.
     """
 
     name: str
@@ -55,6 +57,8 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
     uncovered_since: datetime | None = None
     uncovered_day: date | None = None
     blocked: bool = False
+    grouped_writers: list[JobGroup] = []
+    grouped_readers: list[JobGroup] = []
 
 
 class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
@@ -189,7 +193,9 @@ class TableDetails(TableView, frozen=True, kw_only=True):
     - `above`, `below`: the same with their jobs and states, at most 200 of each, the most urgent first.
     - `jobs`: its writers, its first 200 readers, and the jobs of `below` and `causes`.
     - `causes`: the jobs whose missing or stale ticks count for it: writers, and the caller's jobs above a build.
+    - `grouped_causes`: the same jobs, grouped like `grouped_writers`.
     - `ticks`: the newest 20 of each writer that the caller may read, the newest first; of at most 10 writers.
+      Only the worst member represents a family.
     - `model`: null unless it is a model of a dbt job.
     - `description`: what a dbt project says about it, at most 1,000 characters.
     - `columns`: the actual ones if a run has reported them, else the declared ones. `columns_cut`: it has over 1,000.
@@ -208,3 +214,4 @@ class TableDetails(TableView, frozen=True, kw_only=True):
     columns: list[TableColumnView]
     columns_cut: bool
     lineage: LineageView | None
+    grouped_causes: list[JobGroup] = []

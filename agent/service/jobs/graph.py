@@ -12,11 +12,13 @@ from weakref import ref
 import msgspec
 
 from agent.lineage import job_links
-from agent.runtable.indexes.dependencies import Edges, JobKey
+from agent.runtable.indexes import families
+from agent.runtable.indexes.dependencies import Edges, JobKey, awaited_jobs
 from agent.runtable.rows.catalog_rows import DependencyKind
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
+from agent.service.job_groups import KeyCounts, membership
 from agent.util.pacing import Steps, paced
 
 NODES_MAX: Final = 20_000  # P12
@@ -32,6 +34,8 @@ class NodeView(msgspec.Struct, frozen=True, gc=False):
     - `run`: the newest run that is no part of a replay or backfill, null if there is none.
     - `latest_run`: the run with the latest tick, of any origin.
     - `owner`: only of a job that the caller may not read. Such a job has no `run`, and the graph ends at it.
+    - `family`, `partition`: as in `JobView`. A family has its own node with `grouped`, or while it has no keys.
+    - `keys`: only for a family's node with `grouped`, which has its worst key's state.
     """
 
     id: str
@@ -42,6 +46,9 @@ class NodeView(msgspec.Struct, frozen=True, gc=False):
     run: str | None = None
     latest_run: str | None = None
     owner: str | msgspec.UnsetType = msgspec.UNSET
+    family: str | None = None
+    partition: str | None = None
+    keys: KeyCounts | None = None
 
 
 class EdgeView(msgspec.Struct, frozen=True, gc=False):
@@ -101,11 +108,13 @@ class Graphs:
         reach.require_project(table, project)
         if job is None:
             return await self._of_project(project, reach)
-        reach.job(table, project, job)
+        if f"{project}/{job}" not in table.rows.families or not reach.has_job(table, (project, job)):
+            reach.job(table, project, job)
+        starts = [(project, name) for name in families.members(table.rows, project, job) or [job]]
         if upstream or not downstream:
-            keys |= await paced(_reach(reach.edges(table, partial(_above, table)), [(project, job)], depth))
+            keys |= await paced(_reach(reach.edges(table, partial(_above, table)), starts, depth))
         if downstream or not upstream:
-            keys |= await paced(_reach(reach.edges(table, await paced(_below(table))), [(project, job)], depth))
+            keys |= await paced(_reach(reach.edges(table, await paced(_below(table))), starts, depth))
         return await paced(_drawn(table, keys, reach))
 
     async def _of_project(self, project: str, reach: Reach) -> GraphAnswer:
@@ -118,14 +127,46 @@ class Graphs:
                 self._whole = {}
             if (project, reach) not in self._whole:
                 starts = [(project, name) for name in sorted(reach.jobs_of(table, project))]
+                defined = ((project, name) for name in families.of_project(table.rows.families, project))
+                starts += [key for key in defined if _is_empty_family(table, key) and reach.has_job(table, key)]
                 keys = await paced(_reach(reach.edges(table, partial(_above, table)), starts, None))
                 self._whole[project, reach] = await paced(_drawn(table, keys, reach))
             return self._whole[project, reach]
 
 
+def grouped_graph(graph: GraphAnswer) -> Steps[GraphAnswer]:
+    """Return a graph with one node per family. Of an HTTP dependency that all its members have, one node is left."""
+    ids = {node.id: node.id.removesuffix(f".{node.partition}") for node in graph.nodes if node.partition}
+    nodes = {}
+    for node in graph.nodes:
+        name = ids.get(node.id, node.id)
+        nodes[name] = msgspec.structs.replace(node, id=name, partition=None)
+        yield
+    edges = {}
+    for edge in graph.edges:
+        job, on = ids.get(edge.job, edge.job), ids.get(edge.on, edge.on)
+        edges[job, on] = msgspec.structs.replace(edge, job=job, on=on)
+        yield
+    return GraphAnswer(list(nodes.values()), list(edges.values()), graph.truncated)
+
+
+def _is_empty_family(table: Table, key: JobKey) -> bool:
+    family = table.rows.families.get("/".join(key))
+    return family is not None and not family.keys
+
+
+def _awaited(table: Table, key: JobKey) -> list[JobKey]:
+    """Return the jobs that a job waits for. A family without keys stands in for its future members."""
+    job = families.definition(table.rows, *key)
+    declared = awaited_jobs(job) if job is not None and table.rows.families else []
+    if _is_empty_family(table, key):
+        return declared
+    return [*job_links.upstreams(table, key), *(one for one in declared if _is_empty_family(table, one))]
+
+
 def _above(table: Table, key: JobKey) -> list[JobKey]:
     """Return the jobs on which a job depends, with the writers that no run waits for."""
-    return [*job_links.upstreams(table, key), *table.graph.unscheduled(key)]
+    return [*_awaited(table, key), *table.graph.unscheduled(key)]
 
 
 def _below(table: Table) -> Steps[Edges]:
@@ -173,7 +214,7 @@ def _drawn(table: Table, found: Collection[JobKey], reach: Reach) -> Steps[Graph
             edges += _add(table, key, awaited, keys, nodes, reach)
         elif key not in visited:
             visited.add(key)
-            awaited = [upstream for upstream in job_links.upstreams(table, key) if upstream in keys]
+            awaited = [upstream for upstream in _awaited(table, key) if upstream in keys]
             todo += [(key, awaited), *((upstream, None) for upstream in reversed(awaited))]
         yield
     return GraphAnswer(list(nodes.values()), edges, truncated=len(found) > NODES_MAX)
@@ -184,7 +225,8 @@ def _add(
 ) -> list[EdgeView]:
     """Add the nodes of a job and of its other dependencies than jobs. Return its edges."""
     graph = table.graph
-    row = table.rows.jobs.get(key[0], {}).get(key[1])
+    row = families.definition(table.rows, *key)
+    family, partition = (key[1], None) if _is_empty_family(table, key) else membership(table, key)
     name = "/".join(key)
     edges: list[EdgeView] = []
     own = reach.has_job(table, key)
@@ -192,10 +234,12 @@ def _add(
         for dependency in row.dependencies:
             if dependency.kind is not DependencyKind.JOB:
                 on = f"{dependency.kind} {dependency.name} of {name}"
-                nodes[on] = NodeView(on, dependency.kind, applied=True)
+                nodes[on] = NodeView(on, dependency.kind, applied=True, family=family, partition=partition)
                 edges.append(EdgeView(name, on))
     owner = msgspec.UNSET if own or row is None else row.owner
-    nodes[name] = NodeView(name, DependencyKind.JOB, applied=row is not None, owner=owner)
+    nodes[name] = NodeView(
+        name, DependencyKind.JOB, applied=row is not None, owner=owner, family=family, partition=partition
+    )
     inferred = set(graph.inferred(key))
     unscheduled = [writer for writer in graph.unscheduled(key) if writer in keys]
     return edges + [

@@ -13,6 +13,7 @@ from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.needed_ticks import past_kind
+from agent.jobspec.partitions import family_of
 from agent.runtable import codec
 from agent.runtable.rows.model import Origin
 from agent.runtable.rows.replay_rows import Replay, ReplayJob
@@ -39,8 +40,8 @@ class ChangedJob(NamedTuple):
 
     @property
     def key(self) -> str:
-        """The job, as `project/job`."""
-        return f"{self.bundle.project}/{self.bundle.job.name}"
+        """The job or its family, as `project/job`."""
+        return f"{self.bundle.project}/{family_of(self.bundle.job)}"
 
 
 class LatestJobs:
@@ -51,8 +52,12 @@ class LatestJobs:
         self._catalog = catalog
         self._runs = runs
 
-    async def changed(self, parts: Sequence[Replay], reach: Reach) -> list[ChangedJob]:
-        """Return the applied jobs within a reach that differ from those of some replays. Raises Refusal("gone")."""
+    async def changed(self, parts: Sequence[Replay], reach: Reach, *, sampled: bool = False) -> list[ChangedJob]:
+        """Return the applied jobs within a reach that differ from those of some replays. Raises Refusal("gone").
+
+        sampled: compare only one member of each family.
+        """
+        compared = set[tuple[str, str]]()
         scope = cache(self._runs.scope)
         found = []
         async for replay, position in in_slices((one, at) for one in parts for at in range(len(one.plan.jobs))):
@@ -60,6 +65,9 @@ class LatestJobs:
             row = self._catalog.applied(job.project, job.job)
             if row is None or not reach.has(job.project, row.namespace):
                 continue
+            if sampled and row.family and (job.project, row.family) in compared:
+                continue
+            compared.add((job.project, row.family))
             try:
                 own = bundles.decode(await self._context.load(job.bundle))
                 blob = await self._catalog.with_ticks(job.project, await self._catalog.job_blob(row))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from msgspec import msgpack
@@ -15,6 +16,7 @@ from agent.leader.replay_scheduler import ReplayPlanner
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
+from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Origin
@@ -164,16 +166,20 @@ class Replays:
         project: str | None = None,
         job: str | None = None,
         state: ReplayState | None = None,
-        limit: int = 100,
+        limit: int | None = 100,
         reach: Reach = UNLIMITED,
     ) -> Sequence[Replay]:
-        """Return the replays that have a job within a reach, newest first."""
+        """Return the replays that have a job within a reach, newest first. `job` can be a family."""
+        family_of = partial(families.owner, self._context.replica.table.rows.families)
         selected = [
             replay
             for replay in self._context.replica.table.rows.replays.values()
             if state in {None, replay.state}
             and (own := self.parts.own(replay, reach)) is not None
-            and any(project in {None, member.project} and job in {None, member.job} for member in own.plan.jobs)
+            and any(
+                project in {None, one.project} and job in {None, one.job, family_of(one.project, one.job) or None}
+                for one in own.plan.jobs
+            )
         ]
         selected.sort(key=lambda replay: (replay.created_at_ms, replay.id), reverse=True)
         return selected[:limit]
@@ -250,7 +256,7 @@ class Replays:
         """Return the jobs of an ended replay, and of its repair, that differ from the applied ones. Raises Refusal."""
         parts = parts_of(self._context.replica.table, replay)
         is_over = all(part.final for part in parts) and any(part.state is not ReplayState.SUCCESS for part in parts)
-        return [job.key for job in await self._latest.changed(parts, reach)] if is_over else []
+        return [job.key for job in await self._latest.changed(parts, reach, sampled=True)] if is_over else []
 
     async def resume(
         self, replay_id: str, caller: Caller, *, failed: bool = False, latest: bool = False, why: str = ""

@@ -44,6 +44,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
 from agent.service.data_days import DataDayFinder, JobWindows
+from agent.service.job_groups import job_groups
 from agent.util.pacing import paced
 from agent.util.timestamps import moment, timestamp
 
@@ -106,7 +107,7 @@ class Reports:
         problems = await self._problems(survey, shown_groups, list_length, scope, relevant, open_ticks)
         entries_of = partial(self._stale_groups, survey, scope, limit, list_length, stale_ticks)
         separate = [[root] for root in stale_roots]
-        grouped = await paced(deployments.by_deployment(census, stale_roots)) if len(separate) > 1 else separate
+        grouped = await paced(deployments.by_shared_id(census, stale_roots)) if len(separate) > 1 else separate
 
         doubts = await doubts_in_scope(census, scope, self._days) if only is None else []
         doubtful = [await doubt_entry(census.finder, path, doubt, self._days) for path, doubt in doubts[:limit]]
@@ -236,6 +237,8 @@ class Reports:
             root_ticks=group.tick_count,
             blocks=await paced(job_views(graph, outline.listed_blocks, ends, windows)),
             blocked_jobs=len(outline.blocks),
+            grouped_roots=job_groups(graph.finder.table, outline.listed_roots | outline.roots),
+            grouped_blocks=job_groups(graph.finder.table, outline.listed_blocks | outline.blocks),
             blocked_ticks=total(graph.ticks_of(outline.below)),
             deadlines=[deadline_view(graph, deadline, ends, windows) for deadline in outline.listed_deadlines],
             deadline_count=len(outline.deadlines),

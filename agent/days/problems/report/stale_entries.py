@@ -6,7 +6,7 @@ import heapq
 from collections.abc import Awaitable, Callable, Collection, Sequence
 
 from agent.days.problems.census.open_ticks import OpenTickFinder
-from agent.days.problems.deployments import deployment_id
+from agent.days.problems.deployments import shared_id
 from agent.days.problems.problem_views import StaleGroupView, ticks_view
 from agent.days.problems.report.closed_remedies import add_dismissed_inputs
 from agent.days.problems.report.lost_inputs import dismissed_inputs
@@ -17,11 +17,13 @@ from agent.days.problems.tick_ranges import FIRST_MS, LAST_MS, ByJob
 from agent.jobspec.data_windows import DataDays
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of
+from agent.lineage.partitions import family_key
 from agent.runtable.rows.schedule_rows import OnStale
 from agent.runtable.rows.tick_rows import StaleCause, TickState
 from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
 from agent.service.data_days import DataDayFinder
+from agent.service.job_groups import job_groups
 from agent.util import text
 from agent.util.pacing import Steps, in_slices, paced
 
@@ -41,7 +43,7 @@ async def stale_entry(
     """Return the ticks that are stale because of a job, with the command that repairs them.
 
     Args:
-        roots: the job whose data has changed, or the revised jobs of one deployment.
+        roots: the job whose data has changed, or several jobs with one `shared_id`.
         by_job: the ticks that are stale because of them.
         scope: the jobs for which the command is.
         list_length: how many jobs and tables are listed.
@@ -49,7 +51,7 @@ async def stale_entry(
     census = survey.census
     table = census.finder.table
     root = roots[0]
-    group_id = stale_id(root) if len(roots) == 1 else deployment_id(census, root)
+    group_id = stale_id(root) if len(roots) == 1 else shared_id(census, root)
     to_repair = await paced(_jobs_to_repair(table, by_job, scope))
     shown = heapq.nsmallest(list_length, by_job)
     windows = await days.of_jobs([root, *shown, *to_repair[:JOBS_MAX]])
@@ -63,13 +65,13 @@ async def stale_entry(
     dismissed = {tick async for ticks in in_slices(starts) for tick in dismissed_inputs(survey.graph, ticks)}
     if dismissed:
         add_dismissed_inputs(remedy, census.finder, dismissed, windows)
-    automatic = [by_job[path][0].job_name for path in shown if _is_repaired_automatically(table, path)]
+    automatic = [job_of(path) for path in shown if _is_repaired_automatically(table, path)]
     cause = census.cause_of(root)
     is_revised = cause is StaleCause.REVISION
     needs_operator = is_revised or bool(census.marked_as_failed(root) or dismissed)
     automatic_advice = []
     if automatic and not needs_operator:
-        names = text.listed(automatic)
+        names = text.listed(dict.fromkeys(family_key(table, key)[1] for key in automatic))
         automatic_advice.append(f"prime usually repairs recent days of {names} by itself; see `prime backfill list`")
 
     tables = await tables_of(table, set(roots), by_job)
@@ -81,6 +83,8 @@ async def stale_entry(
         job=job,
         ticks=[ticks_view(table, by_job[path], TickState.STALE, windows) async for path in in_slices(shown)],
         stale_jobs=len(by_job),
+        grouped_roots=job_groups(table, roots),
+        grouped_jobs=job_groups(table, sorted(by_job)),
         stale_ticks=sum(map(total, by_job.values())),
         command=remedy.command_line,
         remedy=remedy.command,

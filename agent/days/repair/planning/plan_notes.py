@@ -22,6 +22,7 @@ from agent.runtable.views.tick_names import replay_command
 from agent.service.actions.kept_steps import RUNS_SHOWN
 from agent.service.auth.reach import stopped_at
 from agent.service.day_options import days_option, period_option
+from agent.service.job_groups import listed_jobs
 from agent.util.text import listed
 
 FREQUENT_MS: Final = 3_600_000  # between two ticks
@@ -31,19 +32,19 @@ _RUN_ELSEWHERE_OR_SUPERSEDED: Final = LEFT_TO_OTHER_WORK | {LeftOut.SUPERSEDED} 
 def notes_on(planning: Planning) -> Iterator[str]:
     """Yield the notes on a plan whose ticks are all decided."""
     plan = planning.plan
-    need_older = dict.fromkeys(tick.job_name for tick in plan.left_out if Including.OLDER in tick.cured_by)
+    need_older = dict.fromkeys(tick.key for tick in plan.left_out if Including.OLDER in tick.cured_by)
     if need_older:
         cure = "set `behavior.needs_ticks: all` to include its older days"
-        yield f"{listed(need_older)}: if each run writes only its own day, {cure}"
+        yield f"{listed_jobs(planning.table, need_older)}: if each run writes only its own day, {cure}"
     yield from _notes_on_kept_steps(plan)
     yield from _notes_on_older_batches(planning)
     yield from notes_on_windows(planning.table, plan)
     yield from _notes_on_unloaded_sources(planning)
     yield from _notes_on_disabled_first_loads(planning)
     yield from _notes_on_new_ticks(plan, planning.finder)
-    ignoring = sorted(key[1] for key in plan.not_repeated if planning.caller_may_run(key))
+    ignoring = listed_jobs(planning.table, sorted(filter(planning.caller_may_run, plan.not_repeated)))
     if ignoring:
-        yield f"{listed(ignoring)}: not repeated, because of `on_stale: ignore`; to repeat such a job, name it"
+        yield f"{ignoring}: not repeated, because of `on_stale: ignore`; to repeat such a job, name it"
     if planning.rules.full_refresh and not any(plan.models.values()):
         anyway = "`prime job run JOB --select MODEL+ --full-refresh` refreshes one anyway"
         yield f"no dbt model of these jobs is out of date, so none is refreshed; {anyway}"

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
+from collections.abc import Mapping
 from dataclasses import dataclass, field
+from datetime import timedelta
 from typing import Final
 
 from agent.days.repair.selection.cursors import (
@@ -20,13 +22,18 @@ from agent.jobspec.data_windows import DataWindows
 from agent.lineage.job_keys import has_record, path_of
 from agent.lineage.times import Stretch
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.replay_rows import TICKS_MAX
+from agent.runtable.table import Table
 from agent.runtable.ticks.tick_record import withheld
 from agent.service.auth.reach import Reach
+from agent.service.day_options import period_option
+from agent.service.job_groups import listed_jobs
 from agent.service.jobs.catalog import Catalog
 from agent.service.schedules.windows import records_windows
 from agent.util.pacing import in_slices
-from agent.util.text import listed
 
+_FILL: Final = 0.9  # the share of the limit that a suggested period uses, because some days have more ticks
+_RANGES: Final = 8  # suggested periods
 _HAS_STATE: Final = (
     "left out, as a job with state has no days; to go back, use `prime job state JOB --set JSON --reason TEXT`"
 )
@@ -57,14 +64,36 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
         except ValueError as error:
             if key not in excepted:
                 raise Refusal("invalid", f"the window of {key[1]}: {error}; leave it out with --except", 422) from error
+    await _check_size(days, selection, windows)
     if records_windows(table):
         try:
             await GapTicks(catalog, days, selection, now_ms, ticks.note).change_selection(windows)
         except ValueError as error:
             raise Refusal("invalid", f"the gaps in these days cannot be computed: {error}", 422) from error
     await select_batch_readers(catalog, selection)  # the jobs that take the rows of a first load
-    selection.notes = ticks.notes(excepted) + choice.empty_set_notes(table, readable)
+    selection.notes = ticks.notes(table, excepted) + choice.empty_set_notes(table, readable)
     return selection
+
+
+async def _check_size(days: Backfill, selection: Selection, windows: Mapping[JobKey, DataWindows]) -> None:
+    """Reject a backfill with too many ticks before any is planned, and suggest periods that fit."""
+    jobs = selection.periods.keys() - selection.excepted
+    alike = Counter((windows[key], tuple(selection.periods[key])) for key in jobs if selection.periods[key])
+    total = 0
+    daily = 0.0
+    async for (own, periods), job_count in in_slices(alike.items()):
+        ticks = job_count * sum(own.timeline.count(*period.as_span()) for period in periods)
+        total += ticks
+        daily += ticks / (1 + (periods[-1].last_ms - periods[0].first_ms) // 86_400_000)
+    if total <= TICKS_MAX:
+        return
+    cure = "choose fewer jobs"
+    if length := int(_FILL * TICKS_MAX / daily):
+        firsts = [days.first + timedelta(day) for day in range(0, (days.last - days.first).days + 1, length)[:_RANGES]]
+        lasts = [min(days.last, first + timedelta(length - 1)) for first in firsts]
+        ranges = ", ".join(map(period_option, firsts, lasts)) + (", and so on" if lasts[-1] < days.last else "")
+        cure += f", or split it: {ranges}"
+    raise Refusal("too_many_ticks", f"a backfill can have at most {TICKS_MAX} runs, not {total}; {cure}", 422)
 
 
 async def _select_job(
@@ -120,13 +149,12 @@ class _DayTicks:
         if key not in self.lacking[reason][-1:]:
             self.lacking[reason].append(key)
 
-    def notes(self, excepted: set[JobKey]) -> list[str]:
+    def notes(self, table: Table, excepted: set[JobKey]) -> list[str]:
         """Return one sentence for each recorded reason, with its jobs. Excepted jobs are not mentioned."""
         notes = []
         for reason, keys in self.lacking.items():
-            names = [key[1] for key in keys if key not in excepted]
-            if names:
-                notes.append(f"{listed(names)}: {reason}")
+            if names := listed_jobs(table, (key for key in keys if key not in excepted)):
+                notes.append(f"{names}: {reason}")
         return notes
 
     def newest_due(self, key: JobKey, windows: DataWindows) -> list[Stretch]:
