@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
+from functools import lru_cache
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
@@ -15,7 +16,8 @@ from agent.lineage import job_links, partitions
 from agent.lineage.job_keys import job_named, path_of, record_of, schedule_of
 from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.base_row import NEVER
+from agent.runtable.rows.tick_rows import Ranges, TickState
 from agent.runtable.table import Table
 from agent.util.time_sets import Periods, union
 
@@ -90,19 +92,10 @@ class Readers:
             windows = await self._cached_windows(key)
             timeline = Timeline() if windows is None else windows.timeline  # no ticks if it is not applied
             is_strict = dependency.trigger_rule in STRICT
-            idle = self._idle_spans(key)
+            schedule = schedule_of(self._table, key)
+            idle = _idle_spans(record_of(self._table, key).states, NEVER if schedule is None else schedule.since_ms)
             links[key] = Link(timeline, windows, strict=is_strict, idle=idle)
         return Reader(own, links, all_rules=job_links.all_agents_track_builds(self._table), reads_late=reads_late)
-
-    def _idle_spans(self, key: JobKey) -> Periods:
-        """Return the spans of a job's ticks that were left out on purpose, or are from before its schedule began."""
-        states = record_of(self._table, key).states
-        schedule = schedule_of(self._table, key)
-        earlier = () if schedule is None else states.within(through_ms=schedule.since_ms)
-        spans = [span for span in earlier if span.state is TickState.NONE]
-        if not _LEFT_OUT.isdisjoint(states.states):
-            spans += (span for span in states.within() if span.state in _LEFT_OUT)
-        return union((span.after_ms, span.through_ms) for span in spans)
 
     async def _with_builds(self, reader: Reader) -> Reader:
         """Return a reader with its `builds`: those among its dependencies, those among theirs, and so on."""
@@ -141,6 +134,15 @@ class Readers:
         # tick by tick.
         _project, function = key
         return takes_whole(reader.own, dependent.own, function)
+
+
+@lru_cache(maxsize=2048)
+def _idle_spans(states: Ranges, since_ms: int) -> Periods:
+    """Return the spans of a job's ticks that were left out on purpose, or are from before its schedule began."""
+    spans = [span for span in states.within(through_ms=since_ms) if span.state is TickState.NONE]
+    if not _LEFT_OUT.isdisjoint(states.states):
+        spans += (span for span in states.within() if span.state in _LEFT_OUT)
+    return union((span.after_ms, span.through_ms) for span in spans)
 
 
 def upstream_keys(table: Table, bundle: Bundle, read_ms: int | None = None) -> dict[str, JobKey]:

@@ -144,6 +144,8 @@ class TickLinks:
         found = []
         if depends_on_past(self._table, changed.key) and matters_after(changed.key, changed.after_ms + 1):
             found += [JobSpan(changed.key, *times) for times in await self._later_ticks(changed)]
+        if cause is Cause.STALE and self._all_rules and job_links.is_written_build(self._table, changed.key):
+            return found  # `_is_concerned` would reject each reader, and a family has hundreds
         for key in self._jobs_below(changed.key):
             found += [JobSpan(key, *times) for times in await self._outdated_ticks(key, changed, cause, matters_after)]
         return found
