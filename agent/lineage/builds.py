@@ -127,7 +127,8 @@ def value_ticks_of_build(table: Table, reader: Reader, tick_ms: int, key: JobKey
     if newest_ms is None:  # the build has never succeeded
         return list(awaited)
     if not awaited:  # no tick of the build falls into the reader's period
-        return [newest_ms]
+        is_absent_key = link.timeline.limits and not reader.own.bundle.job.partition
+        return [] if is_absent_key else [newest_ms]
     _project, name = key
     # A reader that accepts failures, or takes the values tick by tick, must see a failed tick as it is.
     sees_failures = not link.strict or name in jobs_read_by_tick(reader.own.bundle.job)

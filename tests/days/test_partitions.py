@@ -252,6 +252,14 @@ def test_a_full_rebuild_per_key_misses_one_tick_and_outlasts_the_last_load():
         assert shop.is_green()
 
 
+def test_a_total_stops_counting_the_last_rebuild_of_a_removed_key():
+    with shop_with(LOAD, job("marts", 3, needs=["load"], window=None), total(6, ["marts"], inputs=["marts"])) as shop:
+        shop.remove("globex", 4)
+        shop.ran(march(6))
+        assert (shop.written()[4], shop.written()[5]) == (1100, 150)
+        assert shop.is_green()
+
+
 def test_members_that_run_after_a_shared_job_keep_to_their_dates():
     with shop_with(job("rates", partitions=None), job("report", "rates", needs=["rates"])) as shop:
         shop.remove("globex", 3)

@@ -46,6 +46,7 @@ from agent.service.schedules.status import ScheduleStatus, State, TickFinder, st
 from agent.service.schedules.take_over import continues_after, take_over_notes
 from agent.service.schedules.terms import terms_of
 from agent.store.history.history import Namespaces, RunFilter
+from agent.util.pacing import paced
 from agent.util.text import listed
 
 LOOKED_AT_MAX: Final = 10_000  # schedules in one request of a list
@@ -226,6 +227,7 @@ class Schedules:
         )
         applied = await context.propose(command)
         notes = [f"change the name in its file too ({blob.path}), or `job apply` creates the job {name} again"]
+        await paced(table.graph_steps())
         awaited = families.sample(table.rows, project, new_name) if blob.job.partitions else name
         below = dict.fromkeys(partitions.family_key(table, key) for key in table.graph.downstreams((project, awaited)))
         if dependents := [relative_name(project, key) for key in below]:

@@ -113,11 +113,13 @@ def test_followers_get_neither_withheld_history_nor_ticks_after_their_last_day(s
     for hour in (1, 11, 12):
         shop.ran("total", hour)
     assert (hours(shop.record("mail.a").states), hours(shop.record("mail.b").states)) == ([11, 12], [11])
-    assert shop.run(shop.accept("load.a", 1, scheduled("mail.a", 1))).begun
+    shop.change(b=ACTIVE)
+    assert shop.run(shop.accept("load.b", 12, scheduled("mail.b", 12))).begun
 
 
 def test_a_member_that_needs_unloaded_history_joins_it(shop):
-    shop.define("report", needs=["load"])
+    shop.define("report", needs=["load", "total"])
+    assert shop.upstreams("report.a") == ["load.a", "total"]
     shop.ran("load.a", 1)
     shop.change(c=ACTIVE)
     shop.accept("report.c", 1, scheduled("load.c", 1))
