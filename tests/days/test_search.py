@@ -171,6 +171,15 @@ OF_MUTANTS = {
     ),
 }
 FOUND = {
+    "a failed tick that is then marked still gets its lookback": Story(
+        (Job("load", "load", 2, shape="items", lookback=2),),
+        (
+            Action(72, "fail", "load", hours=3, how="fr"),
+            Action(73.5, "late_rows", "load"),
+            Action(74.5, "mark", "load", 2),
+        ),
+        nights=2,
+    ),
     "a stale alert's command comes again once the failed reload that blocked it is repaired": Story(
         (Job("load", "load", 2, lookback=1), DAILY),
         (Action(72, "fail", "load", hours=8, how="old"), Action(81, "repair")),

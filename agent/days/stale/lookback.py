@@ -5,6 +5,7 @@ A run counts as the reload for a new tick only if all its work began after that 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from agent.jobspec.lookback import AGE_MAX_MS, ticks_before
@@ -12,10 +13,11 @@ from agent.jobspec.timeline import Timeline
 from agent.lineage.changes import finished_run
 from agent.lineage.job_keys import record_of, schedule_of
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.model import FinishedRow, Run
+from agent.runtable.rows.model import FinishedRow
 from agent.runtable.rows.tick_rows import UNDER_WAY, TickResult, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import tick_record
+from agent.runtable.ticks.tick_data import changed_at
 from agent.runtable.ticks.tick_results import state_of_row
 
 _ENDED_WELL: Final = frozenset({TickState.SUCCESS, TickState.SKIPPED})
@@ -45,28 +47,33 @@ def looks_back(table: Table, key: JobKey, result: TickResult, *, was_stale: bool
     if record_of(table, key).states.at(result.tick_ms) is TickState.MARKED_FAILED:
         return False
 
-    finished_runs = [row for row in _runs_of(table, key, result.tick_ms) if isinstance(row, FinishedRow)]
-    earlier_runs = [row for row in finished_runs if row.finished_at_ms < result.at_ms]
+    earlier_runs = [row for row in _finished_runs(table, key, result.tick_ms) if row.finished_at_ms < result.at_ms]
     if earlier_runs:
-        return not any(map(_has_looked_back, earlier_runs))
+        return not _has_looked_back(earlier_runs)
     return not was_stale  # a stale tick had data, although the table has dropped that run
 
 
-def _has_looked_back(row: Run | FinishedRow) -> bool:
-    """Return whether a run loaded or skipped its tick. One successful step counts, but a skip by `overlap` does not."""
-    return row.changed_index > 0 or state_of_row(row) in _ENDED_WELL
+def _has_looked_back(runs: Sequence[FinishedRow]) -> bool:
+    """Return whether a tick's runs loaded or skipped it. One successful step counts, but a skip by `overlap` does not.
+
+    A mark also counts as a change of data, so it hides whether a failed run loaded anything. Repeating the reloads is
+    safer than losing late rows.
+    """
+    states = set(map(state_of_row, runs))
+    if states & _ENDED_WELL:
+        return True
+    return TickState.MARKED_FAILED not in states and any(run.has_read and run.changed_index for run in runs)
 
 
-def _runs_of(table: Table, key: JobKey, tick_ms: int) -> list[Run | FinishedRow]:
+def _finished_runs(table: Table, key: JobKey, tick_ms: int) -> list[FinishedRow]:
     run_ids = table.awaiting.runs_of(*key, tick_ms)
-    rows = (table.rows.runs.get(run_id) or table.rows.finished.get(run_id) for run_id in run_ids)
-    return [row for row in rows if row is not None]
+    return [table.rows.finished[run_id] for run_id in run_ids if run_id in table.rows.finished]
 
 
 def _last_to_look_back(table: Table, key: JobKey, after_ms: int, through_ms: int) -> int | None:
     """Return the newest tick in a period that caused its reloads, even if it has failed or restarted since."""
     for tick_ms in reversed(table.past.within(key, after_ms, through_ms)):
-        if any(map(_has_looked_back, _runs_of(table, key, tick_ms))):
+        if _has_looked_back(_finished_runs(table, key, tick_ms)):
             return tick_ms
     return None
 
@@ -119,7 +126,7 @@ def _has_looked_back_from(table: Table, key: JobKey, timeline: Timeline, first_m
     for span in record_of(table, key).states.within(first_ms - 1, now_ms):
         if span.state in _ENDED_WELL and timeline.bounds(span.after_ms, span.through_ms) is not None:
             return True
-    return _last_to_look_back(table, key, first_ms - 1, now_ms) is not None
+    return changed_at(table, key, table.past.within(key, first_ms - 1, now_ms)) > 0  # it runs again, or failed later
 
 
 def _left_over(table: Table, key: JobKey, timeline: Timeline, tick_ms: int, lookback_ms: int) -> list[int]:

@@ -122,6 +122,10 @@ class AlertOracle:
             return set()
         return self._missing & set().union(*map(self._days.prerequisites, days))
 
+    def _is_blocked(self, day: Day) -> bool:
+        """Return whether a day has not run because an input is missing, which makes that input the root cause."""
+        return self._days.missing.get(day) == ABSENT and bool(self._blockers([day]))
+
     def _cause(self, day: Day) -> str:
         """Return why a day is missing. The reasons that only prime can tell apart count as one, which is ""."""
         if day in self._days.closed:
@@ -157,7 +161,8 @@ class AlertOracle:
         alert.last = message
         alert.named = set(alert.days)
         alert.blockers = set()
-        self._named[message] = set().union(*(self._days_of(root, message) for root in message.roots))
+        days = set().union(*(self._days_of(root, message) for root in message.roots))
+        self._named[message] = {day for day in days if not self._is_blocked(day)}
 
     # No news, no message
 
@@ -197,7 +202,7 @@ class AlertOracle:
         if not self._has_progressed(alert):
             raise Broken(NO_NEWS, f"alert {message} is repeated, although none of its days was rerun or dismissed")
         others = (one for one in self._alerts_in(message.namespace) if one.is_stale and not self._has_progressed(one))
-        covered = {day for other in others for day in other.named}
+        covered = {day for other in others if not other.blockers for day in other.named}
         if alert.is_stale and alert.days <= covered:
             raise Broken(NO_NEWS, f"alert {message} is repeated, although an unused command covers its days")
 
@@ -306,8 +311,8 @@ class AlertOracle:
         days = self._days
         if not days.is_wrong(day) or days.jobs[day.job].namespace != alert.first.namespace:
             return False
-        if days.missing.get(day) == ABSENT:  # if it is blocked, another job is the root cause
-            return not self._blockers([day])
+        if self._is_blocked(day):
+            return False
         return not (alert.is_stale and days.is_overtaken(day))
 
     def _check_lingering(self, until: float) -> None:

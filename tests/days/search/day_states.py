@@ -199,8 +199,8 @@ class DayStates:
                 state.is_requested = False
             state.unfinished.add(role)
             state.running.add(role)
-            state.errors.pop(role, None)
-            state.read_at[role] = self.now
+            if state.errors.pop(role, None) != LOST:  # the retry of a lost attempt may continue its work
+                state.read_at[role] = self.now
             self._running.add(day)
             if not state.has_succeeded:
                 self._reopen_followers(day)
@@ -232,7 +232,8 @@ class DayStates:
             self._end(day, role)
             state.unfinished.discard(role)
             self._look_back(day)
-            if role not in ITEMS or not state.unfinished:
+            is_step_of_unmarked_tick = role not in ITEMS and state.marked_at == -inf
+            if is_step_of_unmarked_tick or not state.unfinished:
                 self._looked_back.add(day)
             written = [one for one in self.changes if one.job == name] if job.kind == "build" else []
             for one in {day, *written}:
@@ -341,6 +342,7 @@ class DayStates:
             self.missing[day] = MARKED
             self[day].marked_at = self.now
             self._look_back(day)
+            self._looked_back.discard(day)
             self.closed.discard(day)
             self._tell_readers(day)
             self._reopen_followers(day)
