@@ -207,3 +207,19 @@ def test_a_family_name_selects_the_problems_of_all_its_keys(project):
     project(check, code=1)
     project("problems dismiss load --day 2024-01-05 --reason unpaid")
     project(check)
+
+
+@pytest.mark.parametrize(
+    ("keywords", "argument", "code"),
+    [
+        ("", "token: prime.PartitionSecret", 1),
+        ("partitions=[1, 2], steps=[partition]", "partition", 1),
+        ("partitions=[1, 2], args={'partition': 3}", "partition", 1),
+        ("steps=[partition]", "partition", 0),
+        ("args={'partition': 3}", "partition", 0),
+    ],
+)
+def test_only_a_partitioned_function_reserves_its_arguments(local, keywords, argument, code):
+    source = f"import prime\ndef partition(): ...\n@prime.job({keywords})\ndef load({argument}): ...\n"
+    write(local.root, {"jobs/jobs.py": source})
+    local("job validate", code)

@@ -14,7 +14,6 @@ from agent.cli.project.project_settings import Change, applied_settings, changes
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.client.errors import Refused
-from agent.jobspec.partitions import member_name, split_member
 from agent.project.requests import APPLY_S, EXECUTABLE, JOBS_MAX, archives_of, job_body, send_jobs
 
 if TYPE_CHECKING:
@@ -328,6 +327,8 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
 
     names: the jobs that the folder has.
     """
+    from agent.jobspec.partitions import split_member
+
     folder = selection.folder
     own = selection.own
     assert folder.project is not None
@@ -358,6 +359,8 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
 
 def unlisted_members(client: api.Client, selection: Selection) -> list[str]:
     """Return the active members whose keys were deleted from the fixed lists of the selected jobs."""
+    from agent.jobspec.partitions import member_name
+
     assert selection.folder.project is not None
     families = {family["name"]: family for family in applied_families(client, selection.folder.project.name)}
     specs = (job.file.parsed.job for job in selection.jobs if selection.name_of(job) in families)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 from threading import Event
 
 import pytest
 
 from prime import Client, RequestFailed
 from tests.cli.terminal import prime
+from tests.framework.effort import effort
 from tests.framework.waiting import until
 from tests.plugins.attempts import write
 
@@ -53,17 +55,40 @@ def total(report):
 def discover():
     prime.Client().add_partitions("customers", ["acme", "globex", "initech"])
 """
+NIGHTLY_JOBS = """
+import time
+from pathlib import Path
+
+import prime
+
+FOLDER = Path({folder!r})
+NIGHTLY = dict(times={times!r}, timezone={zone!r}, start={day!r}, window="1d")
+
+
+@prime.job(**NIGHTLY, partitions="customers", lookback="1d", compare_data=True)
+def load(run, partition):
+    while partition == "0" and (FOLDER / "hold").exists():
+        (FOLDER / "loading").touch()
+        time.sleep(0.1)
+    return 8 if (FOLDER / f"late-{{partition}}-{{run.day}}").exists() else 1
+
+
+@prime.job(**NIGHTLY, needs=[load], on_stale="run")
+def total(load):
+    with (FOLDER / "total").open("a") as file:
+        print(sum(load.values()), file=file)
+"""
 THREE_DAYS = "--from 2024-03-01 --to 2024-03-03"
 
 
 class Agency:
     """An applied project whose jobs note their work in files."""
 
-    def __init__(self, three, folder, name):
+    def __init__(self, three, folder, name, jobs=""):
         self.folder = folder
         self.hosts = ",".join(agent.url for agent in three.up)
         settings = f"project: {{name: {name}}}\nnamespaces: [{{name: data, job: {{path: jobs}}}}]\n"
-        write(folder, {"optimus.yaml": settings, "jobs/jobs.py": JOBS.format(folder=str(folder))})
+        write(folder, {"optimus.yaml": settings, "jobs/jobs.py": jobs or JOBS.format(folder=str(folder))})
         assert "prime partition add customers" in self.command("job apply").err
 
     def command(self, line, code=0):
@@ -152,3 +177,32 @@ def test_each_key_joins_all_its_families_although_the_leader_is_killed(three, tm
         members = {job["name"] for job in jobs if job["family"]}
         assert members == {f"{family}.{key}" for family in ("load", "report") for key in keys}
     agency.command("problems -p signups --strict")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.skipif(effort(short=True, long=False), reason="it takes minutes; `make long` runs it")
+def test_one_late_row_among_thirty_keys_reruns_one_total_and_a_new_key_delays_none(three, tmp_path):
+    now = datetime.now(UTC)
+    zone = f"Etc/GMT{now.hour - 12:+}"  # it is noon there, so the date cannot change during the test
+    day = str(now.date() - timedelta(days=2))
+
+    def jobs_with(*ticks):
+        times = [tick.isoformat(timespec="seconds") for tick in (now - timedelta(days=1), *ticks)]
+        return NIGHTLY_JOBS.format(folder=str(tmp_path), times=times, zone=zone, day=day)
+
+    agency = Agency(three, tmp_path, "nights", jobs_with())
+    client = Client("nights", agency.hosts)
+    client.add_partitions("customers", range(30))
+    assert agency.work(f"backfill --day {day}") == ([], [30])
+
+    tonight = jobs_with(datetime.now(UTC) + timedelta(seconds=20))
+    write(tmp_path, {f"late-29-{day}": "", "hold": "", "total": "", "jobs/jobs.py": tonight})
+    agency.command("job apply")
+    until((tmp_path / "loading").exists, "the night begins", 180)
+    client.add_partitions("customers", ["newcomer"])
+    (tmp_path / "hold").unlink()
+
+    until(lambda: {"30", "37"} <= {*(tmp_path / "total").read_text().split()}, "both totals are written", 300)
+    until(lambda: not client.request("problems?project=nights&consistent=true")["stale_ticks"], "nothing is stale", 180)
+    assert agency.notes("total") == ["30", "37"]
