@@ -72,13 +72,11 @@ def test_the_totals_count_each_batch_and_give_the_reasons_of_skips(tmp_path: Pat
 
     assert totals(1) == ["0 passed, 1 failed, 0 skipped"], "a static check has failed"
     (tmp_path / "skipped").write_text("no npm\n")
-    program(
-        tmp_path / "first/a/output", "SKIPPED [2] tests/a.py:7: no engine\n5 passed, 2 skipped in 61.0s (0:01:01)\n"
-    )
-    program(tmp_path / "first/b/output", "12 deselected in 0.1s\n")
+    program(tmp_path / "a/output", "SKIPPED [2] tests/a.py:7: no engine\n5 passed, 2 skipped in 61.0s (0:01:01)\n")
+    program(tmp_path / "b/output", "12 deselected in 0.1s\n")
     assert totals(0) == ["skipped 2: no engine", "skipped 1: no npm", "5 passed, 0 failed, 3 skipped"]
-    program(tmp_path / "rest/a/output", "9 passed in 1.0s\nwas a test's output\n1 failed, 1 passed, 2 errors in 3.0s\n")
-    program(tmp_path / "rest/b/output", "...Killed\n")
+    program(tmp_path / "c/output", "9 passed in 1.0s\nwas a test's output\n1 failed, 1 passed, 2 errors in 3.0s\n")
+    program(tmp_path / "d/output", "...Killed\n")
     assert totals(1)[-1] == "6 passed, 4 failed, 3 skipped"
 
 
