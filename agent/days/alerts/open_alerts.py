@@ -53,7 +53,7 @@ class Comparison(Generic[F]):
         source = self._source
         stored = row.told or self._adopted(row)
         before = [replace(one, root=meant(self._table, one.root), job=meant(self._table, one.job)) for one in stored]
-        findings = self._findings_of(before)
+        findings = self._findings_of(before, row.problem)
         now = _by_job(told_of(findings))
         is_spent = False
         async for told in in_slices(before):
@@ -79,14 +79,17 @@ class Comparison(Generic[F]):
         anchor = meant(self._table, row.root)
         return self.after_message(parts, {(told.root, told.job): told.days for told in parts if told.root == anchor})
 
-    def _findings_of(self, before: Sequence[Told]) -> list[F]:
-        """Return the findings with an alert's roots and cause, or else with the cause that its days have now."""
+    def _findings_of(self, before: Sequence[Told], announced: str) -> list[F]:
+        """Return the findings with an alert's roots and cause, or else with the cause that its days have now.
+
+        The `announced` cause is never news again, even after the alert has taken on another one. Its findings go first.
+        """
         pairs = [(told, finding) for told in before if told.days for finding in self._by_root.get(told.root, ())]
         found = [finding for told, finding in pairs if finding.cause == told.cause]
         if not found and self._source.causes_change:
             found = [finding for told, finding in pairs if common(told.days, finding.wrong[told.job])]
             found = [finding for finding in found if finding.cause == found[0].cause]
-        return list(dict.fromkeys(found))
+        return list(dict.fromkeys([finding for _told, finding in pairs if finding.cause == announced] + found))
 
     def after_message(self, covered: Iterable[Told], idle: Mapping[tuple[str, str], Periods]) -> tuple[Told, ...]:
         """Return the parts of an alert after a message about some days, which are given by root and job.
@@ -105,7 +108,12 @@ def told_of(findings: Iterable[F]) -> list[Told]:
 
 
 def _by_job(parts: Iterable[Told]) -> dict[tuple[str, str], Told]:
-    return {(told.root, told.job): told for told in parts}
+    """Merge the parts for each root and job, keeping the last cause."""
+    merged = dict[tuple[str, str], Told]()
+    for told in parts:
+        earlier = merged.get((told.root, told.job), told)
+        merged[told.root, told.job] = replace(told, days=union(earlier.days, told.days))
+    return merged
 
 
 def _bounded(parts: Iterable[Told]) -> tuple[Told, ...]:

@@ -28,6 +28,7 @@ class Team(Simulation):
     def __init__(self, channel, events):
         super().__init__(NIGHT - 6, self._begin)
         self.failing, self.minutes, self.specs, self.heard = set(), {}, {}, {}
+        self.exit_code = 1
         self.outputs = {}
         self.succeeded = Counter()
         self._notify = {"notify": [{"on": on, "channels": [f"{channel}://#data"]} for on in events]}
@@ -38,7 +39,9 @@ class Team(Simulation):
         name = environment["WORK"]
         took_ms = round(self.minutes.get(name, 1) * 60_000)
         fails = name in self.failing or f"{name}.{environment.get('PRIME_PARTITION')}" in self.failing
-        return Attempt(took_ms, int(fails), self.outputs, lambda code: self.succeeded.update({name: not code}))
+        return Attempt(
+            took_ms, self.exit_code if fails else 0, self.outputs, lambda code: self.succeeded.update({name: not code})
+        )
 
     def job(self, name, *above, minute=0, **keys):
         task = {"name": "container", "executor": "sim", "config": {"IMAGE": "none", "WORK": name}}
