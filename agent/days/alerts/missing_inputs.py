@@ -10,8 +10,15 @@ from agent.days.problems.census.queued_ticks import is_of_backfill
 from agent.days.problems.tick_ranges import Ticks
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of, path_of
+from agent.lineage.partitions import fans_in
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.table import Table
 from agent.util.time_sets import Periods, overlaps
+
+
+def inputs_of(table: Table, job: str) -> Iterator[str]:
+    """Return the jobs that a job reads, directly or through builds."""
+    return map(path_of, job_links.across_builds(table, job_of(job), job_links.upstreams))
 
 
 def backfilled_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
@@ -24,10 +31,7 @@ def backfilled_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
 
 def missing_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
     """Yield the open ticks of a job, except those that are merely late or already running again."""
-    for ticks in finder.open_ticks(job):
-        is_omitted = ticks.state is TickState.NEW_PARTITION  # a fan-in runs without a new key's history
-        if ticks.kind not in (OpenKind.OVERDUE, OpenKind.REPAIRING) and not is_omitted:
-            yield ticks
+    return (ticks for ticks in finder.open_ticks(job) if ticks.kind not in (OpenKind.OVERDUE, OpenKind.REPAIRING))
 
 
 def repaired_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
@@ -43,8 +47,10 @@ def reads_any(
 ) -> bool:
     """Return whether some days read any of the upstream ticks that `ticks_of` selects."""
     for job, days in days_by_job.items():
-        for upstream in map(path_of, job_links.across_builds(finder.table, job_of(job), job_links.upstreams)):
+        for upstream in inputs_of(finder.table, job):
             for ticks in ticks_of(finder, upstream):
+                if ticks.state is TickState.NEW_PARTITION and fans_in(finder.table, job_of(job), ticks.key):
+                    continue  # a fan-in runs without a new key's history
                 if finder.needs(upstream).kind.closes_earlier or overlaps(days, ticks.first_ms - 1, ticks.last_ms):
                     return True
     return False

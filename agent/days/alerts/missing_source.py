@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from agent.days.alerts import day_sets
 from agent.days.alerts.announcements import Subscribers, announcement_key
-from agent.days.alerts.missing_inputs import backfilled_ticks, missing_ticks, reads_any, repaired_ticks
+from agent.days.alerts.missing_inputs import backfilled_ticks, inputs_of, missing_ticks, reads_any, repaired_ticks
 from agent.days.alerts.open_alerts import told_of
 from agent.days.alerts.problem_messages import oldest_root, problem_facts
 from agent.days.alerts.source import PATIENCE_MS, Draft, Finding, Source, needs_of
@@ -102,8 +103,15 @@ class MissingSource(Source[_Missing]):
         return union(missing, self.in_progress(job, days))
 
     def is_blocked(self, days_by_job: Mapping[str, Periods]) -> bool:
-        """Return whether an input of the days is missing."""
-        return reads_any(self._finder, days_by_job, missing_ticks)
+        """Return whether an input of the days is missing, or is a stale build that needs an operator."""
+        inputs = (upstream for job in days_by_job for upstream in inputs_of(self._finder.table, job))
+        return not self._stale_builds.isdisjoint(inputs) or reads_any(self._finder, days_by_job, missing_ticks)
+
+    @cached_property
+    def _stale_builds(self) -> set[str]:
+        """The full rebuilds in open `stale` alerts. Others can be stale for a moment every night."""
+        rows = (row for row in self._finder.table.rows.announced.values() if row.facts.kind == "stale")
+        return {told.job for row in rows for told in row.told if told.days == day_sets.ALL_DAYS}
 
     def follows_up(self, job: str) -> bool:
         """Return whether the job has `on: stale`. Other receivers have never seen a key opened twice."""

@@ -93,7 +93,7 @@ class Source(ABC, Generic[F]):
         return True
 
     def repaired_ms(self, _job: str, _days: Periods, /) -> int:
-        """Return when an operator's last successful repair of any of these days ended, or 0."""
+        """Return when an operator's last successful repair of any of these days began, or 0."""
         return 0
 
 

@@ -49,7 +49,7 @@ class StaleSource(Source[Cause]):
         return days if job and self._work.is_in_repair(job) else ()
 
     def repaired_ms(self, job: str, days: Periods) -> int:
-        """Return when an operator's last successful repair of any of these days ended, or 0."""
+        """Return when an operator's last successful repair of any of these days began, or 0."""
         return self._work.repaired_ms(job, days)
 
     async def needs(self, findings: Sequence[Cause]) -> set[str]:

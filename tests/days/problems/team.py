@@ -68,7 +68,9 @@ class Team(Simulation):
 
     def news(self, minutes=10):
         self.until(self.now + minutes * MINUTE)
-        new = [event for event in self.alerts() if event.id not in self.heard]
+        rows = self.cluster.table.rows
+        events = sorted((*rows.given_up.values(), *rows.events.values()), key=lambda event: event.at_ms)
+        new = [event for event in events if event.id not in self.heard]
         self.heard |= {event.id: event for event in new}
         return new
 
