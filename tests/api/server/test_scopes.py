@@ -292,7 +292,8 @@ async def test_p8_a_task_has_few_routes_and_of_another_team_only_states(tmp_path
                 assert namespace == "ads" or not leaks(answer, ads), answer
                 if answer.status < 400:
                     answers[route.name] = answer
-        assert set(served["ads"]) == {"submitRun", "listRuns", "showRun", "waitForRun", "runOutputs", "listStates"}
+        of_runs = {"submitRun", "listRuns", "showRun", "waitForRun", "runOutputs", "listStates"}
+        assert set(served["ads"]) == {*of_runs, "showPartitions", "changePartitions"}
         assert MARKER in served["ads"]["runOutputs"].text
         assert set(served["pay"]) == {"listRuns", "listStates"}
         first = json.loads(served["pay"]["listStates"].text)["runs"][-1]
