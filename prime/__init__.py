@@ -69,6 +69,7 @@ class Run:
         scheduled_at: the tick, in UTC.
         start, end: the window, in the job's time zone. The end is exclusive.
         attempt: counts from 1.
+        ticks: how many ticks the window covers. It is more than 1 only in a batch.
     """
 
     def __init__(
@@ -78,23 +79,36 @@ class Run:
         end: datetime,
         id: str = "",  # noqa: A002  as in the API
         attempt: int = 1,
+        ticks: int = 1,
     ) -> None:
         self.scheduled_at = scheduled_at
         self.start = start
         self.end = end
         self.id = id
         self.attempt = attempt
+        self.ticks = ticks
 
     @property
     def day(self) -> date:
-        """The first day of the window."""
+        """The first day of the window. Raises Fail in a batch, where using it would leave out the other days."""
+        if self.ticks > 1:
+            raise Fail("run.day is unavailable in a batch; use run.days or run.start and run.end, or remove batch_size")
         return self.start.date()
 
+    @property
+    def days(self) -> list[date]:
+        """The dates that the window overlaps, oldest first."""
+        first = self.start.date()
+        last = max(first, (self.end - timedelta.resolution).date())
+        return [first + timedelta(offset) for offset in range((last - first).days + 1)]
+
     @classmethod
-    def of(cls, day: str | date) -> Run:
-        """Return a run whose window is one day in UTC, for unit tests."""
+    def of(cls, day: str | date, days: int = 1) -> Run:
+        """Return a run for unit tests. Its window is one day in UTC, or a batch of `days` that starts with `day`."""
+        if days < 1:
+            raise ValueError(f"days: expected at least 1, got {days}")
         start = datetime.combine(date.fromisoformat(day) if isinstance(day, str) else day, time(), timezone.utc)
-        return cls(start + timedelta(1), start, start + timedelta(1))
+        return cls(start + timedelta(days), start, start + timedelta(days), ticks=days)
 
     def __repr__(self) -> str:
         return f"<prime.Run {self.id or 'of a test'} from {self.start.isoformat()} to {self.end.isoformat()}>"
@@ -149,6 +163,7 @@ if TYPE_CHECKING:
         lookback: str | float | timedelta = ...,
         on_stale: str = ...,
         compare_data: bool = ...,
+        batch_size: int = ...,
         partitions: str | Sequence[str | int] = ...,
         steps: Sequence[Callable[..., Any]] = ...,
         for_each: Iterable[Any] | _Upstream = ...,
@@ -206,6 +221,8 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         on_stale: what to do when a finished tick's input changes: "wait" for a repair, "run" again, or "ignore" it.
         compare_data: declares that the job's only outputs are its return value and the tables passed to `wrote`.
             If a rerun produces the same data, downstream jobs do not need to rerun.
+        batch_size: how many ticks a backfill or repair may load in one call. The function must write the same data
+            for one long window as for its parts.
         partitions: run and track the job separately for each key, passed as `partition`. Either the name of a set
             (see `Client.add_partitions`) or a fixed list of keys.
         steps: functions that run before this one. An argument named after a step receives its return value.

@@ -41,6 +41,9 @@ DEADLINE: Final = "PRIME_DEADLINE"  # with STORE: the attempt does not time out 
 COMMAND: Final = "PRIME_COMMAND"  # runs in place of the task, with its packages
 FORK_SERVER: Final = "PRIME_FORK_SERVER"  # makes the command of a task a fork server, and lists its imports
 DEBUGGER: Final = "PRIME_DEBUGGER"
+BATCH: Final = "PRIME_BATCH_TICKS"  # the number of ticks in the window, if the run is a batch
+BATCH_SIZE_MAX: Final = 400
+ONLY_COMPARES: Final = "PRIME_ONLY_COMPARE"  # a `with.batch` test asks the `sql` task for the rows of COMPARE
 COMPARES: Final = "PRIME_COMPARE_DATA"  # the job has `compare_data`, so its task reports a hash
 
 # -- files -------------------------------------------------------------------------------------------------------------

@@ -18,7 +18,7 @@ from prime._dag_contract import TIMES_MAX
 
 _SCHEDULE: Final = {"cron": "interval", "times": "times", "start": "start_date"}
 _OF_TASK: Final = ("for_each", "approval")
-_OF_BEHAVIOR: Final = ("on_stale", "lookback", "check_rows", "compare_data", "expect_gaps")
+_OF_BEHAVIOR: Final = ("on_stale", "lookback", "check_rows", "compare_data", "expect_gaps", "batch_size")
 _OF_ATTEMPTS: Final = ("timeout", "pool", "memory")
 _OTHERS: Final = ("after", "needs", "window", "timezone", "args", "assets", "store")
 _SHORT: Final = {*_SCHEDULE, *RETRY, *_OF_TASK, *_OF_BEHAVIOR, *_OF_ATTEMPTS, *_OTHERS}

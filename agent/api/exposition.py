@@ -211,6 +211,7 @@ async def _ticks(service: Service) -> list[Measurement]:
 def _table(replica: Replica) -> Iterator[Measurement]:
     table = replica.table
     yield "prime_runs_finished_total", replica.history_writer.counts
+    yield "prime_executions_finished_total", replica.history_writer.counts - replica.history_writer.passenger_counts
     limits = table.rows.limits
     used = statistics.used(table)
     yield "prime_table_bytes", used.pop("bytes_max")

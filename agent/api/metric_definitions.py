@@ -120,6 +120,7 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
     "Runs": (
         Metric("prime_runs_unfinished", "Unfinished runs: queued, running.", ("state",)),
         Metric("prime_runs_finished_total", "Finished runs.", ("state", "reason")),
+        Metric("prime_executions_finished_total", "Finished runs, counting each batch once.", ("state", "reason")),
         Metric(
             "prime_runs_waiting",
             "Queued runs by reason: the job's concurrency limit, or dependencies (gates).",

@@ -65,6 +65,8 @@ def run(row: Run, reports: Iterable[Report] = ()) -> r.RunView:
         gates=[_gate(gate) for gate in row.gates],
         replay=row.replay or None,
         repeats=row.repeats or None,
+        batch=row.batch or None,
+        batch_size=len(row.batch_ticks) or None,
         unchanged=row.unchanged and row.final,
         notifications=[
             r.UnsentView(event=unsent.kind, endpoint=unsent.endpoint, instance=unsent.instance or None)

@@ -69,6 +69,8 @@ async def gone_tick(context: Context, project: str, job: str, tick_ms: int) -> t
     """Return the successful run of a tick and why its value is gone; None if it is not."""
     if (run := await successful_run(context, project, job, tick_ms)) is None:
         return None
+    if run.batch:
+        return run, "a batch returns no value for each tick"
     last = last_steps(run)
     cause = await cause_of(context, _with_items(run, *last)) if len(last) == 1 else ""
     return (run, cause) if cause else None

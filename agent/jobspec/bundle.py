@@ -118,6 +118,7 @@ class Bundle:
         timetables: those that the job has had and has. Unset, and missing in the blob, if it has never had another one.
         files: {entry of the job's `files`: hash of its archive}. Unset, and missing in the blob, if it has none.
         added_ticks, former_windows: as in `Timeline`. They are unset too if there are none.
+        batch: the number of ticks that `interval` combines. Unset, and missing in the blob, unless it is a batch.
     """
 
     job: JobSpec
@@ -139,6 +140,12 @@ class Bundle:
     files: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     added_ticks: tuple[AddedTick, ...] | msgspec.UnsetType = msgspec.UNSET
     former_windows: tuple[FormerWindow, ...] | msgspec.UnsetType = msgspec.UNSET
+    batch: int | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def unbatched(self) -> Bundle:
+        """The bundle in which each tick has its own window."""
+        return replace(self, interval=None, batch=msgspec.UNSET) if self.batch else self
 
     @property
     def blobs(self) -> tuple[str, ...]:

@@ -61,6 +61,7 @@ class DataWindows:
     @staticmethod
     def of(bundle: Bundle, timeline: Timeline | None = None) -> DataWindows:
         """Return the windows of a job. timeline: its ticks, if they are not those of the bundle."""
+        bundle = bundle.unbatched
         job = bundle.job
         spec = bundle.preset or bundle.job.task.window
         has_length = intervals.has_length(job, spec)

@@ -28,9 +28,10 @@ def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
     stored without a window has this preset.
 
     An interval that the run's request has set replaces the window. Only the window's `location` still counts.
+    A batch's interval is already in the time zone of its ticks, which may be a former one.
     """
     if bundle.interval is not None:
-        return _on_clock(bundle.interval, zone_of(bundle))
+        return bundle.interval if bundle.batch else _on_clock(bundle.interval, zone_of(bundle))
     added = bundle.added_ticks and bundle.timeline.added_at(milliseconds(scheduled_at))
     if added:
         is_in_utc = rule_of(bundle).is_incremental and not has_sources(bundle.job)

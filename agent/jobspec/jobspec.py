@@ -196,6 +196,7 @@ class BehaviorSpec:
         expect_gaps: True if the time that its schedule leaves out is no problem, else UNSET.
         on_stale, lookback: as written. `when_stale` has the default.
         compare_data: True if a run that repeats the data of its tick outdates no reader, else UNSET.
+        batch_size: how many ticks a backfill or repair may load in one execution. UNSET means one.
     """
 
     depends_on_past: bool = False
@@ -221,6 +222,7 @@ class BehaviorSpec:
     lookback: str | UnsetType = UNSET
     compare_data: bool | UnsetType = UNSET
     expect_gaps: bool | UnsetType = UNSET
+    batch_size: int | UnsetType = UNSET
 
     @property
     def when_stale(self) -> OnStale:

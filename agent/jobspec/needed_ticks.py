@@ -103,7 +103,7 @@ def past_kind(job: JobSpec, preset: WindowSpec | None = None) -> PastKind:
         return PastKind.EACH_TICK
     if behavior.needs_ticks is NeedsTicks.LATEST:
         return PastKind.CURSOR if job.state else PastKind.REBUILD  # `state` implies this value
-    if behavior.catch_up or behavior.depends_on_past or behavior.compare_data:
+    if behavior.catch_up or behavior.depends_on_past or behavior.compare_data or behavior.batch_size:
         return PastKind.EACH_TICK
     if intervals.has_length(job, preset or job.task.window):
         repeats_old_ticks = behavior.when_stale is OnStale.RUN  # so its author knows that they are safe to run

@@ -29,6 +29,7 @@ class HistoryWriter:
     """The writer of the history, with its own thread. Start it with `run_forever`.
 
     runs: waiting runs by id. counts: runs that ended since this agent started, by (state, reason).
+    passenger_counts: those of them that shared another run's execution.
     """
 
     def __init__(self, history: History, old_index: int, arrived: Callable[[], None]) -> None:
@@ -40,6 +41,7 @@ class HistoryWriter:
         """
         self.runs: dict[str, Run] = {}
         self.counts: Counter[tuple[str, str]] = Counter()
+        self.passenger_counts: Counter[tuple[str, str]] = Counter()
         self._history = history
         self._old_index = old_index
         self._arrived = arrived
@@ -64,8 +66,9 @@ class HistoryWriter:
         self._queued.set()
         if index <= self._old_index:
             return False
-        counted = (end.run for end in finished if not end.noted and end.run.origin is not Origin.TEST)
+        counted = [end.run for end in finished if not end.noted and end.run.origin is not Origin.TEST]
         self.counts.update((run.state, run.reason or "") for run in counted)
+        self.passenger_counts.update((run.state, run.reason or "") for run in counted if run.is_passenger)
         return True
 
     def reached(self, applied_index: int) -> int:

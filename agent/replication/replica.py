@@ -510,7 +510,7 @@ class Replica:
         if applied.finished:
             if self.history_writer.add(entry.index, applied.finished) and self.leads:  # logged by the leader only
                 for finished in applied.finished:
-                    if not finished.noted:
+                    if not (finished.noted or finished.run.is_passenger):
                         log.info("run ended", extra=_log_fields(finished.run))
             self._notify_ended(finished.run.id for finished in applied.finished)
         return applied

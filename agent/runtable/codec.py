@@ -94,6 +94,7 @@ AnyCommand = (
     | c.CreateRepair
     | c.RepairTick
     | c.StartRepairTick
+    | c.StartRepairBatch
     | c.EndRepairPart
     | c.ResumeCluster
 )
@@ -112,6 +113,7 @@ _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
     20: (c.PutState, c.Decide),
     21: (c.PutLedger, c.PutDoubts, c.DismissDoubts),
     22: (c.SubmitWithCode, c.SubmitCorrecting, c.DismissGaps),
+    24: (c.StartRepairBatch,),
 }
 LEVELS: Final = dict.fromkeys(get_args(AnyCommand), 1) | {one: at for at, added in _ADDED.items() for one in added}
 _NO_LEVEL: Final = 0x80  # first bytes from here on begin a msgpack array

@@ -64,6 +64,7 @@ class With:
     secrets: Mapping[str, Secret] = field(default_factory=dict, repr=False)
     files: Mapping[str, str] = field(default_factory=dict)
     environment: str = ""
+    batch: int = 0
     state: Mapping[str, Any] = field(default_factory=dict)
     partitions: tuple[str, ...] = ()
 

@@ -45,6 +45,7 @@ from agent.testing.case import (
 from agent.testing.comparison import NUMBER, is_integer, time_of
 from agent.testing.expected_values import COMPILED, COMPILED_INSTANCE, OF_INSTANCE, OF_RUN, OF_TEST, Check, check_text
 from agent.util import dates
+from prime._contract import BATCH_SIZE_MAX
 
 VERSION: Final = 1
 _KEYS: Final = ("job", "scope", "at", "with", "given", "expect", "skip", "timeout")  # of a test; also defaults for all
@@ -240,7 +241,10 @@ class CaseReader:
             environment=reader.string("environment", ""),
             state=read_state(reader),
             partitions=reader.strings("partitions"),
+            batch=reader.integer("batch", 0, minimum=2, maximum=BATCH_SIZE_MAX),
         )
+        if values.batch and self._scope is not Scope.JOB:
+            reader.problem("batch", "compares the runs of one job; set `scope: job`")
         if values.partitions:
             check_keys(reader, values.partitions)
         self._check_paths(reader, "files", values.files)

@@ -15,6 +15,7 @@ from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.yaml_document import Node, Scalar, Sequence
 from agent.project.environments import EnvironmentVariable
 from agent.testing.accidents import expects_refusal, missing_items, not_compared, out_of_scope, unexpected_failure
+from agent.testing.batch_tests import BatchTest
 from agent.testing.case import Case, Expectation, address_of, advised
 from agent.testing.comparison import Comparison, Difference, time_of
 from agent.testing.compilation import Compilation
@@ -80,17 +81,20 @@ def run_case(engine: Engine, index: JobIndex, case: Case) -> Outcome:
 
 def _carry_out(engine: Engine, index: JobIndex, case: Case, sandbox: Sandbox, until_s: float) -> Outcome:
     """Run the jobs of a test and compare what they leave. until_s: when to give up, in monotonic time."""
+    wait = partial(_wait, engine, sandbox.client, until_s=until_s)
+    batch = BatchTest(index, case, wait) if case.with_.batch else None
     try:
         sandbox.apply()
-        submitted = sandbox.submit()
+        submitted = {} if batch else sandbox.submit()
     except Refused as error:
         return _of_refusal(index, case, sandbox.folder, error)
     try:
-        state, runs = _wait(engine, sandbox.client, submitted, until_s)
+        state, runs = batch.run_together(sandbox) if batch else wait(submitted)
+        unequal = batch.compare_with_single_runs(sandbox) if batch and state == "success" else []
     except _TimedOut as error:
         return Outcome(case, State.FAILED, reason=f"the test has not ended within {case.timeout_s:g} s: {error}")
     results = RunResults(sandbox.client, sandbox.jobs[0].spec.name, state, runs, sandbox.folder, sandbox.is_real)
-    differences = _differences(index, case, sandbox.folder, results) + unexpected_failure(case, state)
+    differences = _differences(index, case, sandbox.folder, results) + unexpected_failure(case, state) + unequal
     executors, notes = _executors(index, sandbox, runs)
     broken = results.breakdowns() - {_text_of(one.value) for one in case.expect if one.key == "reason"}
     replaced = _started(sandbox, runs, real=False)

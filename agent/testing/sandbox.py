@@ -155,20 +155,32 @@ class Sandbox:
     def submit(self) -> dict[str, Any]:
         """Start the run or the pipeline of the test, and return the response."""
         case = self._case
-        values = self._case.with_
         scope = case.scope
         if scope is Scope.JOB and self._index.partitions(case.job):
             scope = Scope.DOWNSTREAM  # a pipeline of just the members, because no other job is applied
-        kind = "runs" if scope is Scope.JOB else "pipelines"
+        if scope is Scope.JOB:
+            return self._start(case.job, "runs", self.given, {}, {})
+        return self._start(case.job, "pipelines", self.given, {}, {"scope": str(scope)})
+
+    def start_run(
+        self, job: str, given: Mapping[Address, Given], config: Mapping[str, str], **keys: object
+    ) -> dict[str, Any]:
+        """Start one job or member with more config values and request keys, and return the response."""
+        return self._start(job, "runs", {at: one for at, one in given.items() if at.job == job}, config, keys)
+
+    def _start(
+        self, job: str, kind: str, given: Mapping[Address, Given], config: Mapping[str, str], keys: Mapping[str, object]
+    ) -> dict[str, Any]:
+        values = self._case.with_
         body: dict[str, Any] = {
-            "scheduled_at": case.at.isoformat(),
+            "scheduled_at": self._case.at.isoformat(),
             "params": {name: self._text(text) for name, text in values.params.items()},
-            "config": {name: self._text(text) for name, text in values.config.items()},
-            "given": {str(address): self._request(given) for address, given in self.given.items()},
-            **({} if scope is Scope.JOB else {"scope": str(scope)}),
+            "config": {name: self._text(text) for name, text in {**values.config, **config}.items()},
+            "given": {str(address): self._request(one) for address, one in given.items()},
+            **keys,
         }
         answer: dict[str, Any] = self.client.post(
-            ["projects", self.name, "jobs", case.job, kind], body, key=str(uuid.uuid4())
+            ["projects", self.name, "jobs", job, kind], body, key=str(uuid.uuid4())
         )
         return answer
 

@@ -112,6 +112,8 @@ class DataHashes:
         bundle = await asyncio.to_thread(self._renderer.bundle, run.bundle)
         if not bundle.job.behavior.compare_data:
             raise _NotCompared("the run was created without compare_data")
+        if run.batch:
+            raise _NotCompared("a batch always counts as changed")
         if note.facts.get(OUTPUTS_FACT) == DROPPED:
             raise _NotCompared("some of its outputs were dropped")
         ended = _Ended(

@@ -37,6 +37,7 @@ SAID_TWICE: Final = (  # of which the second does nothing, whenever it comes
     c.GateAnswered,
     c.ReplayTicks,
     c.StartRepairTick,
+    c.StartRepairBatch,
     c.EndRepairPart,
     c.TickOverdue,
     c.ScheduleTicks,

@@ -91,12 +91,23 @@ def _check_records(table: Table) -> None:
 
 def check_run(table: Table, run: Run) -> None:
     """Check one run of the table, without the indexes. Cost: proportional to the run."""
+    if run.is_passenger:
+        _check_passenger(table, run)
+        return
     _check_run(run)
     check_gates(table, run)
     for instance in run.instances:
         _check_owner(table.rows, run, instance)
     _check_workspace(table.rows, run)
     assert run.id not in table.rows.finished, f"{run.id}: in the table and finished"
+
+
+def _check_passenger(table: Table, run: Run) -> None:
+    """Check that a passenger has an unfinished lead that will end it (P1), and no work of its own."""
+    lead = table.rows.runs[run.batch]
+    assert [one.scheduled_at_ms for one in (*table.replaying.passengers(lead), lead)] == [*lead.batch_ticks], run.id
+    assert (run.state, run.started_at_ms) == (lead.state, lead.started_at_ms), f"{run.id}: differs from its lead"
+    assert not any((run.instances, run.gates, run.end_due_ms, run.claimed, run.held)), f"{run.id}: waits by itself"
 
 
 def _check_workspace(rows: TableImage, run: Run) -> None:
@@ -446,15 +457,17 @@ def check_replays(table: Table) -> None:
     assert set(replaying.ready) == set(fresh.ready), "replays that would not go on (P1)"
     assert (set(replaying.repairs), replaying.of_jobs) == (set(fresh.repairs), fresh.of_jobs), "repairs that go on (P1)"
     for run in rows.runs.values():
-        assert not run.replay or run.id in replaying.runs(run.replay), f"{run.id}: its replay does not know it"
+        assert not run.replay or (run.batch or run.id) in replaying.runs(run.replay), (
+            f"{run.id}: its replay does not know it"
+        )
 
 
 def _check_replay(table: Table, replay: Replay, runs: list[Run]) -> None:
     where, plan = f"{replay.id} ({replay.state})", replay.plan
-    assert set(table.replaying.runs(replay.id)) == {run.id for run in runs}, f"{where}: its runs"
+    assert set(table.replaying.runs(replay.id)) == {run.batch or run.id for run in runs}, f"{where}: its runs"
     assert 1 <= plan.parallel <= PARALLEL_MAX, where
     assert len(replay.audit) <= AUDIT_MAX, f"{where}: its audit (P12)"
-    first_time = [run for run in runs if not _is_back(run)]
+    first_time = [run for run in runs if not _is_back(run) and not run.is_passenger]
     assert len(first_time) <= plan.parallel, f"{where}: more runs at once than it may have"
     assert len(replay.progress) == len(plan.jobs), where
     for place in range(len(plan.jobs)):

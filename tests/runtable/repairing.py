@@ -10,9 +10,10 @@ from msgspec.structs import replace
 from agent.days.reconciler.goal_ticks import InputsAt, TickInputs
 from agent.days.reconciler.passes import Command
 from agent.days.reconciler.reconciler import QUIET_MS, Reconciler
+from agent.jobspec.batches import cut
 from agent.jobspec.bundle import timing_bundle
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.jobspec import JobSpec, TaskSpec
+from agent.jobspec.jobspec import JobSpec, TaskSpec, WindowSpec
 from agent.jobspec.reads import Read, Reader
 from agent.runtable import codec
 from agent.runtable import commands as c
@@ -28,6 +29,8 @@ from tests.runtable.replaying import template
 
 PLAIN_JOB = JobSpec(version=3, name="job", owner="me", task=TaskSpec(name="shell"))
 PLAIN_WINDOWS = DataWindows.of(timing_bundle(PLAIN_JOB, "p", "n", {}))
+HOURLY_JOB = JobSpec(version=3, name="job", owner="me", task=TaskSpec(name="shell", window=WindowSpec(size="1h")))
+HOURLY_WINDOWS = DataWindows.of(timing_bundle(HOURLY_JOB, "p", "n", {}))
 
 
 def repaired(job: str, *hours: int, run: c.SubmitRun | None = None, at_once: int = 0) -> ReplayJob:
@@ -66,6 +69,14 @@ class Source:
             return TickInputs(gates, reads, of_jobs, Reader(PLAIN_WINDOWS, {}))
 
         return inputs_at
+
+    async def batches(self, job: ReplayJob, ticks):
+        """See `TickSource`."""
+        return cut(HOURLY_WINDOWS, ticks, job.batch_size)
+
+    async def store_batch(self, job: ReplayJob, ticks) -> str:
+        """See `TickSource`."""
+        return "combined"
 
     async def inheritance(self, job: ReplayJob, tick_ms: int, above: TickInputs) -> c.Inheritance:
         """See `TickSource`."""
@@ -124,8 +135,8 @@ class Repairing(Hourly):
         return sorted(map(_name, self.going()))
 
     def going(self) -> list[Run]:
-        """The unfinished runs of repairs."""
-        return [run for run in self.table.rows.runs.values() if run.replay]
+        """The unfinished runs of repairs. A lead stands for its batch."""
+        return [run for run in self.table.rows.runs.values() if run.replay and not run.is_passenger]
 
     def finish(self, name: str, reason: Reason | None = None) -> None:
         """The run of a repair, such as `a0`, is given out and ends."""

@@ -93,7 +93,7 @@ async def _logs(request: web.Request, parameters: LogsQuery) -> web.StreamRespon
     if parameters.before is not None:
         _time_ns(parameters.before)  # refuses what is no time, before the response begins
     context = context_of(request)
-    run = await context.service.queries.run(request.match_info["run"])
+    run = await context.service.queries.execution(request.match_info["run"])
     name = request.match_info["instance"]
     may_come = parameters.follow and not run.final
     instance, _last = context.service.queries.find_attempt(run, name, None if may_come else parameters.attempt)

@@ -37,10 +37,21 @@ from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
 from agent.util.suggested_commands import Argument
 from agent.util.timestamps import milliseconds, moment
+from prime._contract import BATCH_SIZE_MAX
 
 # See `body_hash`.
-_LATER_KEYS: Final = ("reason", "upstream", "downstream", "backfill", "from", "to", "full_refresh", "all", "old_code")
-"""A repair has the first of these that one of its replays has."""
+_LATER_KEYS: Final = (
+    "reason",
+    "upstream",
+    "downstream",
+    "backfill",
+    "from",
+    "to",
+    "full_refresh",
+    "all",
+    "old_code",
+    "batch_size",
+)
 
 
 def _repair_request(request: web.Request, sent: r.RepairBody) -> RepairRequest:
@@ -71,6 +82,7 @@ def _repair_request(request: web.Request, sent: r.RepairBody) -> RepairRequest:
         all_listed=sent.all_listed,
         old_code=sent.old_code,
         parallel=sent.parallel,
+        batch_size=sent.batch_size or BATCH_SIZE_MAX,
         key=idempotency_key(request),
         body_hash=body_hash(request.path, sent, _LATER_KEYS),
         why=sent.reason,
@@ -182,6 +194,7 @@ async def _plan_view(table: Table, plan: RepairPlan) -> r.RepairPlanView:
     left_out = plan.left_out
     return r.RepairPlanView(
         total=len(ticks),
+        executions=plan.executions,
         left_out_total=len(left_out),
         open_total=sum(tick.is_open for tick in left_out),
         under_way_total=sum(tick.under_way for tick in left_out),
@@ -228,6 +241,7 @@ async def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
         state=state,
         ticks=sum(part.plan.total for part in parts),
         made=sum(part.made for part in parts),
+        executions=sum(part.executions for part in parts),
         passed=sum(part.passed for part in parts),
         blocked=sum(part.blocked for part in parts),
         counts=dict(sum((Counter(part.counts) for part in parts), Counter[str]())),

@@ -60,6 +60,7 @@ async def _view(request: web.Request, whole: Replay) -> r.ReplayView:
         state=row.state,
         ticks=plan.total,
         made=row.made,
+        executions=row.executions,
         passed=row.passed,
         counts=row.counts,
         jobs=jobs,

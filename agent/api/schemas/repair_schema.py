@@ -16,6 +16,7 @@ from agent.jobspec.data_windows import DataDays
 from agent.lineage.ledger_rows import OutdatedCause
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState
 from agent.util.suggested_commands import Argument
+from prime._contract import BATCH_SIZE_MAX
 
 LISTED_MAX: Final = 10_000  # entries of each list in a request or a plan
 _LIST: Final = msgspec.Meta(max_length=LISTED_MAX)
@@ -79,6 +80,7 @@ class RepairBody(Request, frozen=True):
       and excludes `all` and `backfill`. With `full_refresh`, it also rebuilds their dbt models that have old code.
     - `parallel`: how many runs may be active at a time.
     - `partitions`: only the jobs for these partition keys, before `upstream` and `downstream` add others.
+    - `batch_size`: lowers the `batch_size` of the jobs. With 1, each tick runs alone.
     - `reason`: why, for the audit log of its replays.
     """
 
@@ -105,6 +107,7 @@ class RepairBody(Request, frozen=True):
     full_refresh: bool = False
     all_listed: bool = msgspec.field(default=False, name="all")
     old_code: bool = False
+    batch_size: Annotated[int, msgspec.Meta(ge=1, le=BATCH_SIZE_MAX)] | None = None
 
     def __post_init__(self) -> None:
         times = self.since, self.until, self.first, self.last
@@ -261,6 +264,7 @@ class RepairPlanView(View, frozen=True):
 
     - `ticks`, `left_out`: the first 10,000 ticks of each kind. `more_ticks` and `more_left_out` have all others.
     - `total`, `jobs`: the number of ticks that it runs, and of their jobs.
+    - `executions`: the expected number of executions. It is below `total` if ticks run in batches.
     - `open_total`, `under_way_total`: how many of `left_out_total` are missing or stale now, and `under_way`.
     - `older_total`, `stale_total`: how many of them `older` and `stale` would include, alone or with the other.
     - `unloaded_total`: how many of them a backfill leaves out because a load has had no run: one behind a job that
@@ -290,12 +294,14 @@ class RepairPlanView(View, frozen=True):
     models: list[PlannedModelView] = []
     risks: list[RiskView] = []
     warnings: list[ProblemView] = []
+    executions: int = 0
 
 
 class RepairView(View, frozen=True):
     """A repair. `ticks`, `made`, `counts`, `runs` and `why` are as in `ReplayView`, for all its replays.
 
     - `replays`: their ids. The first is that of the repair. Cancel and resume of one act on all.
+    - `executions`: `made`, with each batch counted once.
     - `passed`: the number of ticks that got no run.
     - `blocked`: how many of these still need one, mostly because an upstream tick has failed again.
     - `backfill`: null if it is no backfill.
@@ -317,6 +323,7 @@ class RepairView(View, frozen=True):
     finished_at: datetime | None
     backfill: BackfillView | None
     automatic: bool = False
+    executions: int = 0
 
 
 class RepairPlanAnswer(View, frozen=True):

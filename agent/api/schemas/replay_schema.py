@@ -121,6 +121,7 @@ class ReplayView(View, frozen=True):
     - `start`, `end`: the requested period.
     - `ticks`: the number of ticks of all its jobs.
     - `made`: the number of ticks that got a run.
+    - `executions`: `made`, with each batch counted once. In `runs`, the lead stands for its batch.
     - `passed`: the number of ticks that were skipped because of `reprocess`.
     - `counts`: the number of ticks by the final state of their run.
     - `jobs`: the requested job, then the jobs downstream of it.
@@ -163,6 +164,7 @@ class ReplayView(View, frozen=True):
     backfill: BackfillView | None = None
     asking: list[str] = msgspec.field(default_factory=list)
     automatic: bool = False
+    executions: int = 0
 
 
 class ReplayAnswer(View, frozen=True):

@@ -311,6 +311,8 @@ class RunView(View, frozen=True):
     - `replay_kind`: whether `replay` is a `backfill`, a `repair` or a `replay`. Null if that is forgotten.
     - `unchanged`: its job has `compare_data`, and it has left the data of its tick as it was.
     - `family`, `partition`: the partitioned job that it belongs to, and its key. Both are null for other jobs.
+    - `batch`: the ID of the run that executes its batch and has the attempts and logs. Null if it ran alone.
+    - `batch_size`: in that run, the number of ticks in the batch. Otherwise null.
     """
 
     id: str
@@ -340,6 +342,8 @@ class RunView(View, frozen=True):
     unchanged: bool = False
     family: str | None = None
     partition: str | None = None
+    batch: str | None = None
+    batch_size: int | None = None
 
 
 class RunAnswer(View, frozen=True):

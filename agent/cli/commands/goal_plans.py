@@ -129,7 +129,8 @@ def _summary(plan: api.RepairPlanView, kind: str) -> str:
     left_out = count(excluded(plan), "run")
     if plan["total"]:
         left = f"; {excluded(plan)} left out" if excluded(plan) else ""
-        return f"{count(plan['total'], 'run')} of {count(plan['jobs'], 'job')} planned{left}"
+        executions = formatting.in_executions(plan.get("executions"), plan["total"])
+        return f"{count(plan['total'], 'run')} of {count(plan['jobs'], 'job')} planned{executions}{left}"
     if plan["open_total"] or (kind == "backfill" and excluded(plan)):
         return f"nothing to run: the plan leaves out {left_out}"
     return "nothing to run" if kind == "backfill" else "nothing to repair: no selected day is missing"

@@ -16,6 +16,7 @@ from agent.cli.project.unapplied import wait_for_dev
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.cli.terminal.suggestions import completed
+from prime._contract import BATCH_SIZE_MAX
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -56,6 +57,11 @@ def goal_options(command: F) -> F:
         click.option(
             "--parallel", default=10, show_default=True, type=click.IntRange(1, 100), help="Maximum concurrent runs."
         ),
+        click.option(
+            "--batch-size",
+            type=click.IntRange(1, BATCH_SIZE_MAX),
+            help="Lower the jobs' batch_size. With 1, each day runs separately.",
+        ),
         click.option("--dry-run", is_flag=True, help="Show the plan without running it."),
         click.option("-y", "--yes", is_flag=True, help="Skip confirmation."),
         click.option("--wait", is_flag=True, help="Wait for completion. Exit with 1 if a run fails or cannot start."),
@@ -95,6 +101,7 @@ def run(
     older: bool,
     full_refresh: bool,
     parallel: int,
+    batch_size: int | None,
 ) -> Outcome:
     """Plan and start a repair or backfill. The arguments after `ask` are those of `goal_options`.
 
@@ -105,6 +112,8 @@ def run(
     body |= {"stale": stale, "older": older, "parallel": parallel}
     if full_refresh:  # agents before 0.25.0 refuse the key
         body["full_refresh"] = True
+    if batch_size:  # agents before 0.28.0 refuse the key
+        body["batch_size"] = batch_size
     shown = None
     kind = "backfill" if "backfill" in body else "repair"
     wait_for_dev(client)
@@ -229,6 +238,7 @@ def _result(ended: api.RepairView | api.ReplayView) -> str:
         outcome = f"{sum(ended['counts'].values())} of {runs} done{saved}"
     else:
         outcome = f"{ended['counts'].get('success', 0)} of {runs} succeeded"
+    outcome += formatting.in_executions(ended.get("executions"), ended["made"])
     return f"{replay.kind_of(ended)} {ended['id']}  {state}  {outcome}; {completed(ended['why'])}"
 
 

@@ -382,7 +382,9 @@ def until_ended(client: api.Client, replay: Whole) -> Whole:
             while replay["finished_at"] is None:
                 replay = cast("Whole", client.patient(poll))
                 if replay["finished_at"] is None:
-                    progress.show(_ended(replay), _bad(replay), replay["why"])
+                    executions = formatting.in_executions(replay.get("executions"), replay["made"])
+                    started = f"{replay['made']} started{executions}; " if executions else ""
+                    progress.show(_ended(replay), _bad(replay), started + replay["why"])
     except KeyboardInterrupt:
         command = "prime backfill" if is_repair else "prime replay"
         formatting.note(
@@ -417,6 +419,8 @@ def _show(client: api.Client, replay: api.ReplayView) -> None:
     for job in replay["jobs"]:
         if (keys := job.get("keys")) and keys["attention"]:
             click.echo(f"{job['job']} failed for {job_groups.attention(keys)}")
+    if executions := formatting.in_executions(replay.get("executions"), replay["made"]):
+        click.echo(f"started: {replay['made']} runs{executions}")
     asking = replay.get("asking", [])  # older agents do not send it
     running = ", ".join(run_id for run_id in replay["runs"] if run_id not in asking) or "none"
     waiting = f"; {formatting.ASKING}: {', '.join(asking)}" if asking else ""

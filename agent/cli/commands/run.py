@@ -229,6 +229,8 @@ def logs(
         pipelines.logs(client, run_id, query, follow=follow, times=timestamps)
         return
     run = client.get(("runs", run_id))["run"]
+    if lead := run.get("batch"):
+        run = client.get(("runs", lead))["run"]
     instance, task, members = _with_output(run, instance, attempt, follow=follow)
     names = [member["name"] for member in members]
     attempts = [member["attempts"] for member in members]

@@ -322,6 +322,10 @@ def show_run(
         click.echo(f"of pipeline {run['pipeline']}")
     if window:
         click.echo(f"window {cell(window['start'])} to {cell(window['end'])}")
+    if run.get("batch_size"):
+        click.echo(f"executes a batch of {run['batch_size']} runs")
+    elif run.get("batch"):
+        click.echo(f"executed in a batch by run {run['batch']}")
     if run.get("repeats"):
         click.echo(f"in place of run {run['repeats']}")
     if run.get("unchanged"):
@@ -457,3 +461,8 @@ def deleted_files(instance: api.InstanceView) -> list[str]:
     """Return the warning about files that the last attempt of an instance left behind, if it has one."""
     warnings = (attempt["facts"].get(DELETED_FILES_FACT) for attempt in instance["attempts"][-1:])
     return [f"{instance['name']}: warning: {cell(warning)}" for warning in warnings if warning]
+
+
+def in_executions(executions: int | None, runs: int) -> str:
+    """Return " in 3 executions" if some runs share batches, or else "". Older agents report no executions."""
+    return f" in {executions} execution{'s' * (executions > 1)}" if executions and executions < runs else ""

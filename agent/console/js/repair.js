@@ -2,7 +2,7 @@
 import { get, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, listed, period, sentence, withCode, withCommands } from "./format.js";
+import { count, inExecutions, listed, period, sentence, withCode, withCommands } from "./format.js";
 import { planModels } from "./plan-models.js";
 import { may } from "./rights.js";
 import { session } from "./session.js";
@@ -181,6 +181,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
   /** What each option includes, as the plans have told it. @type {Map<string, LeftOut[]>} */
   const options = new Map();
   const chosen = new Set(selection.stale ? ["stale"] : []);
+  let singly = false;
   let refreshes = Boolean(selection.full_refresh);
   if (closed.length === selection.problems?.length) chosen.add(CLOSED);
   const ready = Promise.all(closed.map(closedRoots)).then((found) => {
@@ -211,6 +212,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
       older: chosen.has("older"),
       full_refresh: refreshes || undefined, // an older agent refuses the key
       parallel: Number(form.parallel.value) || 1,
+      batch_size: singly ? 1 : undefined,
     };
   }
   /** @param {[string, LeftOut[]]} entry */
@@ -346,10 +348,16 @@ export function repair(title, selection, closed = [], replay = undefined) {
           plan.total
             ? [
                 el("b", {}, `Starts ${count(plan.total, "run")} of ${count(jobs.length, "job")}`),
+                inExecutions(plan.executions, plan.total) && `${inExecutions(plan.executions, plan.total)},`,
                 " in dependency order, using the current code.",
               ]
             : el("b", {}, nothing),
         ),
+        (singly || inExecutions(plan.executions, plan.total)) &&
+          check(
+            { checked: singly, on: { input: (/** @type {any} */ event) => (singly = event.target.checked) } },
+            "Run each day separately, for example to find the day that fails a batch",
+          ),
         plan.done_total > 0 && el("p", {}, `Already loaded: ${count(plan.done_total, "run")}.`),
         stale > 0 &&
           el("p", { class: "is-stale" }, `${count(stale, "run")} will be stale because upstream data is still stale.`),

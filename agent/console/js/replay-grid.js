@@ -1,12 +1,12 @@
 // A backfill, repair or replay as jobs by days of data, and its progress as a bar that is split by state.
 import { draw, el, own, roving, svg, thead } from "./dom.js";
-import { count, dated, during, monthLabel } from "./format.js";
+import { count, dated, during, inExecutions, monthLabel } from "./format.js";
 import { session } from "./session.js";
 import { jobPath, projectMark, runPath, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["ReplayGrid"]} Grid */
-/** @typedef {{counts: Record<string, number>, passed: number, made: number, ticks: number}} Progress */
+/** @typedef {{counts: Record<string, number>, passed: number, made: number, ticks: number, executions?: number}} Progress */
 
 const PAGE = 100; // jobs, and days
 /** The class, the sign and the legend of each state. @type {Record<string, string[]>} */
@@ -37,7 +37,8 @@ export const kindOf = (replay) => (replay.backfill ? "backfill" : replay.repair 
 export const done = (one) => sum(one.counts) + one.passed;
 /** "4 of 8 runs, 4 not run": only the runs that have ended count as done. @param {Progress} one */
 export const ran = (one) =>
-  `${sum(one.counts)} of ${count(one.ticks, "run")}${one.passed ? `, ${one.passed} not run` : ""}`;
+  `${sum(one.counts)} of ${count(one.ticks, "run")}${one.passed ? `, ${one.passed} not run` : ""}` +
+  (inExecutions(one.executions, one.made) && `, ${one.made} started${inExecutions(one.executions, one.made)}`);
 /** @param {Progress} one @returns {[string, number][]} */
 function shares(one) {
   /** @type {Record<string, number>} */

@@ -375,6 +375,8 @@ function facts({ run, outlook }, detail, job) {
       el("span", {}, "Window ", dated(detail.window.start), " to ", dated(detail.window.end)),
     run.data && run.origin !== "schedule" && el("span", {}, "Scheduled for ", dated(run.scheduled_at)),
     run.repeats && el("a", { href: runPath(run.repeats) }, "Replaces an earlier run"),
+    run.batch_size && el("span", {}, `Executes a batch of ${run.batch_size} runs`),
+    run.batch && run.batch !== run.id && el("a", { href: runPath(run.batch) }, "Part of a batch: see its logs"),
     run.unchanged && el("span", {}, "Data unchanged"),
     params.length > 0 && el("span", {}, params.map(([name, value]) => `${name} = ${asText(value)}`).join(", ")),
   );

@@ -360,6 +360,7 @@ class JobBoard:
             run.finished_at_ms - run.started_at_ms
             for run in latest
             if run.state == RunState.SUCCESS and run.finished_at_ms is not None and run.started_at_ms is not None
+            if run.id not in table.rows.finished or not table.rows.finished[run.id].batch
         ]
         counted = [run for run in ended if run.state not in _UNDONE or not _is_closed(table, project, name, run)]
         failed = _failed(counted)

@@ -8,6 +8,8 @@ from datetime import timedelta
 from itertools import islice, pairwise
 from typing import Final
 
+from msgspec.structs import replace
+
 from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing.cron import load_location
 from agent.runtable.rows.model import NEVER
@@ -45,6 +47,13 @@ def comparable_ticks(timeline: Timeline, tick_ms: int) -> list[int]:
         if timeline.latest_ms(earlier_ms) == earlier_ms:  # the job had a tick at that time
             ticks.append(earlier_ms)
     return ticks
+
+
+def batch_doubts(ticks: Sequence[int], counts: Counts, earlier: Sequence[Sequence[Counts]]) -> list[Doubt]:
+    """Return a doubt for every tick of a batch whose total is below a fifth of the sum of its ticks' baselines."""
+    usual = {table: sum(min(one[table] for one in of_tick) for of_tick in earlier if of_tick) for table in counts}
+    doubt = doubt_about(ticks[-1], counts, [usual])
+    return [replace(doubt, tick_ms=tick_ms, batch=len(ticks)) for tick_ms in ticks] if doubt else []
 
 
 def doubt_about(tick_ms: int, counts: Counts, earlier: Sequence[Counts]) -> Doubt | None:

@@ -5,7 +5,7 @@ A repair is stored as replays, and `position` is the place of a job in the plan 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple, Protocol
 
@@ -57,6 +57,10 @@ class TickInputs(NamedTuple):
             for tick_ms in reversed(read.ticks):
                 yield project, job, tick_ms
 
+    def are_settled(self, above_ms: int) -> bool:
+        """Return whether all of them are before `above_ms`, the earliest upstream tick that may still change."""
+        return all(max((read.until_ms, *read.late)) < above_ms for read in self.reads)
+
     def late_ticks(self) -> Iterator[tuple[str, str, int]]:
         """Yield the later upstream ticks that complete the window of this tick. It does not need them to start."""
         for read in self.reads:
@@ -77,6 +81,12 @@ class TickSource(Protocol):
 
     async def inheritance(self, job: ReplayJob, tick_ms: int, above: TickInputs) -> Inheritance:
         """Return the successful work that a new run of a tick keeps from its last run, instead of repeating it."""
+
+    async def batches(self, job: ReplayJob, ticks: Iterable[int]) -> Iterator[list[int]]:
+        """Cut the planned ticks of a job into batches."""
+
+    async def store_batch(self, job: ReplayJob, ticks: Sequence[int]) -> str:
+        """Put the bundle of a batch on a majority of disks, and return its hash."""
 
 
 class NoStart(Enum):

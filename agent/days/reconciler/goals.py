@@ -39,6 +39,7 @@ class Goal:
         verdicts: why pending ticks did not start when they were last judged.
         judged_rows: the rows of the job and of its upstream jobs for which the verdicts hold.
         blocked_since_ms: since when a part has had only blocked ticks left.
+        batches: for each part of a job with a batch size, the planned batch of each tick.
         failed_ms: when an error last prevented the judging of a tick.
     """
 
@@ -50,6 +51,7 @@ class Goal:
     judged_rows: list[object] = field(default_factory=list)
     blocked_since_ms: dict[Part, int] = field(default_factory=dict)
     failed_ms: int = NEVER
+    batches: dict[Part, dict[int, list[int]]] = field(default_factory=dict)
 
     @staticmethod
     async def of(parts: dict[Part, Replay]) -> Goal:

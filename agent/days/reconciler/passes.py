@@ -16,15 +16,16 @@ from agent.days.reconciler.goals import Part
 from agent.days.reconciler.headway import Headway, lead_over
 from agent.days.reconciler.watermarks import MovingWork
 from agent.runtable import codec
-from agent.runtable.commands import EndRepairPart, StartRepairTick
+from agent.runtable.commands import EndRepairPart, StartRepairBatch, StartRepairTick
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.runs import namespace_room
-from agent.runtable.runs.repair_ticks import free_places
+from agent.runtable.runs.repair_ticks import free_places, free_runs
 from agent.runtable.table import Table
+from prime._contract import BATCH_SIZE_MAX
 
-Command = StartRepairTick | EndRepairPart
+Command = StartRepairTick | StartRepairBatch | EndRepairPart
 
 _MORE_THAN_ANY_DISK: Final = sys.maxsize  # the need of a producer that only its readers or a deadlock can release
 
@@ -59,6 +60,7 @@ class Pass:
         self.commands: list[Command] = []
         self._headway = headway
         self._free_places: dict[str, int] = {}  # by repair, from its first use in this pass
+        self._free_runs: dict[str, int] = {}
         self._started: Counter[JobKey] = Counter()
         self._coming_bytes = 0  # the values that the unfinished runs of repairs will return
         if headway.producer_count:
@@ -74,11 +76,12 @@ class Pass:
                 found[Part(replay_id, position, replay.round)] = replay
         return found
 
-    def start(self, replay: Replay, command: StartRepairTick) -> None:
-        """Add the command that starts a tick, and count its run against the limits."""
+    def start(self, replay: Replay, command: StartRepairTick | StartRepairBatch) -> None:
+        """Add the command that starts a tick or a batch, and count it against the limits."""
         job = replay.plan.jobs[command.job]
         key = (job.project, job.job)
         self._free_places[replay.public_id] = self._free(replay.public_id) - 1
+        self._free_runs[replay.public_id] -= len(command.ticks) if isinstance(command, StartRepairBatch) else 1
         self._started[key] += 1
         self._coming_bytes += self._headway.size_of(key)
         self.commands.append(replace(command, time_ms=self.now_ms))
@@ -152,11 +155,12 @@ class Pass:
         return None
 
     def _free(self, repair_id: str) -> int:
-        """Return how many more runs this pass may give a repair. One that has ended gets none."""
+        """Return how many more executions this pass may give a repair: none if it has ended, or no batch would fit."""
         if repair_id not in self._free_places:
             replay = self.repairs.get(repair_id)
             self._free_places[repair_id] = 0 if replay is None else free_places(self.table, replay)
-        return self._free_places[repair_id]
+            self._free_runs[repair_id] = 0 if replay is None else free_runs(self.table, replay)
+        return self._free_places[repair_id] if self._free_runs[repair_id] >= BATCH_SIZE_MAX else 0
 
     def _is_deadlocked(self, repair_id: str) -> bool:
         """Return whether a repair has no run, although two passes with current figures have tried to start one."""

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from agent.days.reconciler.agenda import Agenda, Limit, Wait
+from agent.days.reconciler.batching import Batcher
 from agent.days.reconciler.changes import Changes
 from agent.days.reconciler.goal_ticks import NoStart, TickInputs, TickSource, judge
 from agent.days.reconciler.goals import Goal, Part
@@ -22,8 +23,8 @@ from agent.errors import Refusal
 from agent.leader.schedules.timelines import previous_ms
 from agent.replication.replica import Replica
 from agent.runtable import codec
-from agent.runtable.commands import EndRepairPart, StartRepairTick
-from agent.runtable.indexes.dependencies import JobKey, in_order
+from agent.runtable.commands import EndRepairPart, StartRepairBatch, StartRepairTick
+from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.rows.tick_rows import FOR_EVER, RANGES_MAX
@@ -146,6 +147,7 @@ class Reconciler:
         self._visits: dict[JobKey, _Visit] = {}
         self._watermarks: dict[JobKey, int] = {}
         self._rebuilds: set[JobKey] = set()  # the jobs that need only their latest tick
+        self._filling: set[JobKey] = set()  # the jobs whose next batch waits for the inputs of its later ticks
         self._last_plan_ms = NEVER
         self._surveyed: tuple[set[str], int] | None = None  # the repairs and the number of producers
         self._guarded_ms: int | None = None  # when a pass last had all jobs
@@ -304,6 +306,7 @@ class Reconciler:
     async def _visit(self, current: Pass, key: JobKey, *, is_woken: bool) -> None:
         """Add the commands of one job to a pass, and record what the job waits for."""
         self.visited += 1
+        self._filling.discard(key)
         commands_before = len(current.commands)
         above_ms = self._above_ms(key)
         front = _Front(FOR_EVER, current.moving.earliest_ms(key))
@@ -325,6 +328,8 @@ class Reconciler:
             self._count_missed(current, key)
         self._visits[key] = visit
         self._agenda.set_wait(key, front.wait)
+        if self._agenda.waits_for(key, Limit.VALUES):  # batches below it must stop waiting for its later ticks
+            self._agenda.wake(self._filling)
         self._agenda.set_alarm(key, visit.alarm_ms)
         if has_commands:  # the table can refuse them without any change
             self._agenda.wake([key])
@@ -436,6 +441,7 @@ class Reconciler:
         next_ms = FOR_EVER
         wait = None
         done = []
+        batched: set[int] = set()
         async for tick_ms, part in in_slices(goal.pending):
             replay = parts[part]
             if has_had_run(current.table, replay, part.position, tick_ms):
@@ -447,7 +453,7 @@ class Reconciler:
             if awaits_upstream or _awaits_own_past(job, tick_ms, own_ms):
                 next_ms = min(next_ms, tick_ms)
                 break
-            if (tick_ms, part) in goal.verdicts:  # an earlier pass has found that it gets no run
+            if tick_ms in batched or (tick_ms, part) in goal.verdicts:  # it starts already, or gets no run
                 continue
 
             verdict = await self._judge_if_ready(current, goal, part, replay, tick_ms, above_ms)
@@ -458,10 +464,12 @@ class Reconciler:
             # The tick starts now or soon, so the jobs below wait for it.
             next_ms = min(next_ms, tick_ms)
             own_ms = min(own_ms, tick_ms)
-            if not isinstance(verdict, StartRepairTick):
+            if not isinstance(verdict, StartRepairTick | StartRepairBatch):
                 wait = verdict
                 break
             current.start(replay, verdict)
+            if isinstance(verdict, StartRepairBatch):
+                batched.update(tick.tick_ms for tick in verdict.ticks)
 
         for tick in done:
             del goal.pending[tick]
@@ -469,7 +477,7 @@ class Reconciler:
 
     async def _judge_if_ready(
         self, current: Pass, goal: Goal, part: Part, replay: Replay, tick_ms: int, above_ms: int
-    ) -> StartRepairTick | NoStart | Wait | None:
+    ) -> StartRepairTick | StartRepairBatch | NoStart | Wait | None:
         """Return the command that starts a tick, the reason why it gets no run, or the shared limit that it waits for.
 
         None means that it waits for a run of its own job, or for an input.
@@ -485,11 +493,26 @@ class Reconciler:
         if wait := current.wait_of(replay, part.position, tick_ms, goal.times, upstreams):
             return wait
         inputs = await self._inputs(goal, part, replay, tick_ms)
-        if any(max((read.until_ms, *read.late)) >= above_ms for read in inputs.reads):
+        if not inputs.are_settled(above_ms):
             return None
         if not goal.verdicts:  # note the rows for which the first one will hold
             goal.drop_outdated_verdicts(current.table, (key, *upstreams))
-        return await judge(current.table, replay, part.position, tick_ms, inputs, self._source)
+        verdict = await judge(current.table, replay, part.position, tick_ms, inputs, self._source)
+        if job.batch_size == 1 or isinstance(verdict, NoStart):
+            return verdict
+        batcher = Batcher(current.table, self._source, goal, part, replay, above_ms)
+        command = await batcher.extend(verdict, may_wait=not self._is_below_held_producer(key))
+        if command is None:
+            self._filling.add(key)
+        return command
+
+    def _is_below_held_producer(self, key: JobKey) -> bool:
+        """Return whether a job above this one waits for the readers of its values, which may wait for this job."""
+        agenda = self._agenda
+        if not agenda.has_line(Limit.VALUES):
+            return False
+        above = reached(agenda.upstreams.__getitem__, key, len(agenda.upstreams))
+        return any(agenda.waits_for(upstream, Limit.VALUES) for upstream in above)
 
     async def _inputs(self, goal: Goal, part: Part, replay: Replay, tick_ms: int) -> TickInputs:
         """Return what a planned tick reads and waits for. The specs of the jobs are loaded once for each part."""
@@ -511,6 +534,8 @@ class Reconciler:
         oldest_planned_ms = max(goal.times[0], oldest_unfinished_ms)
         readings: list[Reading] = []
         for part, replay in parts.items():
+            if replay.plan.jobs[part.position].batch_size > 1:  # it consumes no values
+                continue
             inputs = await self._inputs(goal, part, replay, oldest_planned_ms)
             readings += readings_of(replay, part.position, front.next_ms, inputs.gates, producers)
         return readings

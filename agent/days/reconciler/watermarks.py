@@ -65,7 +65,7 @@ class MovingWork:
             gets_its_turn = is_job_at_work or run.replay
             if gets_its_turn and _moves(run):
                 moving.append(run)
-        return [run.scheduled_at_ms for run in moving if run.origin in TICK_ORIGINS]  # a manual run is of no tick
+        return [run.first_tick_ms for run in moving if run.origin in TICK_ORIGINS]  # a manual run is of no tick
 
     def _next_ticks_of_replays(self, key: JobKey) -> Iterator[int]:
         """Yield the earliest time that each replay of a job has yet to run. Repairs and stuck replays are left out."""

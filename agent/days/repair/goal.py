@@ -101,6 +101,7 @@ class GoalWriter:
             bundle=prepared.digest,
             total=len(ticks),
             at_once=1 if one_by_one else prepared.max_active,
+            batch_size=job.batch_size,
         )
 
     def _shared_terms(self, plan: RepairPlan, replay_count: int) -> RepairTerms:

@@ -15,6 +15,7 @@ from agent.days.gaps.draft_table import with_added_ticks
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.problems import Problems
 from agent.days.repair.goal import GoalWriter, repair_id_of
+from agent.days.repair.planning.batch_plans import plan_batches
 from agent.days.repair.planning.plan import RepairPlan
 from agent.days.repair.planning.plan_notes import notes_on_approvals, notes_on_retry
 from agent.days.repair.planning.planner import Planner
@@ -152,6 +153,7 @@ class Repairs:
         if not is_staleness_current:
             plan.notes.append("the latest results are not examined yet, so more days may be stale; repeat this later")
         plan.notes += notes_on_approvals(plan)
+        await plan_batches(self._context, self._catalog, plan, request.rules)
         return plan, finder
 
     async def _plan_of(self, selection: Selection, rules: Rules, finder: OpenTickFinder) -> RepairPlan:

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator, Sequence
+
 from agent.days.reconciler.goal_ticks import InputsAt, TickInputs
 from agent.days.repair.reuse.inheritance import EarlierRuns, alarms_of
 from agent.days.repair.reuse.kept_work import ONCE_SUCCESSFUL, repeats_task
 from agent.days.repair.reuse.new_input import has_new_input
 from agent.days.repair.reuse.partial_builds import NewRun, PartialBuilds
 from agent.days.repair.reuse.tick_inputs import inputs_at
+from agent.jobspec.batches import batch_bundle, cut
+from agent.jobspec.bundle import encode
+from agent.jobspec.data_windows import DataWindows
 from agent.lineage import job_links
 from agent.runtable import codec
 from agent.runtable.commands import Inheritance, KeptInstance
@@ -39,6 +44,16 @@ class RepairTickSource:
         """Return a function that gives the inputs of any tick of a repair's job."""
         upstreams = await upstreams_of(self._catalog, await self._earlier.bundle(job.bundle))
         return lambda tick_ms: inputs_at(self._context.replica.table, upstreams, tick_ms, backfill=backfill)
+
+    async def batches(self, job: ReplayJob, ticks: Iterable[int]) -> Iterator[list[int]]:
+        """Cut the planned ticks of a job into batches."""
+        return cut(DataWindows.of(await self._earlier.bundle(job.bundle)), ticks, job.batch_size)
+
+    async def store_batch(self, job: ReplayJob, ticks: Sequence[int]) -> str:
+        """Put the bundle of a batch on a majority of disks, and return its hash."""
+        bundle = batch_bundle(await self._earlier.bundle(job.bundle), ticks)
+        (digest,) = await self._context.store([encode(bundle)])
+        return digest
 
     async def inheritance(self, job: ReplayJob, tick_ms: int, above: TickInputs) -> Inheritance:
         """Return what the new run of a tick takes from its last run. Raises BlobError.

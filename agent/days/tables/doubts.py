@@ -7,14 +7,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
 from itertools import chain
 from typing import Final
 
-from agent.days.problems.doubt_rule import Counts, comparable_ticks, doubt_about
+from agent.days.problems.doubt_rule import Counts, batch_doubts, comparable_ticks, doubt_about
 from agent.days.problems.tick_ranges import Timelines
 from agent.days.tables.index import Entry
-from agent.days.tables.row_counts import TickRuns
+from agent.days.tables.row_counts import JobTick, TickRuns
 from agent.errors import Refusal
 from agent.jobspec.python_calls import is_dag
 from agent.lineage.job_keys import job_of, path_in
@@ -25,6 +26,9 @@ from agent.runtable import levels
 from agent.runtable.indexes.change_list import Follower
 from agent.runtable.rows.model import FinishedRow, InstanceKind, Origin, Reason, Run, RunState
 from agent.runtable.rows.tick_rows import Doubt, TickState
+from agent.runtable.runs.repair_ticks import doubtful_ticks
+from agent.runtable.ticks.tick_data import last_run
+from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
@@ -172,11 +176,36 @@ class Doubts:
         """
         if not await self._is_checked(path):  # a DAG, a dbt job, or one with `check_rows: false`
             return
+        lead_of = {tick_ms: self._batch_of(path, tick_ms) async for tick_ms in in_slices(times)}
+        for lead_id in dict.fromkeys(filter(None, lead_of.values())):
+            await self._judge_batch(path, lead_id)
+        times = [tick_ms for tick_ms in times if not lead_of[tick_ms]]
         for start in range(0, len(times), BATCH):
             seen_index = self._context.replica.applied_index
             doubts = await self._find_doubts(path, times[start : start + BATCH])
             if doubts:
                 await self._context.propose(c.PutDoubts(self._context.now_ms(), path, tuple(doubts), seen_index))
+
+    def _batch_of(self, path: str, tick_ms: int) -> str:
+        """Return the ID of the lead whose batch last loaded a tick, or ""."""
+        _run_id, row = last_run(self._context.replica.table, *job_of(path), tick_ms)
+        return "" if row is None else row.batch
+
+    async def _judge_batch(self, path: str, lead_id: str) -> None:
+        """Store a doubt for each tick of a batch whose total is far below the counts of earlier single runs."""
+        table = self._context.replica.table
+        seen_index = self._context.replica.applied_index
+        lead = await self._runs.by_id(lead_id)
+        if lead is None:
+            return
+        compared_with = await self._compared_with(path, lead.batch_ticks)
+        earlier = {*chain.from_iterable(compared_with.values())} - doubtful_ticks(table, *job_of(path))
+        counts = await self._counts(path, earlier)
+        baselines = [[counts[at_ms] for at_ms in times if at_ms in counts] for times in compared_with.values()]
+        for total in (await self._counts_of(path, {(path, lead.scheduled_at_ms): lead})).values():
+            found = batch_doubts(lead.batch_ticks, total, baselines)
+            if doubts := tuple(doubt for doubt in found if self._batch_of(path, doubt.tick_ms) == lead_id):
+                await self._context.propose(c.PutDoubts(self._context.now_ms(), path, doubts, seen_index))
 
     async def _is_checked(self, path: str) -> bool:
         """Return whether the row counts of a job are judged.
@@ -203,13 +232,7 @@ class Doubts:
         record = table.rows.records.get(path)
         if record is None:
             return []
-        timeline = Timelines(table).of(path)
-        compared_with = {}
-        async for tick_ms in in_slices(times):
-            comparable = comparable_ticks(timeline, tick_ms)  # at the same time of earlier weeks
-            earlier = [at_ms for at_ms in comparable if record.states.at(at_ms) is TickState.SUCCESS]
-            if earlier:
-                compared_with[tick_ms] = earlier
+        compared_with = await self._compared_with(path, times)
         if not compared_with:
             return []
         counts = await self._counts(path, {*compared_with, *chain.from_iterable(compared_with.values())})
@@ -227,6 +250,22 @@ class Doubts:
                 doubtful.add(tick_ms)
         return doubts
 
+    async def _compared_with(self, path: str, times: Sequence[int]) -> dict[int, list[int]]:
+        """Return the earlier successes with which each tick is compared. Batches have no count for a single tick."""
+        table = self._context.replica.table
+        timeline = Timelines(table).of(path)
+
+        @cache
+        def has_count(tick_ms: int) -> bool:
+            return state_of(table, *job_of(path), tick_ms) is TickState.SUCCESS and not self._batch_of(path, tick_ms)
+
+        compared_with = {}
+        async for tick_ms in in_slices(times):
+            comparable = comparable_ticks(timeline, tick_ms)  # at the same time of earlier weeks
+            if earlier := list(filter(has_count, comparable)):
+                compared_with[tick_ms] = earlier
+        return compared_with
+
     async def _counts(self, path: str, times: Iterable[int]) -> dict[int, Counts]:
         """Return by tick the rows that its successful run has written to each table. An unreported count is 0.
 
@@ -236,11 +275,14 @@ class Doubts:
         namespace = self._catalog.job(project, name).namespace
         own_namespace = Reach(namespaces=frozenset({(project, namespace)}))
         runs = await self._runs.runs([(path, tick_ms) for tick_ms in times], own_namespace)
+        return await self._counts_of(path, {tick: run for tick, run in runs.items() if not run.batch})
+
+    async def _counts_of(self, path: str, runs: Mapping[JobTick, Run]) -> dict[int, Counts]:
         runs = {tick: run for tick, run in runs.items() if _has_done_its_work(run)}
         for run in runs.values():
             await self._context.fetch_missing({instance.outputs for instance in run.instances if instance.outputs})
 
-        names = written_by(self._context.replica.table, (project, name))
+        names = written_by(self._context.replica.table, job_of(path))
         tables = [Entry(table, identity(table)) for table in names]
         is_only = len({table.identity for table in tables}) == 1
         reports = await self._runs.written(runs)

@@ -176,6 +176,14 @@ class TickRuns:
         runs |= await asyncio.to_thread(self._from_history, ended)
         return {tick: run for tick, run in runs.items() if reach.has(run.project, run.namespace)}
 
+    async def by_id(self, run_id: str) -> Run | None:
+        """Return a run, unless it was deleted. Raises HistoryError."""
+        replica = self._context.replica
+        if (run := replica.run(run_id)) is not None:
+            return run
+        row = await asyncio.to_thread(replica.history.get, run_id)
+        return None if row is None else run_of(row)
+
     def _from_history(self, ticks: Mapping[JobTick, _EndedTick]) -> dict[JobTick, Run]:
         """Return the runs of some ticks that the history still has. It reads the disk, so call it in a thread."""
         history = self._context.replica.history

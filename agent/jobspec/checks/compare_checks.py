@@ -80,8 +80,13 @@ def _misfit(windows: DataWindows) -> str:
     """Return why the runs of a job with these windows cannot be compared, or ""."""
     if not windows.has_length:
         return 'needs a window, because it compares two runs over the same period; add a window, such as "1d"'
-    periods = map(windows.at, windows.timeline.listed(BEGINNING_MS, END_MS, _COMPARED_WINDOWS))
-    if any(start_ms < end_ms for (_, end_ms), (start_ms, _) in pairwise(periods)):
+    if windows_overlap(windows):
         cure = 'match the window size to the schedule interval, such as "1d" for a daily job, and use `lookback`'
         return f"consecutive windows overlap, so one run can change another run's data; {cure}"
     return ""
+
+
+def windows_overlap(windows: DataWindows) -> bool:
+    """Return whether any of a schedule's first windows overlaps the next one."""
+    periods = map(windows.at, windows.timeline.listed(BEGINNING_MS, END_MS, _COMPARED_WINDOWS))
+    return any(start_ms < end_ms for (_, end_ms), (start_ms, _) in pairwise(periods))

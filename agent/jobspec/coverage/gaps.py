@@ -89,7 +89,7 @@ def says_all_ticks(job: JobSpec) -> bool:
         return False
     if behavior.needs_ticks:
         return behavior.needs_ticks is NeedsTicks.ALL
-    return behavior.when_stale is OnStale.RUN
+    return behavior.when_stale is OnStale.RUN or bool(behavior.batch_size)
 
 
 def has_window(bundle: Bundle) -> bool:

@@ -211,6 +211,15 @@ def sources_of(parsers: Sequence[AssetParser], files: Mapping[str, bytes], confi
     )
 
 
+def queries_of(
+    parsers: Sequence[AssetParser], files: Mapping[str, bytes], config: Mapping[str, str]
+) -> dict[str, tuple[str, str]]:
+    """Return a task's queries with their dialects, by file. `sources_of` reports those that cannot be read."""
+    problems = Problems()
+    chosen = (_with_dialect(parser, config, problems) for parser in parsers)
+    return {file: (text, one.dialect) for one in chosen for file, text in _queries(one, files, config, problems)}
+
+
 def _with_dialect(parser: AssetParser, config: Mapping[str, str], problems: Problems) -> AssetParser:
     """Return a parser with the dialect that the task's config names, if it names a known one."""
     dialect = config.get(parser.dialect_env, "").strip().lower() if parser.dialect_env else ""

@@ -151,6 +151,11 @@ def _parent(text: str, file: str) -> tuple[MappingNode | None, tuple[Problem, ..
         position = node.entries[NEVER_INHERITED].position
         problems.add(position, NEVER_INHERITED, "a name is not inherited; this has no effect", Severity.WARNING)
         node = _without(node, {NEVER_INHERITED})
+    if node is not None and _text_at(node, "behavior.batch_size"):
+        message = (
+            "cannot be inherited, because it depends on each job's code; set it in the jobs that are safe to batch"
+        )
+        problems.add(node.entries["behavior"].position, "behavior.batch_size", message)
     return node, problems.listed()
 
 

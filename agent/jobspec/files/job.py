@@ -76,6 +76,7 @@ from agent.jobspec.timing import cron, duration, time_lists
 from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
 from agent.jobspec.yaml_document import MappingNode, Problems, compose, shorten
 from agent.util import pod_templates
+from prime._contract import BATCH_SIZE_MAX
 
 __all__ = ["HookType", "JobSpec", "ParsedJob", "TriggerRule", "WindowSpec", "dump_job", "parse_job"]
 
@@ -111,6 +112,7 @@ _MOVED = {
     "retry_delay": "behavior.retry.delay",
     "start": "schedule.start_date",
     "timezone": "schedule.location",
+    "batch_size": "behavior.batch_size",
     "check_rows": "behavior.check_rows",
     "compare_data": "behavior.compare_data",
     "expect_gaps": "behavior.expect_gaps",
@@ -369,6 +371,7 @@ def _warn_of_timetable(reader: Reader, after: str) -> None:
 def _behavior(reader: Reader) -> BehaviorSpec:
     catch_up = reader.boolean("catch_up", False)
     steps_max = reader.integer("max_active_steps", None, minimum=1)
+    batch_size = reader.integer("batch_size", 1, minimum=1, maximum=BATCH_SIZE_MAX)
     behavior = BehaviorSpec(
         depends_on_past=reader.boolean("depends_on_past", False),
         catch_up=catch_up,
@@ -393,6 +396,7 @@ def _behavior(reader: Reader) -> BehaviorSpec:
         on_stale=reader.choice("on_stale", OnStale, None) or UNSET,
         lookback=read_lookback(reader) or UNSET,
         compare_data=reader.boolean("compare_data", False) or UNSET,
+        batch_size=batch_size if batch_size > 1 else UNSET,
     )
     if behavior.needs_ticks is NeedsTicks.LATEST and behavior.depends_on_past:
         message = (

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from agent.errors import PrimeError
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import EXECUTOR_KEY, Bundle
+from agent.jobspec.checks.batch_checks import batch_problems
 from agent.jobspec.checks.compare_checks import compare_problems
 from agent.jobspec.checks.dry_run import can_be_tried, try_bundle, unrelated, without_reported
 from agent.jobspec.checks.job_checks import (
@@ -386,7 +387,7 @@ def _try(
     trial = try_bundle(bundle, at=TRIAL_AT, secrets=secrets, assets=file.assets, executor=executor)
     resources = job_resources(bundle, trial.tasks, TRIAL_AT, secrets, file.assets)
     windows = window_warnings(bundle, datetime.now(UTC), file.path) + lookback_problems(bundle, file.path)
-    windows += compare_problems(bundle, file.path)
+    windows += compare_problems(bundle, file.path) + batch_problems(bundle, file.assets, file.path)
     found = (
         relocate(problem, file.path, positions, tuple(file.assets))
         for problem in (*trial.problems, *trial.warnings, *resources.problems, *windows)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.batch_checks import batch_window_problems
 from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.checks.lookback_checks import lookback_problems
 from agent.jobspec.checks.window_checks import window_warnings
@@ -58,7 +59,7 @@ def between_windows(
         found = []
         if specs[name].schedule.after:  # its ticks are known only now
             found += window_warnings(timed[name], datetime.now(UTC), path)
-            found += lookback_problems(timed[name], path)
+            found += lookback_problems(timed[name], path) + batch_window_problems(timed[name], path)
         reader = _with_builds(direct[project, name], direct)
         messages = (*_unawaited(reader, known), *_undeclared_builds(reader))
         found += (Problem(path, 1, 1, "task.window", message, Severity.WARNING) for message in messages)

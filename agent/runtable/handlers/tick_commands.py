@@ -12,7 +12,15 @@ from msgspec.structs import replace
 from agent.runtable import commands as c
 from agent.runtable.handlers.catalog import record_change
 from agent.runtable.rows.model import NEVER
-from agent.runtable.rows.tick_rows import DISMISSED_MAX, DOUBTS_MAX, Span, StaleEdit, TickRecord, TickState
+from agent.runtable.rows.tick_rows import (
+    BATCH_DOUBTS_MAX,
+    DISMISSED_MAX,
+    DOUBTS_MAX,
+    Span,
+    StaleEdit,
+    TickRecord,
+    TickState,
+)
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, stale_ticks
 from agent.util.text import listed
@@ -101,7 +109,9 @@ def put_doubts(table: Table, cmd: c.PutDoubts) -> str:
     for doubt in cmd.doubts:
         if _is_same_success(table, cmd.key, doubt.tick_ms, cmd.seen_index):
             by_tick.setdefault(doubt.tick_ms, doubt)
-    newest = sorted(by_tick)[-DOUBTS_MAX:]
+    single = sorted(tick_ms for tick_ms, doubt in by_tick.items() if not doubt.batch)
+    batched = sorted(by_tick.keys() - single)
+    newest = sorted(single[-DOUBTS_MAX:] + batched[-BATCH_DOUBTS_MAX:])
     table.put_record(cmd.key, replace(record, doubts=tuple(by_tick[tick_ms] for tick_ms in newest)))
     return "ok"
 

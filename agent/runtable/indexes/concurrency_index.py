@@ -29,6 +29,8 @@ class ConcurrencySlots:
 
     def add(self, run: Run) -> None:
         """Add a run, or move it to its present kind. It becomes the last of that."""
+        if run.is_passenger:  # a batch takes only the place of its lead
+            return
         kind = self._behind if run.behind else self._held if run.held else self._active
         self._drop(run, besides=kind)
         key = (run.project, run.job)

@@ -34,10 +34,16 @@ class Replaying:
         self.going: set[str] = set()
         self.jobs_with_runs: dict[JobKey, set[str]] = {}
         self._runs: dict[str, set[str]] = {}
+        self._passengers: dict[str, set[str]] = {}
 
     def runs(self, replay_id: str) -> Collection[str]:
-        """Return the ids of the replay's unfinished runs."""
+        """Return the ids of the replay's unfinished runs. The lead stands for its batch, throughout this index."""
         return self._runs.get(replay_id, _NONE)
+
+    def passengers(self, lead: Run) -> list[Run]:
+        """Return the other runs of an unfinished batch, oldest tick first."""
+        runs = (self._rows.runs[run_id] for run_id in self._passengers.get(lead.id, _NONE))
+        return sorted(runs, key=lambda run: run.scheduled_at_ms)
 
     def of_repairs(self) -> Iterator[str]:
         """Yield the ids of the unfinished runs of repairs."""
@@ -61,7 +67,9 @@ class Replaying:
 
     def add_run(self, run: Run) -> None:
         """Add a run to the index."""
-        if run.replay:
+        if run.is_passenger:
+            self._passengers.setdefault(run.batch, set()).add(run.id)
+        elif run.replay:
             self._runs.setdefault(run.replay, set()).add(run.id)
             self.jobs_with_runs.setdefault((run.project, run.job), set()).add(run.id)
             self._update(run.replay)
@@ -69,7 +77,11 @@ class Replaying:
     def remove_run(self, run: Run) -> None:
         """Remove a run that has left the table, or is about to get another name of its job."""
         runs = self._runs.get(run.replay)
-        if runs is not None:
+        if run.is_passenger:
+            self._passengers[run.batch].remove(run.id)
+            if not self._passengers[run.batch]:
+                del self._passengers[run.batch]
+        elif runs is not None:
             runs.discard(run.id)
             if not runs:
                 del self._runs[run.replay]

@@ -541,6 +541,8 @@ class Run(Row):
         hashes: with `compare_data`: those of its instances by name, until it ends (`unchanged_runs.py`).
         unchanged: at its last end, it had the hash of its tick's previous run.
         partition: the key of its job, if that is a member of a family.
+        batch: the ID of the run that leads its batch, which may be its own; "" = it runs alone (`batches.py`).
+        batch_ticks: of a lead, all ticks of its batch in order. The last one is its own.
     """
 
     id: str
@@ -598,6 +600,18 @@ class Run(Row):
     hashes: dict[str, DataHash] | None = None
     unchanged: bool = False
     partition: str = ""
+    batch: str = ""
+    batch_ticks: tuple[Count, ...] = ()
+
+    @property
+    def is_passenger(self) -> bool:
+        """Whether the lead of its batch does its work."""
+        return bool(self.batch) and self.batch != self.id
+
+    @property
+    def first_tick_ms(self) -> int:
+        """The oldest tick that its execution loads."""
+        return self.batch_ticks[0] if self.batch_ticks else self.scheduled_at_ms
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""
@@ -632,7 +646,9 @@ class Run(Row):
     @property
     def only_waits(self) -> bool:
         """Whether it waits for its dependencies, its past or its place, so that a repair can replace it."""
-        return not (self.begun or self.ending or any(instance.open_attempt for instance in self.instances))
+        return not (
+            self.batch or self.begun or self.ending or any(instance.open_attempt for instance in self.instances)
+        )
 
     @property
     def behind(self) -> bool:
@@ -696,6 +712,7 @@ class FinishedRow(FrozenRow, frozen=True):
         read_ms: when the oldest work began that its data comes from; 0 = it has none, or the time is unknown.
         data_hash: of its data; empty = it has none. No response or log may have it.
         begun_index, unchanged: as in `Run`, if it has a hash.
+        batch: as in `Run`.
     """
 
     project: str
@@ -717,6 +734,7 @@ class FinishedRow(FrozenRow, frozen=True):
     data_hash: bytes = b""
     begun_index: Count = 0
     unchanged: bool = False
+    batch: str = ""
 
 
 class Request(FrozenRow, frozen=True):

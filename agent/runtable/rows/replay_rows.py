@@ -20,6 +20,7 @@ from agent.runtable.rows.base_row import Count
 from agent.runtable.rows.schedule_rows import Timetable
 
 PARALLEL_MAX: Final = 100  # active runs of a replay: a cancel ends all of them and must be short (P12)
+UNFINISHED_MAX: Final = 1000  # runs of a repair, counting each tick of its batches
 TICKS_MAX: Final = 100_000  # per replay, of all its jobs together
 JOBS_MAX: Final = 200  # per replay
 JOBS_BYTES_MAX: Final = 1024 * 1024  # of the templates of all its runs, as the row is written again with each run
@@ -60,6 +61,7 @@ class ReplayJob(msgspec.Struct, array_like=True, gc=False, frozen=True):
         timetables: (timetable, from, to) for the time of its stretches, both inclusive, in order. They take the place
             of its schedule. () = its ticks are those of its schedule.
         added: the times of the added ticks within its stretches, in order.
+        batch_size: how many of its ticks may share an execution.
     """
 
     project: str
@@ -74,6 +76,7 @@ class ReplayJob(msgspec.Struct, array_like=True, gc=False, frozen=True):
     at_once: Count = 0
     timetables: tuple[tuple[Timetable, Count, Count], ...] = ()
     added: tuple[Count, ...] = ()
+    batch_size: Count = 1
 
     @property
     def first_ms(self) -> int:
@@ -196,6 +199,7 @@ class Progress(msgspec.Struct, array_like=True, gc=False, frozen=True):
         passed: the number of ticks that got none.
         counts: how many of `made` have ended in each state. The last run of a tick counts.
         blocked: of a repair: how many of `passed` still need a run, which could not begin or was not safe.
+        executions: how many batches and single runs have started, if the job runs in batches. Otherwise 0.
     """
 
     cursor: Count | None = None
@@ -205,6 +209,7 @@ class Progress(msgspec.Struct, array_like=True, gc=False, frozen=True):
     passed: Count = 0
     counts: Mapping[str, Count] = {}
     blocked: Count = 0
+    executions: Count = 0
 
 
 class Replay(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -252,6 +257,11 @@ class Replay(msgspec.Struct, array_like=True, gc=False, frozen=True):
     def made(self) -> int:
         """The number of ticks that got a run."""
         return sum(progress.made for progress in self.progress)
+
+    @property
+    def executions(self) -> int:
+        """`made`, with each batch counted once."""
+        return sum(progress.executions or progress.made for progress in self.progress)
 
     @property
     def passed(self) -> int:

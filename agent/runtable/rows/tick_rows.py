@@ -25,6 +25,7 @@ BUILDS_MAX: Final = 64  # successes of a build whose start is known (P12)
 ROOTS_MAX: Final = 20  # jobs because of which the ticks of one job are stale (P12)
 RESULTS_MAX: Final = 100_000  # that are not examined yet; older ones are dropped (P12)
 LEDGER_BYTES_MAX: Final = 512 * 1024  # of one job (P12)
+BATCH_DOUBTS_MAX: Final = 1000  # doubtful ticks of one job that ran in batches
 DOUBTS_MAX: Final = 32  # doubtful ticks of one job, the newest (P12)
 REPEATED_MAX: Final = 1000  # ticks of one job that are known to have had a success, the newest (P12)
 
@@ -285,6 +286,7 @@ class Doubt(FrozenRow, frozen=True):
     Attributes:
         usual: the lowest count of the ticks that it was compared with.
         dismissed: an operator has accepted its count.
+        batch: the number of ticks in its batch, whose totals `rows` and `usual` are; 0 = it ran alone.
     """
 
     tick_ms: int
@@ -292,6 +294,7 @@ class Doubt(FrozenRow, frozen=True):
     rows: Count
     usual: Count
     dismissed: bool = False
+    batch: Count = 0
 
 
 class TickRecord(FrozenRow, frozen=True):

@@ -230,13 +230,24 @@ def _skip_without_keys(table: Table, run: Run) -> None:
     """Skip a fan-in whose gates have all opened, if it has omitted every key."""
     if any(gate.state is not GateState.OPEN for gate in reversed(run.gates)):
         return
-    direct = {number: gate for number, gate in enumerate(run.gates) if gate.plan.fan_in and not gate.plan.on_source}
+    if (number := _gate_without_keys(table, run.gates)) is not None:
+        set_gate_state(table, run, number, GateState.SKIPPED)
+
+
+def would_open(table: Table, plans: Sequence[GatePlan]) -> bool:
+    """Return whether a new run with these gates would pass them all at once."""
+    gates = [Gate(plan) for plan in plans]
+    return all(verdict(table, gate) is GateState.OPEN for gate in gates) and _gate_without_keys(table, gates) is None
+
+
+def _gate_without_keys(table: Table, gates: Sequence[Gate]) -> int | None:
+    """Return the position of a fan-in's first gate if it omits every key, or else None."""
+    direct = {number: gate for number, gate in enumerate(gates) if gate.plan.fan_in and not gate.plan.on_source}
     for gate in direct.values():
         states = set(awaited_states(table, gate))
         if states - RUN_UNSUCCESSFUL if gate.plan.rule is TriggerRule.ALL_DONE else states:
-            return
-    if direct:
-        set_gate_state(table, run, min(direct), GateState.SKIPPED)
+            return None
+    return min(direct, default=None)
 
 
 def set_gate_state(table: Table, run: Run, number: int, state: GateState) -> None:

@@ -67,7 +67,7 @@ def ended(table: Table, run: Run) -> bytes:
         return b""
 
     others = _other_runs_of_tick(table, run)
-    if not hashes or any(_overlaps(other, run) for other in others):
+    if run.batch or not hashes or any(_overlaps(other, run) for other in others):
         return b""
     data_hash = _hash_of_run(run, hashes)
     previous = max((other for other in others if isinstance(other, FinishedRow)), key=ended_at, default=None)

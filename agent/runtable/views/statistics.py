@@ -69,7 +69,7 @@ class Tally:
                 self.instances[instance.state] += not asks
                 self.asking += asks
                 self.blocked += instance.blocked
-            if not run.begun:
+            if not run.begun and not run.is_passenger:
                 self.waiting["place" if run.held else "gates"] += 1
 
 

@@ -14,9 +14,10 @@ from agent.runtable.handlers.operator_commands import successor
 from agent.runtable.handlers.renames import with_present_names
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.audit import BY_TASK
-from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Origin, Run
+from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Origin, Run, RunState
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import pack_run, unpack_run
+from agent.runtable.ticks.stale_ticks import read_index
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.actions.retry_selection import Chosen, nothing_to_retry
 from agent.service.auth.caller import Caller
@@ -123,11 +124,27 @@ def part_of(command: c.ClearRuns, run: Run) -> c.ClearRun:
 
 async def check(context: Context, chosen: Chosen, verb: Verb = "retry") -> None:
     """Raise Refusal if these instances cannot run again. The run table checks the rest, when it applies the command."""
+    await refuse_batched(context, chosen.run)
     if verb == "retry":
         await refuse_unfinished(context, chosen.run)
     await refuse_unchangeable(context, chosen.run)
     if not chosen.names:
         raise nothing_to_retry(f"run {chosen.run.id}")
+
+
+async def refuse_batched(context: Context, run: Run) -> None:
+    """Raise Refusal("in_batch") for a run that shares its execution, with the command that reruns its day."""
+    if not run.batch:
+        return
+    key = f"{run.project}/{as_named_now(context, run).job}"
+    windows = await _windows(context, key)
+    tick_ms = run.scheduled_at_ms
+    if run.state is RunState.SUCCESS:
+        command = command_for_ticks(context.replica.table, windows, key, tick_ms, tick_ms)
+    else:
+        stale = " --stale" if run.rejected or read_index(run) else ""
+        command = f"prime repair {tick_option(key, windows.known.get(key), tick_ms)}{stale}"
+    raise Refusal("in_batch", f"run {run.id} is part of a batch and cannot rerun by itself; use `{command}`", 409)
 
 
 async def refuse_unfinished(context: Context, run: Run) -> None:

@@ -17,6 +17,7 @@ from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS, apply
 from agent.runtable.rows.model import INSTANCE_FINAL, Instance, InstanceState, Run, TableImage
+from agent.runtable.runs.batches import lead_of
 from agent.runtable.table import Table, pack_run, unpack_run
 from agent.service.actions.run_actions import RunActions
 from agent.service.actions.run_again import as_named_now, part_of
@@ -78,6 +79,8 @@ class RunPlans:
     async def plan(self, run_id: str, action: Action) -> RunPlan:
         """Return what an action would do to a run. Raises Refusal("unknown_run", "unknown_instance")."""
         run = as_named_now(self._context, await self._queries.run(run_id))
+        if not run.final:
+            run = lead_of(self._context.replica.table, run)
         try:
             await action(self._actions)
         except _Prepared as prepared:
@@ -96,6 +99,8 @@ class RunPlans:
         if isinstance(command, c.ClearRuns):
             later = tuple(cleared.run_id for cleared in command.runs if cleared.run_id != run.id)
             command = part_of(command, run)
+        if isinstance(command, c.CancelRun | c.MarkInstance):  # these may name a passenger of this run
+            command = replace(command, run_id=run.id)
         scratch = _scratch(table, before)
         if isinstance(command, c.ClearRun | c.MarkRun) and command.record:
             command = replace(command, record=pack_run(before))

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from agent.errors import Refusal
+from agent.jobspec.checks.batch_checks import batch_problems
 from agent.jobspec.checks.compare_checks import compare_problems
 from agent.jobspec.checks.dry_run import can_be_tried, trial_time, unrelated, without_reported
 from agent.jobspec.checks.job_checks import check_job, encoding_problems, relocate
@@ -31,6 +32,7 @@ from agent.runtable.rows.catalog_rows import (
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.context import Context, JobFile
 from agent.service.jobs import pod_templates
+from agent.service.jobs.batched_values import batched_value_problems
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.file_checks import sent_files_problems
 from agent.service.jobs.job_parser import JobParser, parser_of
@@ -107,6 +109,8 @@ class JobChecker:
         of_followers = await follower_window_problems(
             self._catalog.table, project, accepted.blobs, self._catalog.with_ticks
         )
+        if trial_namespace is not None:
+            of_followers += await batched_value_problems(self._catalog, project, accepted.blobs)
         if has_errors(of_followers):
             raise invalid(of_followers)
         return accepted._replace(warnings=(*accepted.warnings, *of_followers))
@@ -212,6 +216,7 @@ def _trial(
         missing.append(Problem(*at_key, pod_templates.KEY, missing_template, Severity.WARNING))
     found = job_resources(bundle, trial.tasks, at, scope.secrets, file.assets)
     warnings += (*found.problems, *lookback_problems(bundle, file.path), *compare_problems(bundle, file.path))
+    warnings += batch_problems(bundle, file.assets, file.path)
     resources = resource_row(found)
     warnings += (*policy_problems(scope, parsed.draft, trial.planned), *claim_warnings(scope, resources))
     placed = (relocate(problem, file.path, parsed.positions, file.assets) for problem in warnings)

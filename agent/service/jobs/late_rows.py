@@ -11,6 +11,7 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.jobspec.bundle import timing_bundle
+from agent.jobspec.checks.batch_checks import batch_window_problems
 from agent.jobspec.checks.compare_checks import compare_window_problems
 from agent.jobspec.checks.lookback_checks import is_rolling, lookback_problems
 from agent.jobspec.data_windows import DataWindows
@@ -46,7 +47,7 @@ _BATCH_MS: Final = {"hour": DAY_MS // 24, "day": DAY_MS, "month": 28 * DAY_MS, "
 async def follower_window_problems(
     table: Table, project: str, blobs: Sequence[JobBlob], with_ticks: Callable[[str, JobBlob], Awaitable[JobBlob]]
 ) -> list[Problem]:
-    """Return the problems of `lookback` and `compare_data` in jobs with `after`, which have another job's ticks.
+    """Return the problems with the windows of jobs with `after`, which have another job's ticks.
 
     That job is among the `blobs` of this apply, or else `with_ticks` finds it among the applied ones.
     """
@@ -61,6 +62,7 @@ async def follower_window_problems(
         first = await with_ticks(project, first)
         bundle = timing_bundle(replace(blob.job, schedule=first.job.schedule), project, "", presets)
         problems += placed(lookback_problems(bundle, spec_file(blob.job)), blob)
+        problems += placed(batch_window_problems(bundle, spec_file(blob.job)), blob)
         problems += placed(compare_window_problems(bundle, spec_file(blob.job)), blob)
     return problems
 
@@ -68,7 +70,7 @@ async def follower_window_problems(
 def _needs_own_windows(blob: JobBlob) -> bool:
     """Return whether a job has a key under which the windows of its ticks must not overlap."""
     behavior = blob.job.behavior
-    return bool(behavior.lookback or behavior.compare_data)
+    return bool(behavior.lookback or behavior.compare_data or behavior.batch_size)
 
 
 class LateRows:

@@ -85,7 +85,11 @@ class ReplayParts:
         """Return why a row of the table is in its state, without naming a run beyond the reach (P11)."""
 
         def day_of(run: Run) -> str | None:
-            return data.label if (data := days.of(f"{run.project}/{run.job}", run.scheduled_at_ms)) else None
+            return (
+                data.label
+                if (data := days.of(f"{run.project}/{run.job}", run.first_tick_ms, run.scheduled_at_ms))
+                else None
+            )
 
         parts = parts_of(self._table, replay)
         others = "it also has jobs of other namespaces"

@@ -63,10 +63,15 @@ def matching(sql: sqlite3.Connection, selection: RunFilter, limit: int) -> list[
 
 
 def durations(sql: sqlite3.Connection, jobs: Iterable[tuple[str, str]], limit: int) -> list[list[int]]:
-    """Return how many milliseconds the newest successful runs of each job took, `limit` of each."""
+    """Return how many milliseconds the newest successful runs of each job took, `limit` of each.
+
+    Batches are left out. Their runs are neighbours in one log entry, and share their start time.
+    """
     statement = (
-        "SELECT finished_at_ms - started_at_ms FROM finished_run WHERE latest = 1 AND project = ? AND job = ? "
-        "AND state = 'success' ORDER BY created_at_ms DESC, run_id DESC LIMIT ?"
+        "SELECT finished_at_ms - started_at_ms FROM finished_run run WHERE latest = 1 AND project = ? AND job = ? "
+        "AND state = 'success' AND NOT (origin = 'replay' AND EXISTS (SELECT 1 FROM finished_run "
+        "WHERE log_index = run.log_index AND ordinal IN (run.ordinal - 1, run.ordinal + 1) "
+        "AND started_at_ms = run.started_at_ms)) ORDER BY created_at_ms DESC, run_id DESC LIMIT ?"
     )
     return [[took for (took,) in sql.execute(statement, (*key, limit)) if took is not None] for key in jobs]
 

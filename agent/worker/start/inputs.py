@@ -283,6 +283,9 @@ class Inputs:
             if run.state is not RunState.SKIPPED and not lenient:
                 raise NoInput(f"{what} is {run.state}; repair it first")
             return {**entry, "outputs": {}}
+        if run.batch:
+            cure = "reload it with `prime repair --stale` or `prime backfill --again`"
+            raise NoInput(f"{what} was loaded in a batch, and has no return value; {cure}")
         tasks = [one for one in run.instances if one.plan.kind is InstanceKind.TASK and not one.dropped]
         if run.origin is Origin.EXTERNAL or not tasks:
             raise NoInput(f"{what} was imported, and has no outputs; replay it")

@@ -2,6 +2,8 @@
 
 `days` and `wide` have families of five jobs: a source, three jobs below it, and one that joins these. In `chain`, each
 job reads the one before. `beside` is `wide` while another backfill has free places that its only job cannot use.
+
+`dagster`, `sqlmesh`, `batches` and `elections` load years of history with `batch_size`, on real agents.
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ from agent.util.collector import short_collections
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, prime
 from tests.api.repairing import REPAIRS, job
+from tests.bench.backfill import history
 
 FIRST = date(2024, 1, 1)
 SCHEDULE = {"start_date": "2024-01-01", "end_date": "2025-12-31", "interval": "0 2 * * *"}
@@ -60,7 +63,10 @@ SMALL = {
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(prog="make bench NAME=backfill", description=__doc__)
-    parser.add_argument("--sections", nargs="+", choices=SMALL, default=list(SMALL))
+    parser.add_argument(
+        "--sections", nargs="+", choices=[*SMALL, *history.SECTIONS], default=[*SMALL, *history.SECTIONS]
+    )
+    parser.add_argument("--rounds", type=int, default=1, help="beside Dagster and SQLMesh")
     parser.add_argument("--jobs", type=int, help="of the smaller backfill (160 for `wide`, else 100)")
     parser.add_argument("--days", type=int, help="of the smaller backfill (10 for `days`, else 2)")
     options = parser.parse_args()
@@ -69,6 +75,9 @@ def main() -> None:
     with short_collections():
         asyncio.run(_cost_ms(Backfill(10, 2)))  # imports what is imported late
         for name in options.sections:
+            if name in history.SECTIONS:
+                history.SECTIONS[name](options.rounds)
+                continue
             small = SMALL[name]
             _compare(name, small._replace(jobs=options.jobs or small.jobs, days=options.days or small.days))
 

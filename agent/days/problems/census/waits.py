@@ -11,6 +11,7 @@ from agent.lineage.job_keys import path_in
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
 from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, RUN_UNSUCCESSFUL, Run, RunState
 from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.runs.batches import lead_of
 from agent.runtable.runs.past import past_of
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
@@ -53,6 +54,7 @@ def ended_without_success(ticks: Ticks) -> bool:
 
 def awaited_by(table: Table, run: Run) -> list[Ticks]:
     """Return the ticks that an unfinished run waits for: ended ones as ranges, and unfinished ones one by one."""
+    run = lead_of(table, run)
     path = path_in(run)
     awaited_ticks: list[Ticks] = []
     for gate in run.gates:
@@ -68,7 +70,7 @@ def awaited_by(table: Table, run: Run) -> list[Ticks]:
     # With `max_active_runs: 1`, a queued (`held`) run waits for the run of the previous tick. That is not so if it has
     # lent its place to another run while it awaited its dependencies (`lends`), and now waits to get it back.
     waits_for_only_place = run.held and run.max_active == 1 and not run.lends
-    if waits_for_only_place and run.previous_ms is not None:
+    if waits_for_only_place and not run.batch and run.previous_ms is not None:
         previous_runs = table.awaiting.runs_of(run.project, run.job, run.previous_ms)
         if any(run_id in table.rows.runs for run_id in previous_runs):
             awaited_ticks.append(one_tick(path, run.previous_ms, TickState.RUNNING))

@@ -90,6 +90,7 @@ def _reload(finder: OpenTickFinder, success: Ticks, day: date | None, names: Seq
 def doubt_in_words(doubt: Doubt, project: str) -> str:
     """Return what is doubtful about a tick of a job in a project."""
     rows = "1 row" if doubt.rows == 1 else f"{doubt.rows:,} rows"
+    rows += f" in a batch of {doubt.batch} runs" if doubt.batch else ""
     return f"{short_name(doubt.table, project)} got {rows}, usually at least {doubt.usual:,}"
 
 

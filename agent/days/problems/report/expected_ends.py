@@ -101,7 +101,7 @@ class ExpectedEnds:
         path = path_in(run)
         usual_ms = self._usual.get(path)
         # The job has too little history, or an address, a sensor or a person decides.
-        if usual_ms is None or _depends_on_outside(run):
+        if usual_ms is None or run.batch or _depends_on_outside(run):
             return None
         if run.started_at_ms is None or not run.begun:  # it still waits
             return self.after(path, self._now_ms, above)

@@ -38,7 +38,7 @@ from agent.service.data_days import JobWindows
 from agent.service.day_options import tick_argument
 from agent.service.tick_commands import backfill_command
 from agent.util.pacing import Steps
-from agent.util.suggested_commands import SuggestedCommand, Verb
+from agent.util.suggested_commands import Argument, SuggestedCommand, Verb
 
 NAMED_MAX: Final = 3  # ticks in a command
 RESUMED_MAX: Final = 10  # cancelled ticks whose replay is looked for
@@ -49,6 +49,7 @@ _SKIPPED_INPUT_ADVICE: Final = (
     "a repair would skip it again. Dismiss it, or to run it with partial input, "
     "first give its dependency `trigger_rule: none_failed_min_one_success`"
 )
+_FAILED_BATCH: Final = "one bad day fails its whole batch, so --batch-size 1 runs each day separately"
 _MAY_RUN: Final = "it may have finished, or may still run on a lost agent. Check before you repair it"
 
 
@@ -61,6 +62,7 @@ class _Work:
         options: those that these ticks need, such as `older`.
         disabled_jobs: the jobs of the roots whose schedules have disabled themselves, as an ordered set.
         lacks_files: only a hook is left to run for some tick, but its workspace is gone.
+        has_failed_batch: some ticks failed together, perhaps because of just one of them.
         replay: the first repair or replay that is already under way for the group.
     """
 
@@ -68,6 +70,7 @@ class _Work:
     options: set[str] = field(default_factory=set)
     disabled_jobs: dict[str, None] = field(default_factory=dict)
     lacks_files: bool = False
+    has_failed_batch: bool = False
     replay: str | None = None
 
     def starts(self, roots: Sequence[int]) -> list[Ticks]:
@@ -114,6 +117,9 @@ def remedy_of(
         remedy.command = SuggestedCommand(Verb.REPAIR, selected.arguments)
         remedy.project = selected.project
         remedy.add_options(remedy.options)
+        if work.has_failed_batch:
+            remedy.add_arguments([Argument("batch-size", "1")])
+            remedy.advise_on_command(_FAILED_BATCH)
 
         to_name = [ticks for ticks in work.to_run.values() if ticks.state in ONLY_NAMED]
         _name_ticks(remedy, finder, to_name, windows)
@@ -178,6 +184,10 @@ def _add_work(work: _Work, finder: OpenTickFinder, number: int, node: Node) -> N
     work.to_run[number] = node.ticks
     work.options.update(needed_options(finder, node.ticks))
     ending = node.ending
+    if ending is not None and ending.in_batch:
+        work.has_failed_batch |= node.ticks.state is TickState.FAILED
+        if ending.has_written:  # a batch's steps are never reused, so they would run again
+            work.options.add("stale")
     if ending is not None and node.ticks.state in WROTE:  # its task has succeeded, but not its run
         work.lacks_files |= is_unusable(finder.table, ending.workspace, ending.ended_ms, finder.now_ms)
 

@@ -26,6 +26,7 @@ from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan, GateState
 from agent.runtable.rows.model import Attempt, Instance, InstanceKind, Reason, Run, RunState
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.approvals import step_of
+from agent.runtable.ticks.stale_ticks import read_index
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.runtable.views.steps import is_step
 from agent.runtable.views.tick_names import TickName
@@ -91,6 +92,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         workspace, ended_ms: its folder, and its end.
         unapproved: an approval was rejected or has timed out.
         shut_by: the gate that has ended the run.
+        in_batch: it failed as part of a batch. has_written: one of its steps or items succeeded.
     """
 
     why: str = ""
@@ -114,6 +116,8 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     unapproved: bool = False
     shut_by: Gate | None = None
     exception: str = ""
+    in_batch: bool = False
+    has_written: bool = False
 
     @classmethod
     def because(cls, why: Sentence) -> Ending:
@@ -250,6 +254,11 @@ class Endings:
             may_arrive = self._context.replica.history.missing  # this agent's history still lacks records
             return Ending(read_again_at_s=later_s if may_arrive else None)
 
+        if run.is_passenger and run.reason is not Reason.MARKED:
+            lead = RunEnd(run.batch, run.finished_at_ms)
+            shared = self._known.get(lead) or await self._ending(lead)
+            if shared.in_batch:  # otherwise the lead was marked or deleted since
+                return replace(shared, run_id=run.id)
         ending = _from_record(run)
         try:
             async with asyncio.timeout(READ_S):
@@ -315,6 +324,8 @@ def _from_record(run: Run) -> Ending:
         inputs=_awaited_ranges(strict_gates(run)) if passed_its_gates else (),
         workspace=run.workspace,
         ended_ms=run.finished_at_ms,
+        in_batch=bool(run.batch) and run.reason is not Reason.MARKED,
+        has_written=read_index(run) > 0,
     )
 
 

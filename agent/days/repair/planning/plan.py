@@ -274,6 +274,7 @@ class PlannedJob:
         why_models_need_run: why the newest tick of a dbt job runs even as a fresh success; "" = it does not.
         ticks: oldest first.
         writing_ticks: those of them whose task runs, once the job is planned.
+        batch_size, executions: if its ticks run in batches, their largest size and their expected number.
     """
 
     key: JobKey
@@ -289,6 +290,8 @@ class PlannedJob:
     why_models_need_run: str = ""
     ticks: dict[int, PlannedTick] = field(default_factory=dict)
     writing_ticks: Sequence[PlannedTick] = ()
+    batch_size: int = 1
+    executions: int = 0
 
     @property
     def name(self) -> str:
@@ -367,6 +370,11 @@ class RepairPlan:
     def ticks(self) -> list[PlannedTick]:
         """The ticks that it may run."""
         return [tick for tick in self._all() if tick.runs]
+
+    @property
+    def executions(self) -> int:
+        """The expected number of executions. A batch counts once."""
+        return sum(job.executions or len(job.ticks_to_run) for job in self.jobs.values())
 
     @property
     def left_out(self) -> list[PlannedTick]:

@@ -306,7 +306,7 @@ class TickPlanner:
         # The two hashes differ only if the plan adds config for dbt, which is no change of the job.
         if case.run.bundle in (case.job.applied_digest, prepared.digest):
             return False
-        if not prepared.bundle.added_ticks:
+        if not (prepared.bundle.added_ticks or case.run.batch):
             return True
         versions = case.run.bundle, prepared.digest
         if versions not in self._has_only_more_ticks:

@@ -78,8 +78,8 @@ class EarlierRuns:
         return found
 
     async def bundle(self, digest: str) -> Bundle:
-        """Return a stored bundle. Raises BlobError."""
-        return bundles.decode(await self._context.load(digest))
+        """Return a stored bundle, without the window of a batch. Raises BlobError."""
+        return bundles.decode(await self._context.load(digest)).unbatched
 
     async def kept(self, run: Run, bundle: Bundle, plans: Sequence[InstancePlan]) -> tuple[KeptInstance, ...]:
         """Return what a new run with this bundle and the instances `plans` keeps of an earlier run of its tick.
@@ -88,6 +88,8 @@ class EarlierRuns:
         it, or the workspace is unusable. Nor does it if a remaining instance would lack the outputs of a kept one.
         """
         if not any(instance.state is InstanceState.SUCCESS for instance in run.instances):
+            return ()
+        if run.batch:  # its steps worked on another window
             return ()
         if self._is_skip_to_repeat(run) or is_discarded(run, plans):
             return ()

@@ -22,6 +22,7 @@ from agent.service.auth.rights import ALL, Rights
 from agent.service.data_days import DaySpan
 from agent.service.jobs.job_choice import JobChoice, job_called
 from agent.util.timestamps import timestamp
+from prime._contract import BATCH_SIZE_MAX
 
 PARALLEL: Final = 10
 
@@ -59,6 +60,7 @@ class RepairRequest:
         full_refresh: dbt jobs may rebuild their out-of-date incremental models from nothing.
         all_listed: it mends all that `prime problems` lists for its jobs and days. That implies `stale`.
         old_code: it also runs the successes that other code than the applied one has written. That implies `stale`.
+        batch_size: an upper limit for each job's own batch size.
         key, body_hash, why: as in `RunRequest`.
         rights: the caller's.
     """
@@ -79,6 +81,7 @@ class RepairRequest:
     all_listed: bool = False
     old_code: bool = False
     parallel: int = PARALLEL
+    batch_size: int = BATCH_SIZE_MAX
     key: str = ""
     body_hash: str = ""
     why: str = ""
@@ -95,6 +98,7 @@ class RepairRequest:
             backfill=self.backfill,
             automatic=self.automatic,
             all_listed=self.all_listed,
+            batch_size=1 if self.automatic else self.batch_size,
         )
 
 
@@ -169,7 +173,7 @@ class Rules:
     """What a plan may do.
 
     Args:
-        stale, older, full_refresh, backfill, automatic, all_listed: as in `RepairRequest`.
+        stale, older, full_refresh, backfill, automatic, all_listed, batch_size: as in `RepairRequest`.
         retried: a tick that a retry runs again. The plan then has the ticks below it, and ends no waiting run.
         takes_own_failures: False = of the ticks below `retried`, it takes only those that this tick has held up.
     """
@@ -180,6 +184,7 @@ class Rules:
     automatic: bool = False
     all_listed: bool = False
     backfill: Backfill | None = None
+    batch_size: int = 1
     retried: Tick | None = None
     takes_own_failures: bool = True
 

@@ -12,6 +12,7 @@ from uuid import UUID
 
 from prime._data_report import ROWS, DataReport
 
+from ..reporting import Failure
 from .databases import Result
 
 _SHOWN_IN_FULL: Final = frozenset(
@@ -38,6 +39,16 @@ def report_of(table: str, result: Result) -> DataReport:
     report.add([table, result.columns(), count, hex(total)])
     report.add_table(table, ROWS)
     return report
+
+
+def summary_of(result: Result, shown: int) -> tuple[int, str, list[str]]:
+    """Return the number of a query's rows, their hash, and the first few in sorted order. Raises Failure."""
+    rows = list(result.rows)
+    try:
+        count, total = _sum_of_hashes(rows)
+    except _UnknownType as error:
+        raise Failure(f"COMPARE returns a {error}, which prime cannot compare; cast that column to text") from None
+    return count, hex(total), sorted(", ".join(map(str, row))[:200] for row in rows)[:shown]
 
 
 def _sum_of_hashes(rows: Iterable[Sequence[object]]) -> tuple[int, int]:

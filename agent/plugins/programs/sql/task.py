@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from prime._contract import COMPARES, STOPPED, WRONG_CONFIG
+from prime._contract import COMPARES, ONLY_COMPARES, STOPPED, WRONG_CONFIG
 
 from .. import environment
 from ..reporting import BAD_DATA, FAILED, Failure, job_folder, masked, say, warn, write_outputs
@@ -91,8 +91,8 @@ def read_checks(url: Url) -> list[Statement]:
 
 
 def read_compare(url: Url) -> Statement | None:
-    """Return the query in the config COMPARE, or None unless the job has `compare_data`. Raises Failure."""
-    if COMPARES not in os.environ:
+    """Return the query in the config COMPARE, or None unless its rows are compared. Raises Failure."""
+    if COMPARES not in os.environ and ONLY_COMPARES not in os.environ:
         return None
     found = sql_script.split(os.environ.get("COMPARE", ""), "COMPARE", url.dialect)
     if len(found) == 1 and found[0].verb in _SELECTS:
@@ -181,6 +181,9 @@ class Load:
     def run(self) -> None:
         """Do all work, and set `failure`."""
         try:
+            if self._compare is not None and ONLY_COMPARES in os.environ:
+                self._report_rows(self._compare)
+                return
             write_outputs({"rows": (rows := self._work())})
             self.failure = None  # the load is committed, so a stop during the next query is no failure
             write_outputs(outputs_with_table(self._database, rows))
@@ -292,6 +295,17 @@ class Load:
         report = report_of(os.environ.get("JOB_DESTINATION", ""), self._database.result(query))
         say(f"{query.place()}: {query.verb}, {time.monotonic() - start_s:.2f} s")
         return report
+
+    def _report_rows(self, query: Statement) -> None:
+        """Output the rows of COMPARE for a `with.batch` test, instead of loading anything."""
+        from .compared_rows import summary_of
+
+        self._database.connect()
+        self._next("", query)
+        count, digest, first_rows = summary_of(self._database.result(query), ROWS_SHOWN)
+        sample = masked("\n  ".join([_counted(count), *first_rows]), self._secrets)
+        write_outputs({"compared": {"rows": count, "hash": digest, "sample": sample}})
+        self.failure = None
 
     def _rolled_back(self, failure: Failure) -> Failure:
         """Roll back, and add to a failure what stays. The message of an error needs no addition if nothing does."""

@@ -1,0 +1,71 @@
+"""The batches in a plan, and the hint for SQL jobs that could use them."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from itertools import groupby
+from typing import Final
+
+from agent.days.repair.planning.plan import PlannedJob, RepairPlan
+from agent.days.repair.selection.request import Rules
+from agent.jobspec.batches import cut
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.batch_checks import batch_problems
+from agent.jobspec.checks.compare_checks import runs_sql
+from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.instances import tasks_of
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.partitions import family_of
+from agent.runtable.runs.repair_ticks import doubtful_ticks
+from agent.runtable.table import Table
+from agent.service.context import Context
+from agent.service.jobs.batched_values import batched_value_problems
+from agent.service.jobs.catalog import Catalog
+from agent.store.errors import BlobError
+from agent.util.pacing import in_slices
+
+HINT_ABOVE: Final = 60  # executions of one job
+HINT_TRIALS_MAX: Final = 10  # jobs that one plan checks for the hint
+
+
+async def plan_batches(context: Context, catalog: Catalog, plan: RepairPlan, rules: Rules) -> None:
+    """Set the batch size and the number of executions of each job, and suggest `batch_size` at most once."""
+    if rules.batch_size == 1:
+        return
+    candidates = []
+    async for job in in_slices(plan.jobs.values()):
+        if job.prepared is None or job.windows is None:
+            continue
+        bundle = job.prepared.bundle
+        if bundle.job.behavior.batch_size:
+            job.batch_size = min(bundle.job.behavior.batch_size, rules.batch_size)
+            job.executions = await _executions(catalog.table, job, DataWindows.of(bundle))
+        elif len(job.ticks_to_run) > HINT_ABOVE and all(runs_sql(bundle, one) for one in tasks_of(bundle.job).values()):
+            candidates.append(bundle)
+    for bundle in candidates[:HINT_TRIALS_MAX]:
+        with suppress(BlobError):  # the runs report a missing asset
+            if await _could_batch(context, catalog, bundle):
+                advice = "if each day's result depends only on that day, `behavior.batch_size` can load many at once"
+                plan.notes.append(f"{family_of(bundle.job)} runs its query separately for each tick; {advice}")
+                return
+
+
+async def _executions(table: Table, job: PlannedJob, windows: DataWindows) -> int:
+    """Return how many executions a job needs if no input fails."""
+    running = job.ticks_to_run
+    shared = {tick.tick_ms for tick in running if not tick.keeps} - doubtful_ticks(table, *job.key)
+    count = len(running) - len(shared)
+    planned = (tick.tick_ms for tick in job.ticks.values() if tick.in_goal)
+    async for batch in in_slices(cut(windows, planned, job.batch_size)):
+        count += sum(is_shared for is_shared, _ticks in groupby(batch, shared.__contains__))
+    return count
+
+
+async def _could_batch(context: Context, catalog: Catalog, bundle: Bundle) -> bool:
+    """Return whether an apply would accept `batch_size` for a job without any warning."""
+    job = replace(bundle.job, name=family_of(bundle.job), behavior=replace(bundle.job.behavior, batch_size=2))
+    assets = {path: await context.load(digest) for path, digest in bundle.assets.items()}
+    if await context.renderer.in_thread(bundle.project, batch_problems, replace(bundle, job=job), assets, ""):
+        return False
+    return not await batched_value_problems(catalog, bundle.project, [JobBlob(job, {}, "", {})])
