@@ -31,6 +31,8 @@ PLAIN_JOB = JobSpec(version=3, name="job", owner="me", task=TaskSpec(name="shell
 PLAIN_WINDOWS = DataWindows.of(timing_bundle(PLAIN_JOB, "p", "n", {}))
 HOURLY_JOB = JobSpec(version=3, name="job", owner="me", task=TaskSpec(name="shell", window=WindowSpec(size="1h")))
 HOURLY_WINDOWS = DataWindows.of(timing_bundle(HOURLY_JOB, "p", "n", {}))
+MINUTELY_JOB = replace(HOURLY_JOB, task=TaskSpec(name="shell", window=WindowSpec(size="1m")))
+MINUTELY_WINDOWS = DataWindows.of(timing_bundle(MINUTELY_JOB, "p", "n", {}))
 
 
 def repaired(job: str, *hours: int, run: c.SubmitRun | None = None, at_once: int = 0) -> ReplayJob:
@@ -72,7 +74,7 @@ class Source:
 
     async def batches(self, job: ReplayJob, ticks):
         """See `TickSource`."""
-        return cut(HOURLY_WINDOWS, ticks, job.batch_size)
+        return cut(HOURLY_WINDOWS if job.interval == "0 * * * *" else MINUTELY_WINDOWS, ticks, job.batch_size)
 
     async def store_batch(self, job: ReplayJob, ticks) -> str:
         """See `TickSource`."""

@@ -435,10 +435,11 @@ class RunTableMachine(RuleBasedStateMachine):
     @rule(
         ticks=st.sets(st.integers(0, 6), min_size=1, max_size=3), parallel=st.integers(1, 2), plans=jobs(),
         past=st.booleans(), stale=st.booleans(), ordered=st.booleans(), names=st.sampled_from(["j", "jk", "j k"]),
+        batch_size=st.sampled_from([1, 3]),
     )  # fmt: skip
     def create_repair(
         self, ticks: set[int], parallel: int, plans: tuple[InstancePlan, ...], past: bool, stale: bool, ordered: bool,
-        names: str,
+        names: str, batch_size: int,
     ) -> None:  # fmt: skip
         """names: of its jobs; a space begins another replay."""
         driver, change = self.driver, msgspec.structs.replace
@@ -450,6 +451,8 @@ class RunTableMachine(RuleBasedStateMachine):
         stretches = tuple((minute(number), minute(number)) for number in sorted(ticks))
         runs = {name: change(template(*plans, job=name), wants=WANTS, depends_on_past=past) for name in "jk"}
         made = {name: change(job_of(len(ticks), run=runs[name], job=name), stretches=stretches) for name in "jk"}
+        if not past:
+            made = {name: change(job, batch_size=batch_size) for name, job in made.items()}
         parts = (
             ReplayPlan(tuple(map(made.__getitem__, part)), parallel=parallel, repair=terms) for part in names.split()
         )

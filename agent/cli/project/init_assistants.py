@@ -61,8 +61,9 @@ task:
 
 ```sql
 -- jobs/totals/assets/query.sql
-DELETE FROM totals WHERE day = '{{ .START_DATE }}';
-INSERT INTO totals SELECT day, sum(cents) FROM orders WHERE day = '{{ .START_DATE }}' GROUP BY day;
+DELETE FROM totals WHERE day >= '{{ .START_DATE }}' AND day < '{{ .END_DATE }}';
+INSERT INTO totals SELECT day, sum(cents) FROM orders
+WHERE day >= '{{ .START_DATE }}' AND day < '{{ .END_DATE }}' GROUP BY day;
 ```
 
 ## Common keys
@@ -77,6 +78,7 @@ INSERT INTO totals SELECT day, sum(cents) FROM orders WHERE day = '{{ .START_DAT
 | `needs=[job]` | `dependencies: [{job: NAME}]` | wait for that job's days in this job's own window |
 | `retries` | `behavior.retry.count` | how many times to retry |
 | `lookback="3d"` | `behavior.lookback` | reload the last three days each night, for late-arriving rows |
+| `batch_size=30` | `behavior.batch_size` | backfill 30 days per execution. Use both window bounds, not `run.day` |
 | `compare_data=True` | `behavior.compare_data` | skip downstream reruns if the value and tables are unchanged |
 | `on_stale` | `behavior.on_stale` | if an input changes: `wait` for a repair, `run` again, or `ignore` (emails) |
 | `behavior={...}` | `behavior.needs_ticks` | `all`: each run loads its window. `latest`: it replaces all data |

@@ -64,14 +64,19 @@ task:
     "assets/query.sql": """\
 create table if not exists orders (day text, product text, amount integer);
 
--- Deleting the day first makes retries and backfills safe.
-delete from orders where day = '{{ .START_DATE }}';
+-- Deleting the window's rows first makes retries and backfills safe.
+delete from orders where day >= '{{ .START_DATE }}' and day < '{{ .END_DATE }}';
 
-insert into orders values ('{{ .START_DATE }}', 'tea', 3), ('{{ .START_DATE }}', 'coffee', 5);
+-- Sample data: two orders for every day. Replace it with your source table.
+with recursive days (day) as (
+  select '2020-01-01' union all select date(day, '+1 day') from days where day < '{{ .END_DATE }}'
+), products (product, amount) as (values ('tea', 3), ('coffee', 5))
+insert into orders
+select day, product, amount from days, products where day >= '{{ .START_DATE }}' and day < '{{ .END_DATE }}';
 """,
     "assets/checks/positive_amounts.sql": """\
 -- A check selects invalid rows. If there are any, the load is rolled back.
-select * from orders where day = '{{ .START_DATE }}' and amount <= 0
+select * from orders where day >= '{{ .START_DATE }}' and day < '{{ .END_DATE }}' and amount <= 0
 """,
     "job.test.yaml": """\
 version: 1
@@ -83,7 +88,7 @@ tests:
   - name: it loads the orders of the day before
     given: {/sql: real}
     expect:
-      /sql: {outputs: {rows: 2}, assets: {query.sql: {has: "day = '2026-01-04'"}}}
+      /sql: {outputs: {rows: 2}, assets: {query.sql: {has: "day >= '2026-01-04'"}}}
 """,
 }
 _DBT: Final = {

@@ -179,6 +179,9 @@ export function shortened(name, most, end = Math.floor(most / 3)) {
   return name.length > most ? `${name.slice(0, most - 1 - end)}…${name.slice(-end)}` : name;
 }
 
-/** " in 3 executions" if some runs share batches, or else "". @param {number | undefined} executions @param {number} runs */
+/**
+ * " in 3 executions" if some runs share batches, or else "".
+ * @param {number | undefined} executions @param {number} runs
+ */
 export const inExecutions = (executions, runs) =>
   executions && executions < runs ? ` in ${count(executions, "execution")}` : "";

@@ -6,7 +6,10 @@ import { jobPath, projectMark, runPath, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["ReplayGrid"]} Grid */
-/** @typedef {{counts: Record<string, number>, passed: number, made: number, ticks: number, executions?: number}} Progress */
+/**
+ * @typedef {{counts: Record<string, number>, passed: number, made: number, ticks: number, executions?: number}}
+ *   Progress
+ */
 
 const PAGE = 100; // jobs, and days
 /** The class, the sign and the legend of each state. @type {Record<string, string[]>} */

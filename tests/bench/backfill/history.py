@@ -66,7 +66,10 @@ create table source as select date '{FIRST}' + (i % {DAYS})::int as day from ran
 create table totals (day date, n bigint)
 """
 WINDOW = "day >= '{{ .START_DATE }}' and day < '{{ .END_DATE }}'"
-QUERY = f"delete from totals where {WINDOW}; insert into totals select day, count(*) from source where {WINDOW} group by day"
+QUERY = f"""
+delete from totals where {WINDOW};
+insert into totals select day, count(*) from source where {WINDOW} group by day
+"""
 ON_SQLMESH = f"""
 MODEL (name mesh.totals, kind INCREMENTAL_BY_TIME_RANGE (time_column day), start '{FIRST}', end '{LAST}');
 SELECT day::date AS day, count(*)::bigint AS n FROM main.source WHERE day BETWEEN @start_date AND @end_date GROUP BY day
@@ -219,10 +222,10 @@ def elections(_rounds):
     """Count the elections of three agents with default timeouts during the largest batches."""
     with _project(agents=3) as project:
         project.apply(_empty_job("largest", 400))
-        client = project.cluster.client()
-        before = client.get(("cluster", "status"))["term"]
+        agent = project.cluster.up[0]
+        before = agent.cluster()["term"]
         project.backfill("largest", 2000)
-        print(f"five batches of 400 on three agents: {client.get(('cluster', 'status'))['term'] - before} elections")
+        print(f"five batches of 400 on three agents: {agent.cluster()['term'] - before} elections")
 
 
 SECTIONS = {"dagster": beside_dagster, "sqlmesh": beside_sqlmesh, "batches": cost_per_day, "elections": elections}

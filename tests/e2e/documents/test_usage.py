@@ -31,6 +31,7 @@ IN_AN_EMPTY_FOLDER = [
     "docs/gaps.md",
     "docs/from-other-tools.md",
     "docs/partitions.md",
+    "docs/batches.md",
     "docs/recipes/hosted-warehouse.md",
 ]
 
