@@ -1652,6 +1652,7 @@ RepairBody = TypedDict("RepairBody", {
     "full_refresh": NotRequired[bool],
     "all": NotRequired[bool],
     "old_code": NotRequired[bool],
+    "batch_size": NotRequired[int | None],
 })
 
 class RepairPlanAnswer(TypedDict, closed=True):
@@ -1676,6 +1677,7 @@ class RepairPlanView(TypedDict, closed=True):
     models: list[PlannedModelView]
     risks: list[RiskView]
     warnings: list[ProblemView]
+    executions: int
 
 class RepairRangeBody(TypedDict):
     project: str
@@ -1704,6 +1706,7 @@ class RepairView(TypedDict, closed=True):
     finished_at: str | None
     backfill: BackfillView | None
     automatic: bool
+    executions: int
 
 class RepairedRangeView(TypedDict, closed=True):
     first: RepairedTickView
@@ -1802,6 +1805,7 @@ class ReplayView(TypedDict, closed=True):
     backfill: BackfillView | None
     asking: list[str]
     automatic: bool
+    executions: int
 
 class ReplayedJobView(TypedDict, closed=True):
     project: str
@@ -1962,6 +1966,8 @@ class RunView(TypedDict, closed=True):
     unchanged: bool
     family: str | None
     partition: str | None
+    batch: str | None
+    batch_size: int | None
 
 class RunWindowView(TypedDict, closed=True):
     start: str

@@ -31,8 +31,6 @@ PLAIN_JOB = JobSpec(version=3, name="job", owner="me", task=TaskSpec(name="shell
 PLAIN_WINDOWS = DataWindows.of(timing_bundle(PLAIN_JOB, "p", "n", {}))
 HOURLY_JOB = JobSpec(version=3, name="job", owner="me", task=TaskSpec(name="shell", window=WindowSpec(size="1h")))
 HOURLY_WINDOWS = DataWindows.of(timing_bundle(HOURLY_JOB, "p", "n", {}))
-MINUTELY_JOB = replace(HOURLY_JOB, task=TaskSpec(name="shell", window=WindowSpec(size="1m")))
-MINUTELY_WINDOWS = DataWindows.of(timing_bundle(MINUTELY_JOB, "p", "n", {}))
 
 
 def repaired(job: str, *hours: int, run: c.SubmitRun | None = None, at_once: int = 0) -> ReplayJob:
@@ -74,7 +72,10 @@ class Source:
 
     async def batches(self, job: ReplayJob, ticks):
         """See `TickSource`."""
-        return cut(HOURLY_WINDOWS if job.interval == "0 * * * *" else MINUTELY_WINDOWS, ticks, job.batch_size)
+        if job.interval != "0 * * * *":  # The property tests have no windows.
+            ticks = list(ticks)
+            return (ticks[first : first + job.batch_size] for first in range(0, len(ticks), job.batch_size))
+        return cut(HOURLY_WINDOWS, ticks, job.batch_size)
 
     async def store_batch(self, job: ReplayJob, ticks) -> str:
         """See `TickSource`."""

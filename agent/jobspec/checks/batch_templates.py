@@ -130,7 +130,7 @@ def _sql_findings(texts: _Texts, other: _Texts) -> Iterator[tuple[str, Severity]
         other_query, _dialect = other.queries.get(name, ("", ""))
         if query == other_query:
             continue
-        from agent.jobspec.tables.window_bounds import misused_bound  # sqlglot is slow to import
+        from agent.jobspec.checks.window_bounds import misused_bound  # sqlglot is slow to import
 
         try:
             if misuse := misused_bound(query, other_query, dialect):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from typing import Any, Final
 
 import sqlglot
@@ -12,7 +11,7 @@ from sqlglot.errors import SqlglotError
 from agent.jobspec.files.asset_parsers import QUERY_CHARACTERS_MAX
 from agent.jobspec.tables.sql_tables import SqlError
 
-logging.getLogger("sqlglot").setLevel(logging.ERROR)  # it would log each statement that it cannot parse
+sqlglot.logger.setLevel("ERROR")  # it would log each statement that it cannot parse
 
 _RANGES: Final = (exp.GT, exp.GTE, exp.LT, exp.LTE, exp.Between, exp.Overlaps, exp.ArrayContainedBy)
 _VALUES: Final = (exp.Literal, exp.Identifier, exp.RawString, exp.Heredoc, exp.National, exp.ByteString, exp.Command)
