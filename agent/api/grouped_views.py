@@ -35,6 +35,7 @@ def grouped_replay(table: Table, parts: Sequence[ReplayView]) -> ReplayView:
         runs=[run for part in parts for run in part.runs],
         asking=[run for part in parts for run in part.asking],
         finished_at=max(ends) if len(ends) == len(parts) else None,
+        executions=sum(part.executions for part in parts),
         **_totals(parts),
     )
 

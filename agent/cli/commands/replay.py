@@ -367,6 +367,11 @@ def _show_id(replay: api.ReplayView) -> None:
     formatting.note(f"see `prime replay show {replay_id}`, or its runs with `prime run list --replay {replay_id}`")
 
 
+def _status(replay: api.ReplayView | api.RepairView) -> str:
+    executions = formatting.in_executions(replay.get("executions"), replay["made"])
+    return f"{replay['made']} started{executions}; {replay['why']}" if executions else replay["why"]
+
+
 def until_ended(client: api.Client, replay: Whole) -> Whole:
     """Wait for the end of a replay or a whole repair, and return it. Shows its progress. Ctrl-C leaves it running."""
     replay_id = replay["id"]
@@ -382,9 +387,7 @@ def until_ended(client: api.Client, replay: Whole) -> Whole:
             while replay["finished_at"] is None:
                 replay = cast("Whole", client.patient(poll))
                 if replay["finished_at"] is None:
-                    executions = formatting.in_executions(replay.get("executions"), replay["made"])
-                    started = f"{replay['made']} started{executions}; " if executions else ""
-                    progress.show(_ended(replay), _bad(replay), started + replay["why"])
+                    progress.show(_ended(replay), _bad(replay), _status(replay))
     except KeyboardInterrupt:
         command = "prime backfill" if is_repair else "prime replay"
         formatting.note(

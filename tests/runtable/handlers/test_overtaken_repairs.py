@@ -157,6 +157,8 @@ def test_a_repair_takes_as_many_bytes_as_on_an_agent_that_lacks_the_newer_terms(
     replay = driver.replay()
     jobs = [astuple(job)[: job.__struct_fields__.index("added")] for job in replay.plan.jobs]
     older = replace(replay, plan=replace(replay.plan, jobs=jobs, repair=astuple(replay.plan.repair)[:7]))
+    progress = [astuple(one)[: one.__struct_fields__.index("executions")] for one in replay.progress]
+    older = replace(older, progress=progress)
     assert driver.table.sizes["replay/r-1"] == len("replay/r-1") + len(encode(older))
     new_tick(driver)
     run = driver.run("new")
