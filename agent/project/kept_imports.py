@@ -18,7 +18,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from agent.jobspec.partitions import split_member
 from agent.project import children
 
 KEEP_S: Final = 3600
@@ -72,8 +71,8 @@ class KeptImports:
             found = Found(**json.loads((self._folder / _hash((self._common, key))).read_bytes()))
         except (OSError, ValueError, TypeError):
             return None
-        defined = [job["spec"]["name"] for job in found.result["jobs"]]
-        is_named = any(name in defined or split_member(name, defined) for name in self._named)
+        prefixes = tuple(f"{job['spec']['name']}." for job in found.result["jobs"])
+        is_named = any(f"{name}.".startswith(prefixes) for name in self._named)  # a job, or one of its members
         if is_named or not 0 <= time.time_ns() - found.begin_ns < KEEP_S * 10**9:
             return None
         paths = found.result["sources"]
