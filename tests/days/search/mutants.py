@@ -88,10 +88,11 @@ async def _nothing(*_arguments: object) -> list[object]:
     return []
 
 
-def _findings_of_any_root(comparison, before):
+def _findings_of_any_root(comparison, before, announced):
     source = comparison._source
     causes = {told.cause for told in before} if source.causes_change else set()
-    return [finding for finding in source.findings if finding.cause in causes] or _FINDINGS_OF(comparison, before)
+    with_same_cause = [finding for finding in source.findings if finding.cause in causes]
+    return with_same_cause or _FINDINGS_OF(comparison, before, announced)
 
 
 async def _spent_by_a_repair_of_any_input(comparison, row):
