@@ -485,6 +485,7 @@ class DismissalView(TypedDict, closed=True):
     runs: list[str]
     models: list[str]
     uncovered: list[DismissedGapsView]
+    grouped_jobs: list[JobGroup]
 
 class DismissedGapsView(TypedDict, closed=True):
     project: str
@@ -1867,6 +1868,7 @@ class RiskView(TypedDict, closed=True):
     tick_count: int
     description: str
     arguments: list[Argument]
+    grouped_jobs: list[JobGroup]
 
 Role: TypeAlias = Literal["admin", "operator", "user", "viewer"]
 

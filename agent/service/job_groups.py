@@ -79,3 +79,12 @@ def listed_jobs(table: Table, jobs: Iterable[JobKey]) -> str:
     """Return job names for a note, such as `load (500 keys), total`."""
     groups = (_group(table, *each) for each in by_family(table, map("/".join, jobs), job_of).items())
     return listed([f"{group.job} ({group.keys})" if group.keys else group.job for group in groups])
+
+
+def once_per_family(table: Table, notes: Iterable[tuple[JobKey, str]]) -> list[str]:
+    """Return notes about single jobs. Of those that differ only in their partition key, keep the first."""
+    alike: dict[tuple[str, str], list[str]] = {}
+    for job, note in notes:
+        key = families.partition_of(table.rows, *job)
+        alike.setdefault((job[0], note.replace(f".{key}", "") if key else note), []).append(note)
+    return [same[0] + (f" (this applies to {len(same)} keys)" if len(same) > 1 else "") for same in alike.values()]

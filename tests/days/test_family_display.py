@@ -117,6 +117,8 @@ def test_the_stale_days_of_many_keys_have_one_command(is_revised):
         else:
             shop.backfill(1, 1, again=True, jobs=["load"])
         assert "report (6 keys), total" in printed(shop, "problems")
+        for command in ("repair --all", "problems dismiss load --stale"):
+            assert "report (6 keys), " in printed(shop, f"{command} -p {project_of(shop)} --dry-run")
         assert len(shop.follow_advice()) == 1
         assert shop.is_green()
 
@@ -135,6 +137,14 @@ def test_removed_and_future_keys_do_not_hold_back_a_table_unless_they_lack_data(
         shop.exits.clear()
         shop.do("repair --all --yes")
         assert state() == ("complete", date(4))
+
+
+def test_a_plan_has_one_note_for_a_familys_changed_window():
+    with shop_with(job("load"), day=2) as shop:
+        shop.deploy(job("load", window="2d"))
+        body = {"backfill": {"from": date(1), "to": date(1), "again": True}}
+        (note,) = (text for text in shop.call("planRepair", body)["plan"]["notes"] if "window" in text)
+        assert "2 keys" in note
 
 
 def test_families_without_keys_stay_visible():

@@ -32,6 +32,7 @@ from agent.runtable.rows.replay_rows import Replay, ReplayState
 from agent.runtable.table import Table
 from agent.service.data_days import DaySpan
 from agent.service.day_options import tick_argument
+from agent.service.job_groups import job_groups
 from agent.service.jobs.job_choice import JobChoice
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
@@ -154,13 +155,14 @@ def _model(key: JobKey, work: ModelWork) -> r.PlannedModelView:
     )
 
 
-def _risk(plan: RepairPlan, risk: PlanRisk) -> r.RiskView:
+def _risk(table: Table, plan: RepairPlan, risk: PlanRisk) -> r.RiskView:
     options = [tick_argument(path_of(tick.key), plan.windows.get(tick.key), tick.tick_ms) for tick in risk.ticks]
     if risk.option in (Including.OLDER, Including.FULL_REFRESH):
         options = [Argument(risk.option.replace("_", "-"))]
     return r.RiskView(
         risk=risk.kind.value,
         jobs=[path_of(key) for key in risk.jobs],
+        grouped_jobs=job_groups(table, map(path_of, risk.jobs)),
         needs=" ".join(map(str, options)),
         arguments=options,
         option=risk.option,
@@ -218,7 +220,7 @@ async def _plan_view(table: Table, plan: RepairPlan) -> r.RepairPlanView:
             async for some in in_slices(await _alike(left_out[r.LISTED_MAX :]))
         ],
         models=[_model(key, work) for key, of_job in plan.models.items() async for work in in_slices(of_job)],
-        risks=[_risk(plan, risk) for risk in plan.risks],
+        risks=[_risk(table, plan, risk) for risk in plan.risks],
         others=list(plan.other_replays),
         notes=plan.notes,
         warnings=[

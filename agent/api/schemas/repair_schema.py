@@ -15,6 +15,7 @@ from agent.days.repair.selection.request import PARALLEL
 from agent.jobspec.data_windows import DataDays
 from agent.lineage.ledger_rows import OutdatedCause
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState
+from agent.service.job_groups import JobGroup
 from agent.util.suggested_commands import Argument
 from prime._contract import BATCH_SIZE_MAX
 
@@ -247,6 +248,7 @@ class RiskView(View, frozen=True):
     - `option`: what the request must add for these runs, or null if the plan has them. `name` means `ticks`.
     - `needs`: the same as options of `prime repair`, or "". `arguments`: these options in structured form.
     - `ticks`: for the option `name`, the first 20 of the `tick_count` ticks to name.
+    - `grouped_jobs`: `jobs`, grouped as in `ProblemGroupView`.
     """
 
     risk: str
@@ -257,6 +259,7 @@ class RiskView(View, frozen=True):
     tick_count: int
     description: str = ""
     arguments: list[Argument] = []
+    grouped_jobs: list[JobGroup] = []
 
 
 class RepairPlanView(View, frozen=True):

@@ -78,6 +78,8 @@ class RiskWords:
 
     def jobs(self, risk: api.RiskView) -> str:
         """Return the first jobs that have a risk."""
+        if groups := risk.get("grouped_jobs"):
+            return job_groups.names_of(groups, len(risk["jobs"]), self._prefix.removesuffix("/"))
         names = [job.removeprefix(self._prefix) for job in risk["jobs"][:RISKY_JOBS_MAX]]
         more = len(risk["jobs"]) - len(names)
         return ", ".join(names) + (f" and {more} more" if more else "")

@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     )
 
 NAMES_MAX: Final = 4  # jobs in one line
+DISMISSED_MAX: Final = 10  # rows, if the jobs include families
 DEADLINES_MAX: Final = 3
 UNREAD_S: Final = 5.0  # for how long it asks again while causes are being read
 READ_S: Final = 60.0  # a dismissal of a group waits for its causes
@@ -676,6 +677,9 @@ def _show_dismissed(response: api.DismissalView, *, dry_run: bool) -> None:
         (f"{one['project']}/{one['job']}", one["kind"], one["count"], one["first"], one["last"], formatting.day(one))
         for one in response["dismissed"]
     ]
+    if families := _Names(with_project=True).grouped(response.get("grouped_jobs"), response["jobs"]):
+        click.echo(f"jobs: {families}")
+        rows = rows[:DISMISSED_MAX]
     formatting.table(["JOB", "KIND", "TICKS", "FIRST", "LAST", "DATA"], rows)
     unit = _unit(response["dismissed"], response["ticks"])
     what = f"{count(response['ticks'], unit)} of {count(response['jobs'], 'job')}"

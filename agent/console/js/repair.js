@@ -3,6 +3,7 @@ import { get, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
 import { count, inExecutions, listed, period, sentence, withCode, withCommands } from "./format.js";
+import { groupLinks } from "./keys.js";
 import { planModels } from "./plan-models.js";
 import { may } from "./rights.js";
 import { session } from "./session.js";
@@ -100,7 +101,7 @@ function planRisks(risks) {
   /** @param {string} path */
   const nameOf = (path) => fullName({ project: path.split("/")[0], job: path.split("/")[1] });
   /** @param {(typeof risks)[number]} one */
-  const line = ({ risk, description, jobs, option }) =>
+  const line = ({ risk, description, jobs, grouped_jobs, option }) =>
     el(
       "li",
       { key: `${risk} ${option}` },
@@ -109,7 +110,7 @@ function planRisks(risks) {
         {},
         sentence(description || risk),
         " ",
-        el("span", { class: "quiet" }, listed(jobs.map(nameOf), NAMED)),
+        el("span", { class: "quiet" }, groupLinks(grouped_jobs, jobs.length) ?? listed(jobs.map(nameOf), NAMED)),
       ),
       el("span", { class: option ? "quiet" : "is-stale" }, option ? "excluded" : "in this plan"),
     );

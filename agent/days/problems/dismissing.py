@@ -33,6 +33,7 @@ from agent.service.actions.dismissals import Dismissals
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach, place_of
 from agent.service.data_days import DaySpan
+from agent.service.job_groups import JobGroup, job_groups
 from agent.util.pacing import in_slices, paced
 from agent.util.time_sets import Periods, union
 
@@ -93,6 +94,7 @@ class DismissalView(msgspec.Struct, frozen=True, kw_only=True):
     - `runs`: the failed runs of events, or the runs of failed callbacks.
     - `models`: the ids of the out-of-date dbt models.
     - `uncovered`: the gaps, by job and cause. It has at most 100 entries.
+    - `grouped_jobs`: the jobs of `ticks`, grouped as in `ProblemGroupView`.
     """
 
     dismissed: list[JobTicksView]
@@ -104,6 +106,7 @@ class DismissalView(msgspec.Struct, frozen=True, kw_only=True):
     runs: list[str] = []
     models: list[str] = []
     uncovered: list[DismissedGapsView] = []
+    grouped_jobs: list[JobGroup] = []
 
 
 class Dismissing:
@@ -251,6 +254,7 @@ class Dismissing:
         return DismissalView(
             dismissed=entries,
             jobs=len(kinds_by_job),
+            grouped_jobs=job_groups(survey.census.finder.table, sorted(kinds_by_job)),
             ticks=total(ranges),
             unfinished=total(ticks for ticks in ranges if ticks.state in _NOT_ENDED),
             still_blocked=await paced(count_blocked(survey, kinds_by_job)),

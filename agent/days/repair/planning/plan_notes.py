@@ -13,6 +13,7 @@ from agent.days.repair.selection.cursors import is_stopped_by_operator, needs_fi
 from agent.jobspec.needed_ticks import PastKind, followed_input
 from agent.lineage import job_links
 from agent.lineage.job_keys import path_of
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import InstanceKind, Overlap
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
@@ -22,7 +23,7 @@ from agent.runtable.views.tick_names import replay_command
 from agent.service.actions.kept_steps import RUNS_SHOWN
 from agent.service.auth.reach import stopped_at
 from agent.service.day_options import days_option, period_option
-from agent.service.job_groups import listed_jobs
+from agent.service.job_groups import listed_jobs, once_per_family
 from agent.util.text import listed
 
 FREQUENT_MS: Final = 3_600_000  # between two ticks
@@ -38,9 +39,9 @@ def notes_on(planning: Planning) -> Iterator[str]:
         yield f"{listed_jobs(planning.table, need_older)}: if each run writes only its own day, {cure}"
     yield from _notes_on_kept_steps(plan)
     yield from _notes_on_older_batches(planning)
-    yield from notes_on_windows(planning.table, plan)
-    yield from _notes_on_unloaded_sources(planning)
-    yield from _notes_on_disabled_first_loads(planning)
+    yield from once_per_family(planning.table, notes_on_windows(planning.table, plan))
+    yield from once_per_family(planning.table, _notes_on_unloaded_sources(planning))
+    yield from once_per_family(planning.table, _notes_on_disabled_first_loads(planning))
     yield from _notes_on_new_ticks(plan, planning.finder)
     ignoring = listed_jobs(planning.table, sorted(filter(planning.caller_may_run, plan.not_repeated)))
     if ignoring:
@@ -118,7 +119,7 @@ def _takes_batches(planning: Planning, job: PlannedJob) -> bool:
     return False
 
 
-def _notes_on_unloaded_sources(planning: Planning) -> Iterator[str]:
+def _notes_on_unloaded_sources(planning: Planning) -> Iterator[tuple[JobKey, str]]:
     """Name the command that runs a job although its sources have no runs. Only a replay can ignore them."""
     for job in planning.plan.jobs.values():
         sources = {tick.tick_ms: tick.unloaded_source[1] for tick in job.ticks.values() if tick.unloaded_source}
@@ -128,10 +129,11 @@ def _notes_on_unloaded_sources(planning: Planning) -> Iterator[str]:
         if not planning.rules.again:  # without `--again`, successful ticks must not run again
             command += " --reprocess failed"
         names = listed(sorted(set(sources.values())))
-        yield f"prime has not run {names} for these days; if that data is there, `{command}` runs {job.name} anyway"
+        cure = f"if that data is there, `{command}` runs {job.name} anyway"
+        yield job.key, f"prime has not run {names} for these days; {cure}"
 
 
-def _notes_on_disabled_first_loads(planning: Planning) -> Iterator[str]:
+def _notes_on_disabled_first_loads(planning: Planning) -> Iterator[tuple[JobKey, str]]:
     """Warn if a backfill runs the downstream jobs of a disabled job with state that has never loaded anything."""
     days = planning.rules.backfill
     if days is None:
@@ -148,7 +150,7 @@ def _notes_on_disabled_first_loads(planning: Planning) -> Iterator[str]:
         command = f"prime backfill {path_of(load)} {period_option(days.first, days.last)} --again --downstream"
         command += "".join(f" --except {path_of(key)}" for key in sorted(planning.selection.excepted - {load}))
         risk = f"{names} may read nothing, because {load[1]} is disabled and has never loaded any data"
-        yield f"warning: {risk}; to include its first load: `{command}`"
+        yield load, f"warning: {risk}; to include its first load: `{command}`"
 
 
 def _notes_on_new_ticks(plan: RepairPlan, finder: OpenTickFinder) -> Iterator[str]:

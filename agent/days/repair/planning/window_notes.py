@@ -11,6 +11,7 @@ from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.intervals import rule_at, rule_of
 from agent.jobspec.timeline import WindowRule
 from agent.leader.schedules.timelines import timeline_of
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import WITHOUT_RUN
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_record import state_of
@@ -20,7 +21,7 @@ from agent.util.text import listed
 from agent.util.time_sets import overlaps, union
 
 
-def notes_on_windows(table: Table, plan: RepairPlan) -> Iterator[str]:
+def notes_on_windows(table: Table, plan: RepairPlan) -> Iterator[tuple[JobKey, str]]:
     """Say which runs keep an old window or get a new one, and warn if the plan leaves days in two time zones."""
     for job in plan.jobs.values():
         record = table.rows.records.get(job.path)
@@ -28,11 +29,11 @@ def notes_on_windows(table: Table, plan: RepairPlan) -> Iterator[str]:
             continue
         ticks = [tick.tick_ms for tick in job.ticks_to_run]
         if note := _kept_sizes(job.windows, ticks):
-            yield f"{job.name}: {note}"
+            yield job.key, f"{job.name}: {note}"
         if note := _changed_windows(table, job.windows, ticks):
-            yield f"{job.name}: {note}"
+            yield job.key, f"{job.name}: {note}"
         if warning := _remaining_zones(table, job.windows, ticks):
-            yield f"warning: {job.name}: {warning}"
+            yield job.key, f"warning: {job.name}: {warning}"
 
 
 def _kept_sizes(windows: DataWindows, ticks: Sequence[int]) -> str:
