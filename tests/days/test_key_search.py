@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from tests.days.search.keys.stories import KeyAction, KeyJob, KeyStory
+from tests.chaos.mutants import patched
+from tests.days.search.keys.mutants import KEY_PATCHES
+from tests.days.search.keys.stories import BLOCKED, WRONG_KEYS, WRONG_RUN, KeyAction, KeyJob, KeyStory
 from tests.days.search.seeds import outcome_of, played
+from tests.days.search.stories import FALSE_GREEN
 from tests.framework.effort import effort
 
 pytestmark = pytest.mark.system
 
 LOAD = KeyJob("load", "load", 2)
+RELOADED = replace(LOAD, lookback=1)
 BUILD = KeyJob("build", "build", 3, ("load",))
 REPORT = KeyJob("report", "report", 4, ("load",))
 FOLLOWER = KeyJob("report", "report", 2, ("load",), after=True)
@@ -38,6 +43,56 @@ FOUND = {
         (LOAD, REPORT, total("report")),
         (KeyAction(48, "empty", "k1", day=1), KeyAction(59, "reload", "k1", "load", day=1)),
     ),
+    "a family's alert still has a working command after a revision": KeyStory(
+        (RELOADED, total()), (KeyAction(98.5, "revise", job="load"),), begin=2, nights=2, on_call=True
+    ),
+    "an alert is followed up once its key's history is loaded and rebuilt": KeyStory(
+        (RELOADED, BUILD, KeyJob("report", "report", 4, ("build",), period=3)),
+        (KeyAction(36.025, "remove", "k0", day=0), KeyAction(53.512, "remove", "k0", day=1)),
+        keys=1,
+        nights=2,
+        on_call=True,
+    ),
+}
+
+TOTAL = (LOAD, total())
+SIGNUP = KeyStory(TOTAL, (KeyAction(51, "add", "new"),))
+OF_MUTANTS = {
+    "a key's last partial window has no tick": (
+        FALSE_GREEN,
+        KeyStory((LOAD, replace(REPORT, period=3)), (KeyAction(65, "remove", "k0", day=1),), begin=2),
+    ),
+    "a removal can end before the last success": (WRONG_KEYS, KeyStory(TOTAL, (KeyAction(55, "remove", "k0", day=0),))),
+    "a new key misses nothing": (FALSE_GREEN, SIGNUP),
+    "a fan-in waits for a new key's history": (BLOCKED, SIGNUP),
+    "a fan-in omits failed keys": (WRONG_RUN, KeyStory(TOTAL, (KeyAction(48, "fail", "k0", "load", hours=7),))),
+    "a skipped fan-in never turns stale": (
+        FALSE_GREEN,
+        KeyStory(TOTAL, (KeyAction(48, "empty", "k0", day=1), KeyAction(59, "reload", "k0", "load", day=1)), keys=1),
+    ),
+    "a fan-in is fresh although a key loaded while it ran": (
+        FALSE_GREEN,
+        KeyStory(
+            TOTAL, (KeyAction(48, "slow", job="total", hours=2), *SIGNUP.actions, KeyAction(54, "backfill", "new"))
+        ),
+    ),
+    "one key's unchanged reload clears another's change": (
+        FALSE_GREEN,
+        KeyStory(
+            (replace(RELOADED, compares=True), total(on_stale="run")),
+            (KeyAction(48, "late_rows", "k0"), KeyAction(48, "slow", "k1", "load", hours=0.1, how="old")),
+            keys=22,
+        ),
+    ),
+    "a removal cancels no run": (
+        WRONG_RUN,
+        KeyStory((LOAD, REPORT), (KeyAction(48, "fail", "k0", "load", hours=7), KeyAction(55, "remove", "k0", day=0))),
+    ),
+    "a forgotten key stays in the totals": (FALSE_GREEN, KeyStory(TOTAL, (KeyAction(40, "forget", "k0"),))),
+    "discovery reactivates a removed key": (
+        WRONG_KEYS,
+        KeyStory(TOTAL, (KeyAction(40, "remove", "k0", day=0), KeyAction(41, "discover"))),
+    ),
 }
 
 
@@ -50,6 +105,15 @@ def test_a_story_that_the_search_has_found_passes(name):
 @pytest.mark.parametrize("seed", range(5, effort(short=11, long=200)))  # seed 10 has more than 20 keys
 def test_the_data_stays_correct_while_keys_come_and_go_p13(seed):
     outcome = outcome_of(seed, "keys")
+    assert not outcome.check, outcome
+
+
+@pytest.mark.parametrize("name", KEY_PATCHES)
+def test_a_story_fails_with_each_mutant_and_passes_without_it(name):
+    check, story = OF_MUTANTS[name]
+    with patched(KEY_PATCHES[name]):
+        assert played(story).check == check
+    outcome = played(story)
     assert not outcome.check, outcome
 
 

@@ -14,7 +14,8 @@ MANY_KEYS: Final = (22, 24)  # a tick record merges its stale roots beyond 20
 WEIGHTS: Final = {
     "signup": 6,
     "offboarding": 5,
-    "mistake": 2,
+    "mistake": 3,
+    "slow_total": 2,
     "failure": 5,
     "slow_task": 2,
     "late_rows": 3,
@@ -191,7 +192,23 @@ class _Plot:
         self._add(self._night() * DAY, "slow", self._key(), job=self._job(), hours=self._random.choice((0.8, 3.7, 8.4)))
 
     def late_rows(self) -> None:
-        self._add(self._night() * DAY + 0.5, "late_rows", self._key())
+        at = self._night() * DAY + 0.5
+        self._add(at, "late_rows", self._key())
+        if self._chance(0.5):  # another key's unchanged reload may then finish last
+            self._add(at, "slow", self._random.choice(self._keys), job="load", hours=0.1, how="old")
+
+    def slow_total(self) -> None:
+        """Change or load a key while the fan-in is running."""
+        night, key = self._night(), self._key()
+        at = night * DAY + 5.3
+        self._add(at - 1, "slow", job="total", hours=1.5, how="new")
+        if self._chance(0.3):
+            self.offboarding(at, key)
+            return
+        key = f"new{len(self._keys)}"
+        self._keys.append(key)
+        self._add(at - self._random.choice((0, 2)), "add", key, day=night - 1)
+        self._add(at, "backfill", key)
 
     def reload(self) -> None:
         at, key = self._time(), self._key()

@@ -106,9 +106,9 @@ class KeyPlayer:
             return False
         if self._well_at > max(self._disturbed_at, self._tasks.failed_at):
             self._check_quiet_period(found)
+        self._warehouse.check(simulation.now, set(self._listed_days(found)))
         if found["findings"]:
             return False
-        self._warehouse.check(simulation.now)
         self._well_at = simulation.now
         return True
 
@@ -149,6 +149,16 @@ class KeyPlayer:
                 name, _dot, key = entry["job"].partition(".")
                 if not entry["closed"]:
                     yield from (Tick(self._warehouse.jobs[name], key, hours(entry[end])) for end in ("first", "last"))
+
+    def _listed_days(self, found: Any) -> Iterator[tuple[str, str, int]]:
+        """Yield the jobs, keys and days within the ranges that prime lists as missing or stale."""
+        missing = [entry for problem in found["problems"] for entry in (*problem["roots"], *problem["blocks"])]
+        stale = [entry for group in found["stale"] for entry in group["ticks"]]
+        for entry in missing + stale:
+            name, _dot, key = entry["job"].partition(".")
+            job = self._warehouse.jobs[name]
+            first = 0 if job.kind == "build" else job.days_of(hours(entry["first"])).start
+            yield from ((name, key, day) for day in range(first, job.days_of(hours(entry["last"])).stop))
 
     def _apply(self, keys: list[str]) -> None:
         self.simulation.apply(files_of(self._story, keys, self._warehouse.revisions), prune_partitions=True)

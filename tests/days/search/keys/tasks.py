@@ -69,6 +69,7 @@ class KeyTasks:
             self._runs.succeeded.add(tick)
         elif exit_code == SKIPPED:
             self.simulation.note(f"{tick} skips")
+            self._warehouse.skipped.update((tick.key, day) for day in days)
         else:
             self.simulation.note(f"{tick} {'fails' if exit_code == 1 else 'is stopped'}")
             self._runs.failed.add(tick)

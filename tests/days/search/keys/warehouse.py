@@ -6,14 +6,15 @@ Every table has a row per key and day. A fan-in copies each key's row, so its ta
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 
 from tests.days.data import ABSENT, DAY, derived, loaded
 from tests.days.search.keys.key_dates import KeyDates
-from tests.days.search.keys.stories import KeyJob
+from tests.days.search.keys.stories import NO_KEY, KeyJob
 from tests.days.search.stories import FALSE_GREEN, Broken, date_of
 
 KeyRows = dict[tuple[str, int], str]  # versions by key and day
+Listed = Container[tuple[str, str, int]]  # the jobs, keys and days that prime shows as missing or stale
 
 
 class KeyWarehouse:
@@ -22,6 +23,7 @@ class KeyWarehouse:
     Attributes:
         arrivals: when late rows reached the source, by key and day.
         empty: the keys and days for which the source has nothing, so that the load skips.
+        skipped: those for which the load has ever skipped. A skipped mail is not sent later.
         dismissed: the jobs, keys and days that the user has given up on.
     """
 
@@ -32,6 +34,7 @@ class KeyWarehouse:
         self.revisions: Counter[str] = Counter()
         self.arrivals: dict[tuple[str, int], list[float]] = defaultdict(list)
         self.empty: set[tuple[str, int]] = set()
+        self.skipped: set[tuple[str, int]] = set()
         self.dismissed: set[tuple[str, str, int]] = set()
 
     def upstream(self, job: KeyJob) -> list[KeyJob]:
@@ -64,40 +67,42 @@ class KeyWarehouse:
         for job in self.keys.jobs:
             self.tables[job.name] = {place: row for place, row in self.tables[job.name].items() if place[0] != key}
 
-    def is_excused(self, job: KeyJob, key: str, day: int) -> bool:
-        """Return whether a row may be wrong, because it or one of its inputs was dismissed or never needed."""
+    def is_excused(self, job: KeyJob, key: str, day: int, listed: Listed = ()) -> bool:
+        """Return whether a row may be wrong, because it or one of its inputs is listed, dismissed or not needed."""
+        if (job.name, NO_KEY if job.shared else key, day) in listed:
+            return True
         if (job.name, key, day) in self.dismissed:
             return True
         if (job.name, key, day) in self.keys.optional and (key, day) not in self.tables[job.name]:
             return True
         window = job.days_of(job.tick_of(day))
-        return any(self.is_excused(one, key, other) for one in self.upstream(job) for other in window)
+        return any(self.is_excused(one, key, other, listed) for one in self.upstream(job) for other in window)
 
-    def check(self, now: float) -> None:
-        """Raise Broken unless each table follows from its inputs. Call it only if prime lists nothing."""
+    def check(self, now: float, listed: Listed) -> None:
+        """Raise Broken unless each row follows from its inputs or is listed. Call it only if all runs have finished."""
         for job in self.jobs.values():
             for day in job.due_days(now):
                 for key in self.keys.of(job):
                     if self.keys.has_day(job, key, day):
-                        self._check_day(job, key, day)
+                        self._check_day(job, key, day, listed)
 
-    def _check_day(self, job: KeyJob, key: str, day: int) -> None:
+    def _check_day(self, job: KeyJob, key: str, day: int, listed: Listed) -> None:
         table = self.tables[job.name]
         right = self.compute(job, key, [day], self.revisions[job.name], self.tables)
-        if all(self.is_excused(job, *place) for place in right):
+        if all(self.is_excused(job, *place, listed) for place in right):
             return  # the run may be skipped, which leaves any old rows in place
         keys = {other for other, _day in (*table, *right)} if job.fans_in else {key}
         for other in sorted(keys):
             found, expected = table.get((other, day)), right.get((other, day))
-            if found != expected and not self._may_differ(job, other, day, found):
+            if found == expected or self.is_excused(job, other, day, listed):
+                continue
+            if not self._may_differ(job, other, day, found):
                 rows = f"has {found or 'no row'} for {other} on {date_of(day)}, not {expected}"
-                raise Broken(FALSE_GREEN, f"nothing is listed, but {job.name} {rows}")
+                raise Broken(FALSE_GREEN, f"{job.name} {rows}, but is not listed")
 
     def _may_differ(self, job: KeyJob, key: str, day: int, found: str | None) -> bool:
-        if self.is_excused(job, key, day):
-            return True
         if job.kind == "mail":
-            return found is not None or (job.name, key, day) in self.keys.history
+            return found is not None or (key, day) in self.skipped or (job.name, key, day) in self.keys.history
         return job.kind == "load" and found in self._allowed_loads(job, key, day)
 
     def _allowed_loads(self, job: KeyJob, key: str, day: int) -> list[str]:
