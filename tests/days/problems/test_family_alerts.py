@@ -38,7 +38,7 @@ def size_of(event):
     return len(msgspec.json.encode(event.problem))
 
 
-@pytest.mark.parametrize(("key_count", "reloaded"), [(3, 2), (22, 20), (MANY, MANY)])
+@pytest.mark.parametrize(("key_count", "reloaded"), [(3, 2), (22, 20), effort(short=(30, 30), long=(150, 150))])
 def test_reloading_keys_sends_one_short_alert_whose_command_reruns_only_them(key_count, reloaded):
     with team_of("webhook") as team:
         pipeline(team, key_count)
