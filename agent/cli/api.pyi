@@ -509,6 +509,7 @@ class DoubtfulTickView(TypedDict, closed=True):
     advice: list[str]
     dismiss_command: str
     remedy: SuggestedCommand | None
+    members: list[str]
 
 class DrainBody(TypedDict):
     on: NotRequired[bool]
@@ -1577,6 +1578,8 @@ class ProblemsAnswer(TypedDict, closed=True):
     stale_jobs: int
     grouped_stale: list[StaleGroupView]
     grouped_stale_count: int
+    grouped_doubtful: list[DoubtfulTickView]
+    grouped_uncovered: list[UncoveredView]
     meta: MetaView
     backup_failure: str | None
 
@@ -2354,6 +2357,7 @@ class UncoveredView(TypedDict, closed=True):
     advice: list[str]
     dismiss_command: str
     remedy: SuggestedCommand | None
+    members: list[str]
 
 class UnsentView(TypedDict, closed=True):
     event: str

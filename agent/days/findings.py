@@ -174,7 +174,7 @@ async def _outdated_models(sources: Sources, question: Question, report: Problem
 
 async def _uncovered(sources: Sources, question: Question, report: ProblemReport) -> Found:
     gaps = await sources.problems.gap_entries.of(question.scope, question.limit, question.reach)
-    report = replace(report, uncovered=gaps.shown, uncovered_count=gaps.total)
+    report = replace(report, uncovered=gaps.shown, uncovered_count=gaps.total, grouped_uncovered=gaps.grouped)
     return Found(report, count=gaps.total, entries=gaps.total, shown=len(gaps.shown), jobs=gaps.jobs)
 
 

@@ -96,6 +96,7 @@ async def test_an_entry_has_the_cause_the_readers_and_the_commands_and_fails_onl
         "command": f"prime backfill {PROJECT}/load {days}",
         "advice": [],
         "dismiss_command": f"prime problems dismiss {PROJECT}/load --uncovered {days} --reason TEXT",
+        "members": [],
     }
     assert (report["uncovered_count"], report["counts"]["uncovered"], report["open_ticks"]) == (1, 1, 0)
     assert [(finding["kind"], finding["fails_check"]) for finding in report["findings"]] == [("uncovered", False)]

@@ -33,6 +33,7 @@ from agent.cli.option_types import TIME, period_of_ticks
 from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.suggestions import completed
 from agent.util.table_names import short_name
+from agent.util.text import listed as first_of
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -190,11 +191,11 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     ending = response.get("ending_schedules", [])
     projects = {one["project"] for one in entries} | {one["project"] for one in events}
     projects |= {one["project"] for one in ending}
-    doubts = response.get("doubtful_ticks", [])
+    doubts = response.get("grouped_doubtful") or response.get("doubtful_ticks", [])
     projects |= {doubt["project"] for doubt in doubts}
     callbacks = response.get("failed_callbacks", [])
     projects |= {callback["project"] for callback in callbacks}
-    uncovered = response.get("uncovered", [])
+    uncovered = response.get("grouped_uncovered") or response.get("uncovered", [])
     projects |= {entry["project"] for entry in uncovered}
     for entry in uncovered:
         lines += ["", *_gaps(entry, _Names(with_project=len(projects) > 1))]
@@ -210,11 +211,23 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
             formatting.note(f"{count(more, 'more job')} not shown")
     # The paragraphs of dbt models name their own rest.
     left_out = sum(finding["left_out"] for finding in findings_of(response) if finding["kind"] != "outdated_models")
+    left_out -= _job_count(doubts) - len(response.get("doubtful_ticks", []))
+    left_out -= _job_count(uncovered) - len(response.get("uncovered", []))
     if left_out:
         formatting.note(f"\n{count(left_out, 'more problem')} not shown; use --limit, --project, --namespace or --job")
     if response["unread"]:
         formatting.note(f"\nthe causes of {count(response['unread'], 'run')} are still being read; ask again soon")
     show_applied(response)
+
+
+def _job_count(entries: Sequence[api.DoubtfulTickView | api.UncoveredView]) -> int:
+    """Return how many entries these would be without the grouping of families."""
+    return sum(len(entry.get("members", ())) or 1 for entry in entries)
+
+
+def _keys(entry: api.DoubtfulTickView | api.UncoveredView) -> Iterator[str]:
+    if keys := [job.removeprefix(f"{entry['job']}.") for job in entry.get("members", ())]:
+        yield _line("keys", first_of(keys, NAMES_MAX))
 
 
 def _with_grouped_revisions(response: api.ProblemsAnswer) -> api.ProblemsAnswer:
@@ -411,12 +424,12 @@ def _gaps(entry: api.UncoveredView, names: _Names) -> Iterator[str]:
     """Yield the lines about the time that no run of a job has covered, for one cause."""
     gaps = formatting.coloured(f"has {count(entry['gap_count'], 'gap')}", "yellow")
     yield f"{names.one(entry)} ({entry['data']['label']}) {gaps}: {formatting.cell(entry['why'])}"
+    yield from _keys(entry)
     newest = entry["gaps"][-1]
     yield _line("newest", f"{_on_clock(newest['start'], entry['zone'])} to {_on_clock(newest['end'], entry['zone'])}")
     readers = [path.removeprefix(f"{entry['project']}/") for path in entry["readers"]]
     if readers:
-        more = f" and {len(readers) - NAMES_MAX} more" if len(readers) > NAMES_MAX else ""
-        yield _line("read by", formatting.cell(", ".join(readers[:NAMES_MAX])) + more)
+        yield _line("read by", formatting.cell(first_of(readers, NAMES_MAX)))
     if entry["command"]:
         yield _line("load", entry["command"])
     for text in entry["advice"]:
@@ -438,6 +451,7 @@ def _doubt(doubt: api.DoubtfulTickView, names: _Names) -> Iterator[str]:
     """Yield the lines about a day with far fewer rows than usual, and its two remedies."""
     day = doubt["data"]["label"] if doubt["data"] else when(doubt["scheduled_at"])
     yield headline(f"{names.one(doubt)} ({day})", "doubtful", doubt["why"])
+    yield from _keys(doubt)
     if doubt["command"]:
         yield _line("reload", doubt["command"])
     for text in doubt["advice"]:

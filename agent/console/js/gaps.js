@@ -3,6 +3,7 @@ import { post } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
 import { count, dataText, sentence, withCode } from "./format.js";
+import { jobsOfEntry, keysOf } from "./keys.js";
 import { backfill } from "./repair.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
@@ -29,14 +30,16 @@ function newestGap({ gaps, zone }) {
 }
 
 /** Open the plan of the entry's command. @param {Entry} entry @param {string} name */
-function load({ project, job, data, command, remedy }, name) {
+function load({ project, data, command, remedy, ...entry }, name) {
   // Agents before 0.28.0 send only the rendered command.
   const upstream = remedy?.options?.some(({ option }) => option === "upstream") ?? command.includes(" --upstream");
-  backfill(`Backfill ${name}`, { jobs: [`${project}/${job}`], upstream }, [data.from, data.to]);
+  const jobs = jobsOfEntry(entry).map((job) => `${project}/${job}`);
+  backfill(`Backfill ${name}`, { jobs, upstream }, [data.from, data.to]);
 }
 
 /** @param {Entry} entry @param {string} name */
-function dismiss({ project, job, data }, name) {
+function dismiss({ project, data, ...entry }, name) {
+  const jobs = jobsOfEntry(entry);
   ask({
     title: `Dismiss gaps in ${name}`,
     word: "Dismiss",
@@ -44,7 +47,7 @@ function dismiss({ project, job, data }, name) {
     effect: async () => "Dismisses the job's current gaps on these days. The data will remain missing.",
     act: async (form) => {
       const days = { from: data.from, to: data.to };
-      await post("/problems/dismiss", { project, jobs: [job], uncovered: true, ...days, reason: form.reason.value });
+      await post("/problems/dismiss", { project, jobs, uncovered: true, ...days, reason: form.reason.value });
       session.refresh();
       return "Dismissed the gaps.";
     },
@@ -63,12 +66,12 @@ function line(entry) {
   };
   return el(
     "li",
-    { key: `${entry.project}/${entry.job}/${entry.cause}` },
+    { key: `${entry.project}/${jobsOfEntry(entry)[0]}/${entry.cause}` },
     badge("uncovered"),
     el(
       "div",
       { class: "what" },
-      el("p", {}, fullyNamed({ ...entry, name: entry.job })),
+      el("p", {}, fullyNamed({ ...entry, name: entry.job }), keysOf(entry)),
       el("p", { class: "soft reason" }, withCode(sentence(entry.why))),
       el("p", { class: "soft small" }, entry.gap_count > 1 ? "Latest gap: " : "Gap: ", newestGap(entry)),
       readers.length > 0 &&

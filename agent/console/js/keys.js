@@ -29,3 +29,11 @@ export function groupLinks(groups, total = 0, most = 4) {
     shown.reduce((rest, one) => rest - one.count + 1, total),
   );
 }
+/** @typedef {{project?: string, job: string, members?: string[]}} SharedEntry */
+/** The jobs that share a gap or a low row count. @param {SharedEntry} entry */
+export const jobsOfEntry = ({ job, members }) => (members?.length ? members : [job]);
+/** The first keys that share such an entry, if it is a family's. @param {SharedEntry} entry */
+export function keysOf({ project = "", job, members = [] }) {
+  const links = members.slice(0, 3).map((member) => keyLink({ project, name: job }, member.slice(job.length + 1)));
+  return links.length > 0 && [" (", firstOf(links, members.length), ")"];
+}

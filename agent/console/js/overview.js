@@ -19,7 +19,7 @@ import {
   when,
   withCode,
 } from "./format.js";
-import { keySummary } from "./keys.js";
+import { jobsOfEntry, keySummary } from "./keys.js";
 import {
   closedIds,
   doubtLines,
@@ -278,7 +278,7 @@ const uncovered = (problems, more) =>
       el("span", { class: "quiet" }, "No run covered these periods. Nothing is blocked"),
     ),
     el("ul", { class: "attention" }, gapLines(problems)),
-    others(problems.uncovered.length, problems.uncovered_count, more),
+    others(problems.uncovered.flatMap(jobsOfEntry).length, problems.uncovered_count, more),
   );
 /** @param {Problems} problems @param {() => void} more */
 const doubtful = (problems, more) =>
@@ -297,7 +297,7 @@ const doubtful = (problems, more) =>
       ),
     ),
     el("ul", { class: "attention" }, doubtLines(problems)),
-    others(problems.doubtful_ticks.length, problems.doubtful_tick_count, more),
+    others(problems.doubtful_ticks.flatMap(jobsOfEntry).length, problems.doubtful_tick_count, more),
   );
 /** @param {Trouble} one */
 function trouble(one) {

@@ -16,7 +16,7 @@ import {
   withCode,
   withCommands,
 } from "./format.js";
-import { groupLinks } from "./keys.js";
+import { groupLinks, jobsOfEntry, keysOf } from "./keys.js";
 import { repair } from "./repair.js";
 import { ran, splitBar } from "./replay-grid.js";
 import { guarded, lacks, lacksAll, may } from "./rights.js";
@@ -48,6 +48,8 @@ export async function readProblems(filters) {
     answer.stale = answer.grouped_stale;
     answer.stale_count = answer.grouped_stale_count;
   }
+  if (answer.grouped_doubtful?.length) answer.doubtful_ticks = answer.grouped_doubtful;
+  if (answer.grouped_uncovered?.length) answer.uncovered = answer.grouped_uncovered;
   // The lists of a group are cut, unless it is asked for by its id.
   for (const opened of document.querySelectorAll("details[open][data-problem]")) {
     const problem = opened.getAttribute("data-problem");
@@ -391,7 +393,7 @@ export const doubtLines = (answer) =>
       el(
         "div",
         { class: "what" },
-        el("p", {}, fullyNamed({ ...one, name: one.job })),
+        el("p", {}, fullyNamed({ ...one, name: one.job }), keysOf(one)),
         el(
           "p",
           { class: "soft reason" },
@@ -409,13 +411,13 @@ export const doubtLines = (answer) =>
     );
   });
 /** Open the backfill of a doubtful day and the jobs below it. @param {Doubt} one @param {string} name */
-function reload({ project, job, day }, name) {
+function reload({ project, day, ...one }, name) {
   const backfill = { from: day, to: day, again: true };
-  repair(`Reload ${name}`, { project, jobs: [job], backfill, downstream: true });
+  repair(`Reload ${name}`, { project, jobs: jobsOfEntry(one), backfill, downstream: true });
 }
 /** @param {Doubt} one @param {string} name @param {number} seen the log index of the list */
-function dismissDoubt({ project, job, scheduled_at, rows }, name, seen) {
-  const tick = { project, jobs: [job], since: scheduled_at, until: scheduled_at };
+function dismissDoubt({ project, scheduled_at, rows, ...one }, name, seen) {
+  const tick = { project, jobs: jobsOfEntry(one), since: scheduled_at, until: scheduled_at };
   ask({
     title: `Dismiss the low row count for ${name}`,
     word: "Dismiss",

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from agent.days.alerts import day_sets
 from agent.days.alerts.announcements import announcement_key
-from agent.days.alerts.family_groups import family_group, names_in_command
 from agent.days.alerts.source import NAMED_MAX, Draft, Finding, Source
 from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.problems.family_groups import family_group
 from agent.days.problems.report.doubt_entries import doubt_entry
 from agent.days.tables.doubts import Doubts
 from agent.runtable.rows.notification_rows import Announcement, EventKind, ProblemFacts, Told
@@ -58,11 +58,8 @@ class DoubtSource(Source[_Doubtful]):
         """Describe a doubtful day of a job or family, with the commands that reload and accept it."""
         job, doubt = findings[0].root, findings[0].doubt
         jobs = [finding.root for finding in findings]
-        names = names_in_command(self._finder.table, jobs)
-        view = await doubt_entry(self._finder, job, doubt, self._data_days, names)
+        view = await doubt_entry(self._finder, job, doubt, self._data_days, jobs)
         advice = [*view.advice, f"if the count is right: `{view.dismiss_command}`"]
-        if view.command and len(names) < len(jobs):
-            advice.append("the command reloads every key; add `--partition KEY` to reload only some")
         facts = ProblemFacts(
             key=announcement_key(endpoint, EventKind.DOUBTFUL, job, doubt.tick_ms),
             kind=EventKind.DOUBTFUL,

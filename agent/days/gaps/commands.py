@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from agent.jobspec.coverage.gaps import GapCause, Gaps
 from agent.lineage import job_links
 from agent.runtable.table import Table
@@ -15,11 +17,11 @@ def needs_upstream(table: Table, path: str) -> bool:
     return bool(job_links.upstreams(table, (project, name)))
 
 
-def load_command(table: Table, path: str, gaps: Gaps) -> SuggestedCommand | None:
-    """Return the backfill of some gaps, or None if the schedule must be corrected first."""
+def load_command(table: Table, path: str, gaps: Gaps, names: Sequence[str] = ()) -> SuggestedCommand | None:
+    """Return the backfill of some gaps for `names` or the job, or None if the schedule must be corrected first."""
     if gaps.cause is GapCause.SCHEDULE:
         return None
-    selection = positional(path) + period_arguments(gaps.data.first, gaps.data.last)
+    selection = positional(*names or [path]) + period_arguments(gaps.data.first, gaps.data.last)
     return SuggestedCommand(Verb.BACKFILL, selection, flags("upstream") if needs_upstream(table, path) else ())
 
 

@@ -287,6 +287,7 @@ class DoubtfulTickView(msgspec.Struct, frozen=True, kw_only=True):
     advice: list[str]
     dismiss_command: str
     remedy: SuggestedCommand | None = None
+    members: list[str] = []
 
 
 class GapView(msgspec.Struct, frozen=True, kw_only=True):
@@ -325,6 +326,7 @@ class UncoveredView(msgspec.Struct, frozen=True, kw_only=True):
     advice: list[str]
     dismiss_command: str
     remedy: SuggestedCommand | None = None
+    members: list[str] = []
 
 
 class FindingView(msgspec.Struct, frozen=True, kw_only=True):
@@ -353,6 +355,8 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
       and `stale_count` are their numbers before the limit.
     - `grouped_stale`: `stale` with one entry per deployment of revisions, or per family; empty if nothing merges.
       `grouped_stale_count` is the number of these entries before the limit.
+    - `grouped_doubtful`, `grouped_uncovered`: likewise, with one entry for a family's keys that share the same days.
+      Its `job` is the family, `members` lists the jobs, and its figures are those of the first.
     - `unread`: failed ticks whose cause is still being read. Their groups can change; ask again.
     - `index`: the log index that the report includes.
     - `notes`: about lost or silent agents for which runs of the selected jobs wait, missing or not, and about
@@ -399,6 +403,8 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     stale_jobs: int = 0
     grouped_stale: list[StaleGroupView] = []
     grouped_stale_count: int = 0
+    grouped_doubtful: list[DoubtfulTickView] = []
+    grouped_uncovered: list[UncoveredView] = []
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):

@@ -34,6 +34,15 @@ def news_at_rest(team):
     return team.news()
 
 
+def assert_one_entry(team, kind, alert):
+    """Check that `prime problems` groups the keys as their alert does."""
+    (entry,) = team.call("listProblems", {"consistent": True})[kind]
+    assert (entry["job"], len(entry["members"])) == ("load", alert.problem.job_count)
+    assert entry["command"] == alert.problem.command
+    _code, shown = team.type("prime problems --limit 1")
+    assert (shown.count(entry["command"]), "k000, k001" in shown, "not shown" in shown) == (1, True, False)
+
+
 def size_of(event):
     return len(msgspec.json.encode(event.problem))
 
@@ -109,6 +118,7 @@ def test_the_gaps_of_a_family_are_one_alert(key_count):
         team.backfill(2, 2)
         (opened,) = news_at_rest(team)
         assert (opened.problem.kind, opened.problem.job_count) == ("uncovered", key_count)
+        assert_one_entry(team, "grouped_uncovered", opened)
         assert states(team.obey([opened])) == {"gone": 1}
 
 
@@ -126,7 +136,8 @@ def test_a_doubtful_day_of_a_family_is_one_alert(key_count, dismisses):
         team.until(NIGHT + 8 * DAY)
         (opened,) = team.news()
         assert opened.problem.job_count == key_count
+        assert_one_entry(team, "grouped_doubtful", opened)
         team.outputs = {"rows": 1000}
-        team.run(opened.problem.advice[0].split("`")[1] if dismisses else opened.problem.command)
+        team.run(opened.problem.advice[-1].split("`")[1] if dismisses else opened.problem.command)
         team.until(NIGHT + 10 * DAY)
         assert states(team.news()) == {"gone": 1}

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from datetime import date
 
 from agent.days.problems.census.open_ticks import OpenTickFinder
+from agent.days.problems.family_groups import family_of, names_in_command, shared_by
 from agent.days.problems.problem_views import DoubtfulTickView
 from agent.days.problems.report.repair_options import Remedy, needed_options
 from agent.days.problems.scopes import Scope
@@ -41,15 +42,26 @@ def _newest_first(entry: tuple[str, Doubt]) -> tuple[int, str]:
     return -doubt.tick_ms, job
 
 
+async def grouped_doubts(
+    finder: OpenTickFinder, doubts: Sequence[tuple[str, Doubt]], days: DataDayFinder, limit: int
+) -> list[DoubtfulTickView]:
+    """Return the first entries with one per family and tick, or nothing if no doubts merge."""
+    groups = dict[tuple[str, int], list[tuple[str, Doubt]]]()
+    async for path, doubt in in_slices(doubts):
+        groups.setdefault((family_of(finder.table, path) or path, doubt.tick_ms), []).append((path, doubt))
+    shown = list(groups.values())[:limit] if len(groups) < len(doubts) else []
+    return [await doubt_entry(finder, *group[0], days, [path for path, _doubt in group]) for group in shown]
+
+
 async def doubt_entry(
-    finder: OpenTickFinder, path: str, doubt: Doubt, days: DataDayFinder, names: Sequence[str] = ()
+    finder: OpenTickFinder, path: str, doubt: Doubt, days: DataDayFinder, members: Sequence[str] = ()
 ) -> DoubtfulTickView:
     """Return a doubtful tick of a job as clients see it.
 
     A tick is doubtful if it has written far fewer rows than usual. The entry has the commands that load it again, and
-    that accept the count. They select `names` instead of the job, if there are any.
+    that accept the count. `members` are the jobs of the same family that share the entry.
     """
-    names = names or [path]
+    names = names_in_command(finder.table, members or [path])
     success = one_tick(path, doubt.tick_ms, TickState.SUCCESS)
     project, job = success.key
     job_windows = await days.of_jobs([path])
@@ -59,7 +71,9 @@ async def doubt_entry(
     exact_days = job_windows.span([path], doubt.tick_ms, doubt.tick_ms)  # None unless days select just this tick
     tick = period_option(*exact_days) if exact_days else f"--at {timestamp(doubt.tick_ms)}"
     reload = _reload(finder, success, day, names)
-    return DoubtfulTickView(
+    if reload.command and len(names) < len(members):
+        reload.advice.append("the command reloads every key; add `--partition KEY` to reload only some")
+    view = DoubtfulTickView(
         project=project,
         namespace=namespace_of(finder.table, (project, job)),
         job=job,
@@ -75,6 +89,7 @@ async def doubt_entry(
         advice=reload.advice,
         dismiss_command=f"prime problems dismiss {' '.join(names)} --doubtful {tick} --reason TEXT",
     )
+    return shared_by(finder.table, view, members)
 
 
 def _reload(finder: OpenTickFinder, success: Ticks, day: date | None, names: Sequence[str]) -> Remedy:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import heapq
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import replace as replace_fields
 from typing import Final, NamedTuple
@@ -13,6 +12,7 @@ from msgspec.structs import replace
 from agent.days.gaps.commands import dismiss_command, load_command, schedule_advice
 from agent.days.gaps.finder import GapFinder
 from agent.days.gaps.readers import GapReaders
+from agent.days.problems.family_groups import family_of, names_in_command, shared_by
 from agent.days.problems.problem_views import GapView, UncoveredView
 from agent.days.problems.scopes import Scope
 from agent.jobspec.coverage.gaps import GapCause, Gaps, data_days, days_of
@@ -24,7 +24,7 @@ from agent.service.auth.reach import Reach, ask_owner, namespace_of
 from agent.service.data_days import DaySpan
 from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import in_slices
-from agent.util.time_sets import common, touching
+from agent.util.time_sets import Periods, common, touching
 from agent.util.timestamps import moment
 
 GAPS_MAX: Final = 100  # P12: in one entry
@@ -32,11 +32,15 @@ READERS_MAX: Final = 100  # P12: of one entry
 
 
 class GapList(NamedTuple):
-    """The first of `total` entries, and the number of jobs that all of them are about."""
+    """The first of `total` entries, and the number of jobs that all of them are about.
+
+    `grouped` has one entry for the members of a family with the same gaps, and is empty if nothing merges.
+    """
 
     shown: list[UncoveredView]
     total: int
     jobs: int
+    grouped: list[UncoveredView]
 
 
 class _Entry(NamedTuple):
@@ -68,9 +72,18 @@ class GapEntries:
                 entry = _Entry(path, gaps)
                 if is_selected(path) or await self._affects(entry, is_selected, reach):
                     entries.append(entry)
-        first = heapq.nsmallest(limit, entries, key=_urgency)
-        shown = [await self._view(entry, reach) for entry in first]
-        return GapList(shown, total=len(entries), jobs=len({entry.path for entry in entries}))
+        entries.sort(key=_urgency)
+        shown = [await self._view(entry, reach, [entry.path]) for entry in entries[:limit]]
+        grouped = await self._grouped(entries, limit, reach)
+        return GapList(shown, total=len(entries), jobs=len({entry.path for entry in entries}), grouped=grouped)
+
+    async def _grouped(self, entries: Sequence[_Entry], limit: int, reach: Reach) -> list[UncoveredView]:
+        groups = dict[tuple[str, GapCause, Periods], list[_Entry]]()
+        async for entry in in_slices(entries):
+            name = family_of(self._catalog.table, entry.path) or entry.path
+            groups.setdefault((name, entry.gaps.cause, entry.gaps.periods), []).append(entry)
+        shown = list(groups.values())[:limit] if len(groups) < len(entries) else []
+        return [await self._view(group[0], reach, [entry.path for entry in group]) for group in shown]
 
     async def _affects(self, entry: _Entry, is_selected: Callable[[str], bool], reach: Reach) -> bool:
         """Return whether a selected job lacks data because of the gaps of another job, which the caller may know."""
@@ -85,13 +98,14 @@ class GapEntries:
                     return True
         return False
 
-    async def _view(self, entry: _Entry, reach: Reach) -> UncoveredView:
+    async def _view(self, entry: _Entry, reach: Reach, members: Sequence[str]) -> UncoveredView:
         """Return an entry as clients see it. That of another team's job names its owner, and has no commands."""
         table = self._catalog.table
         path, gaps = entry
         project, job = job_of(path)
         newest = gaps.periods[-GAPS_MAX:]
-        remedy = load_command(table, path, gaps)
+        names = names_in_command(table, members)
+        remedy = load_command(table, path, gaps, names)
         view = UncoveredView(
             project=project,
             namespace=namespace_of(table, (project, job)),
@@ -106,8 +120,9 @@ class GapEntries:
             command=str(remedy or ""),
             remedy=remedy,
             advice=[schedule_advice(path, gaps)] if gaps.note else [],
-            dismiss_command=dismiss_command(path, gaps),
+            dismiss_command=dismiss_command(" ".join(names), gaps),
         )
+        view = shared_by(table, view, members)
         if reach.has_job(table, path):
             return view
         why = ask_owner(table, (project, job))

@@ -15,7 +15,7 @@ from agent.days.problems.census.open_kinds import OpenKind
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.census.waits import ended_without_success
 from agent.days.problems.report.changed_jobs import ChangedJobs
-from agent.days.problems.report.doubt_entries import doubt_entry, doubts_in_scope
+from agent.days.problems.report.doubt_entries import doubt_entry, doubts_in_scope, grouped_doubts
 from agent.days.problems.report.expected_ends import ExpectedEnds, UsualDurations
 from agent.days.problems.report.group_outlines import Outline, deadline_view, job_views, outline_of
 from agent.days.problems.report.remedies import CHANGED_TASK, dismiss_command, remedy_of
@@ -124,6 +124,7 @@ class Reports:
             grouped_stale_count=len(grouped),
             doubtful_ticks=doubtful,
             doubtful_tick_count=len(doubts),
+            grouped_doubtful=await grouped_doubts(census.finder, doubts, self._days, limit),
             unread=survey.unread,
             index=census.index,
         )

@@ -1,13 +1,19 @@
-"""How the members of a job family share an alert, whose size must not depend on the number of keys."""
+"""How the members of a job family share an alert or a report entry, however many keys it has."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from typing import TypeVar
 
+from msgspec.structs import replace
+
+from agent.days.problems.problem_views import DoubtfulTickView, UncoveredView
 from agent.days.problems.scopes import JOBS_MAX
 from agent.lineage.job_keys import job_of, path_of
 from agent.lineage.partitions import family_key
 from agent.runtable.table import Table
+
+View = TypeVar("View", DoubtfulTickView, UncoveredView)
 
 
 def family_of(table: Table, path: str) -> str:
@@ -17,7 +23,7 @@ def family_of(table: Table, path: str) -> str:
 
 
 def family_group(table: Table, root: str, cause: str = "") -> str:
-    """Return the `Finding.group` that a member shares with the other keys, or "" for any other job."""
+    """Return the group that a member shares with the other keys, or "" for any other job."""
     family = family_of(table, root)
     return f"{family} {cause}" if family else ""
 
@@ -25,3 +31,11 @@ def family_group(table: Table, root: str, cause: str = "") -> str:
 def names_in_command(table: Table, paths: Collection[str]) -> list[str]:
     """Return the names that select some jobs. If there are many, families stand for their members."""
     return sorted(paths if len(paths) <= JOBS_MAX else {family_of(table, path) or path for path in paths})
+
+
+def shared_by(table: Table, view: View, paths: Sequence[str]) -> View:
+    """Return a member's entry under its family's name, if several members share it."""
+    if len(paths) <= 1:
+        return view
+    _project, family = family_key(table, (view.project, view.job))
+    return replace(view, job=family, members=[job_of(path)[1] for path in paths])
