@@ -53,6 +53,12 @@ FOUND = {
         nights=2,
         on_call=True,
     ),
+    "a new key misses its latest rebuild although all other keys have ended": KeyStory(
+        (LOAD, BUILD), (KeyAction(40, "remove", "k0", day=0), KeyAction(87, "add", "new")), keys=1, nights=2
+    ),
+    "a later last day needs another rebuild": KeyStory(
+        (LOAD, BUILD), (KeyAction(40, "remove", "k0", day=0), KeyAction(87, "remove", "k0", day=1)), nights=2
+    ),
 }
 
 TOTAL = (LOAD, total())

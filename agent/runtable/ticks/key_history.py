@@ -52,7 +52,9 @@ def gain(table: Table, path: str, before: TickLimits | None, history: History, n
     rows = table.rows
     schedule = rows.schedules[path]
     gained = common(union([schedule.terms.ticks]), ((NEVER, rows.time_ms),))
-    wanted = union(*history)
+    needed_after_ms = min(needed_after_ms, schedule.terms.ticks.through_ms - 1)  # a removed key's last rebuild
+    needs_rebuild = needed_after_ms > NEVER and history.recorded  # even if the other keys have ended since
+    wanted = union(*history, [(needed_after_ms, rows.time_ms)] if needs_rebuild else ())
     if before is not None:
         gained = without(gained, union([before]))
         wanted = union(wanted, [(max(before.through_ms, schedule.since_ms), rows.time_ms)])  # while it was removed
