@@ -23,6 +23,7 @@ DELAY: Final = 1.5 * MINUTE  # a minute, and the 30 seconds in which an automati
 INTERVAL: Final = 5 * MINUTE  # before the second alert for a cause; it doubles with each open alert
 PATIENCE: Final = 6  # hours that other work or other alerts may delay a message
 POSTPONEMENT: Final = 10 * MINUTE  # the same for a backfill of other days that holds up an automatic repair
+ROOTS_MAX: Final = 20  # that prime remembers for the stale days of one job
 STALE: Final = "stale"
 _FAILURE: Final = re.compile(r"exit code \d+|^marked")
 
@@ -113,9 +114,16 @@ class AlertOracle:
                 alert.days = self._stale_days(alert.roots, alert.first.namespace)
             else:
                 causes = {(day.job, self._cause(day)) for day in alert.days & self._missing}
+                if (announced := _failure_in(alert.last.why)) and "--include" not in alert.last.command:
+                    causes |= {(job, announced) for job, _cause in causes}  # its command also repairs these
                 alert.days = {day for day in self._missing if (day.job, self._cause(day)) in causes}
             alert.blockers |= self._blockers(alert.days)
-            alert.fixed_at = inf if alert.days else min(alert.fixed_at, self._now)
+            may_stay_open = alert.days or (alert.is_stale and self._has_merged_roots())
+            alert.fixed_at = inf if may_stay_open else min(alert.fixed_at, self._now)
+
+    def _has_merged_roots(self) -> bool:
+        """Return whether a stale job has so many inputs that prime may blame the wrong one."""
+        return any(len(self._days.jobs[day.job].above) > ROOTS_MAX for day in self._stale)
 
     def _blockers(self, days: Iterable[Day]) -> set[Day]:
         if not self._missing:

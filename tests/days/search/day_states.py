@@ -270,9 +270,10 @@ class DayStates:
         self.missing.pop(day, None)
         self.closed.discard(day)
         if self.jobs[day.job].kind in ("build", "cursor"):  # its success stands for all earlier ticks
-            for earlier in [one for one in self.missing if one.job == day.job and one < day]:
-                self._close(earlier)
-                self._reopen_followers(earlier)
+            for earlier in [one for one in (*self.missing, *self.closed) if one.job == day.job and one < day]:
+                if earlier in self.missing:
+                    self._close(earlier)
+                    self._reopen_followers(earlier)
                 for reader in self.downstream(earlier):
                     if self.jobs[reader.job].kind == "batch":  # the later batch contains its rows
                         self._close(reader)
