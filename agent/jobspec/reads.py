@@ -63,7 +63,7 @@ class Reader:
         own: the ticks and windows of the job itself.
         links: its direct dependencies.
         builds: the builds among its dependencies, and the builds that these depend on.
-        all_rules: False while some agent has a release that knows only rule 1.
+        all_rules: False applies only rule 1, like the releases that knew no builds.
         reads_late: whether a tick also reads the later ticks that complete its window (rule 2).
     """
 
@@ -467,7 +467,6 @@ def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
     due_ms = own.timeline.due_ms(tick_ms)
     link = link.unlimited
     upstream = _comparable(own, link.windows)
-    # `all_rules` is False only while some agent has a release without rule 2.
     may_await_later_tick = reader.all_rules and reader.waits_for_window
     if upstream is None or not may_await_later_tick:
         return due_ms

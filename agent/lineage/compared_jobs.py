@@ -5,7 +5,6 @@ from __future__ import annotations
 from agent.lineage import job_links
 from agent.lineage.changes import depends_on_past
 from agent.lineage.job_keys import schedule_of
-from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.table import Table
 
@@ -25,8 +24,6 @@ class JobsBelowCompared:
 
     def __contains__(self, key: JobKey) -> bool:
         table = self._table
-        if table.rows.level < levels.COMPARE_DATA:
-            return False
         if key not in self._known:
             self._known[key] = self._has_compared_above(key)
         reads_itself = compares_data(table, key) and depends_on_past(table, key)

@@ -162,7 +162,7 @@ class DbtAttempt:
         if results is not None and len(results.states) == len(self.listing.order):  # a result for each node
             work = self._work(results, news.revision)
             settled = draft.end(self.key, work)
-            if work.can_fill_gaps and news.keeps_origins:
+            if work.can_fill_gaps:
                 rebuilt = draft.origins.settle(work.not_passed)
         elif ran:  # without usable results, dbt may have done any part of its work
             draft.lose(self.key, succeeded=succeeded)

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from agent.jobspec.needed_ticks import PastKind, ReadThrough
 from agent.lineage import partitions
 from agent.lineage.job_keys import applied_job, job_of, key_meant, path_of, present_key, record_of, schedule_of
-from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey, reached
 from agent.runtable.table import Table
 
@@ -60,11 +59,6 @@ def downstreams(table: Table, key: JobKey) -> list[JobKey]:
     return list(dict.fromkeys(found))
 
 
-def all_agents_track_builds(table: Table) -> bool:
-    """Return whether all agents run a release that tracks what jobs read through builds."""
-    return table.rows.level >= levels.BUILDS
-
-
 def may_be_build(table: Table, key: JobKey) -> bool:
     """Return whether some readers treat a job as a build: a scheduled job that replaces all its data in each run.
 
@@ -83,7 +77,7 @@ def _read_through(table: Table, key: JobKey) -> ReadThrough:
     schedule = schedule_of(table, key)
     if schedule is None or not schedule.terms.can_build:  # it is neither a rebuild nor a function without a window
         return ReadThrough.NO_READER
-    if not schedule.terms.scheduled or not all_agents_track_builds(table):
+    if not schedule.terms.scheduled:
         return ReadThrough.NO_READER
     kind = PastKind.REBUILD if schedule.terms.supersedes else PastKind.FUNCTION
     return kind.read_through

@@ -20,7 +20,6 @@ from agent.lineage.corrections import corrected_at, corrections_of
 from agent.lineage.job_keys import has_record, path_of, present_key, record_of, schedule_of
 from agent.lineage.ledger import Change, Draft
 from agent.lineage.ledger_rows import (
-    NO_ORIGINS,
     AttemptKey,
     Backfill,
     Correction,
@@ -242,7 +241,6 @@ class News:
         loads: the changed ticks of each source, each with whether it is late.
         newest_read: the newest tick of each source that a build can have read.
         lost: the attempts that have ended without an entry.
-        keeps_origins: False = an agent of 0.25.0 may have to read the ledger.
     """
 
     index: int
@@ -253,7 +251,6 @@ class News:
     corrections: list[tuple[JobKey, Correction]] = field(default_factory=list)
     newest_read: dict[JobKey, int] = field(default_factory=dict)
     lost: list[AttemptKey] = field(default_factory=list)
-    keeps_origins: bool = True
 
     def add_corrections(self, build: JobKey, corrections: Sequence[Correction], seen: Seen, read_index: int) -> None:
         """Add those corrections of an upstream dbt job that the ledger has not `seen`.
@@ -282,8 +279,6 @@ class News:
         If no model is out of date, `clean_for` gets the hash of the job's spec. Readers can then skip the tables.
         """
         ledger = replace(draft.ledger(), index=self.index, at_ms=self.at_ms, revision=self.revision, seen=self.seen)
-        if not self.keeps_origins:
-            ledger = replace(ledger, origins=NO_ORIGINS)
         return replace(ledger, clean_for=job.spec if draft.is_clean() else "")
 
     def _changes(self, job: DbtJob) -> Iterator[Change]:
@@ -332,7 +327,6 @@ def find_news(
     rows = table.rows
     schedule = schedule_of(table, job.key)
     news = News(rows.index, rows.time_ms, stored.revision if schedule is None else schedule.terms.revision)
-    news.keeps_origins = rows.level >= levels.ORIGINS
     other_attempts = [attempt for attempt in stored.attempts if attempt.key != ending]
     news.lost = [attempt.key for attempt in other_attempts if not _is_open(table, attempt.key)]
     open_attempts = [attempt for attempt in other_attempts if attempt.key not in news.lost]

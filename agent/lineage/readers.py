@@ -14,7 +14,6 @@ from agent.jobspec.reads import STRICT, Link, Reader, takes_whole
 from agent.jobspec.timeline import Timeline
 from agent.lineage import job_links, partitions
 from agent.lineage.job_keys import job_named, path_of, record_of, schedule_of
-from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.base_row import NEVER
 from agent.runtable.rows.tick_rows import Ranges, TickState
@@ -79,11 +78,10 @@ class Readers:
     async def _with_links(self, own: DataWindows, bundle: Bundle, keys: Mapping[str, JobKey]) -> Reader:
         """Return a job with a link for each of the bundle's dependencies that `keys` names. It has no builds yet.
 
-        A link is `strict` if a failure of the upstream job prevents the run. `all_rules` is False while some agent has
-        a release that does not track reads through builds.
+        A link is `strict` if a failure of the upstream job prevents the run.
         """
         # Such a tick also counts as a reader of the later upstream ticks that complete its window.
-        reads_late = bool(bundle.job.behavior.wait_for_window) and self._table.rows.level >= levels.COVERED
+        reads_late = bool(bundle.job.behavior.wait_for_window)
         links = {}
         for dependency in bundle.dependencies:
             key = keys.get(dependency.job)
@@ -95,7 +93,7 @@ class Readers:
             schedule = schedule_of(self._table, key)
             idle = _idle_spans(record_of(self._table, key).states, NEVER if schedule is None else schedule.since_ms)
             links[key] = Link(timeline, windows, strict=is_strict, idle=idle)
-        return Reader(own, links, all_rules=job_links.all_agents_track_builds(self._table), reads_late=reads_late)
+        return Reader(own, links, reads_late=reads_late)
 
     async def _with_builds(self, reader: Reader) -> Reader:
         """Return a reader with its `builds`: those among its dependencies, those among theirs, and so on."""

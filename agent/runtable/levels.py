@@ -12,22 +12,12 @@ NEWEST: Final = 24  # this release
 
 # The level from which all agents have a feature. A guard uses these names, because `NEWEST` rises with each release.
 VALUES: Final = 19  # agents keep large values
-BUILDS: Final = 20  # all rules of docs/design/reads.md hold
 HUMAN_INPUT: Final = 20  # the task of a DAG can ask a person
 DAG_LIMITS: Final = 20  # `pool_slots` and `max_active_tis_per_dag` take effect
 VALUE_CRC: Final = 21  # the pieces of a large value can have a CRC-32C in place of a SHA-256
-ON_STALE: Final = 21  # the leader repairs stale ticks by itself
 LEDGER: Final = 21  # incremental dbt models have a ledger, and can be refreshed
-DOUBTS: Final = 21  # tick records have doubtful ticks
-COVERED: Final = 22  # tick records have former windows, added ticks and dismissed gaps
-CODES: Final = 22  # tick records say which code wrote each tick
-ORIGINS: Final = 22  # ledgers know old code, and gaps that only `--full-refresh` mends
-COMPARE_DATA: Final = 22  # runs have hashes, and stale ticks can be cleared
 CATCH_UP: Final = 23  # a delayed learner catches up before it answers a request
 MEMORY: Final = 23  # agents declare their memory, and instances reserve it
-EXCLUDED_TICKS: Final = 23  # tick records say which ticks `backfill --except` left out
-STALE_ALERTS: Final = 23  # the notification event `stale`
-EXCEPTIONS: Final = 23  # problems are grouped by their exception, and their announcements store it
 MIRROR_OWNER: Final = 23  # the mirror database records which cluster and restore it belongs to
 ALERT_NEWS: Final = 24  # announcements record which days of which jobs they cover
 PLAN_FIELDS: Final = 24  # instance plans need no marks among their exit codes

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from agent.runtable import levels
 from agent.runtable.table import Table, unpack_run
 from tests.releases.logs import RELEASES, kept, play
 
@@ -20,10 +19,10 @@ def test_every_log_of_a_release_gives_the_codes_the_records_and_the_table_of_the
         assert now.codes == then.codes
         assert [*map(unpack_run, now.records)] == [*map(unpack_run, then.records)]
         rows, expected = Table.load([now.table]).rows, Table.load([then.table]).rows
-        if rows.level >= levels.BUILDS and RELEASES.index(release) < RELEASES.index("0.24.0"):
+        if rows.level >= 20 and RELEASES.index(release) < RELEASES.index("0.24.0"):
             # A cluster gets there only without agents of that release.
             expected.task_runs_since_ms = rows.task_runs_since_ms
-        if rows.level >= levels.DOUBTS and RELEASES.index(release) <= RELEASES.index("0.24.0"):
+        if rows.level >= 21 and RELEASES.index(release) <= RELEASES.index("0.24.0"):
             expected.doubts_since_ms = rows.doubts_since_ms  # likewise
         assert rows == expected
 

@@ -21,7 +21,6 @@ from agent.runtable.ticks import job_names
 from agent.runtable.ticks.schedules import is_elsewhere
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
-from agent.service.schedules.windows import records_windows
 from agent.util.pacing import in_slices
 
 log: Final = logging.getLogger("agent.service.gaps.finder")
@@ -55,8 +54,6 @@ class GapFinder:
         """
         async with self._finding:
             table = self._context.replica.table
-            if not records_windows(table):
-                return {}
             seams_from_ms = (self._context.now_ms() - SEARCHED_MS) // DAY_MS * DAY_MS
             self._forget_if_outdated(table, seams_from_ms)
             found, changed = self._look_up(table, paths)

@@ -19,7 +19,6 @@ from agent.days.stale.stale_ticks import StaleTicks
 from agent.errors import Refusal
 from agent.lineage import job_links
 from agent.lineage.job_keys import path_of, record_of, schedule_of
-from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.grant_rows import Grant
@@ -61,7 +60,7 @@ class AutomaticRepairs:
         while True:
             await asyncio.sleep(LOOK_S)
             # It must lead with a checked clock, and no agent's release may be too old to start runs.
-            if not replica.leads_in_time or not replica.is_recent:
+            if not replica.leads_in_time:
                 continue
             changed = replica.changed()
             if await self.look():  # nothing is left to do until the table changes
@@ -181,8 +180,6 @@ class AutomaticRepairs:
 
 def _is_used(table: Table) -> bool:
     """Return whether any job runs its stale ticks by itself."""
-    if table.rows.level < levels.ON_STALE:  # some agent has a release without automatic repairs
-        return False
     run = OnStale.RUN
     return any(schedule.terms.on_stale is run for schedule in table.rows.schedules.values())
 

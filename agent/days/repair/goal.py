@@ -13,7 +13,7 @@ from agent.days.repair.selection.request import Rules
 from agent.jobspec import bundle as bundles
 from agent.lineage.job_keys import path_of, schedule_of
 from agent.lineage.times import Tick
-from agent.runtable import codec, levels
+from agent.runtable import codec
 from agent.runtable.commands import CreateRepair
 from agent.runtable.rows.model import Origin
 from agent.runtable.rows.replay_rows import (
@@ -117,8 +117,6 @@ class GoalWriter:
     def _excluded_followers(self, plan: RepairPlan) -> Iterator[str]:
         """Yield the excepted jobs with `schedule.after`. The backfill leaves their days missing."""
         table = self._context.replica.table
-        if table.rows.level < levels.EXCLUDED_TICKS:
-            return
         for key in sorted(plan.excepted):
             schedule = schedule_of(table, key)
             if schedule is not None and schedule.terms.after:

@@ -22,7 +22,6 @@ from agent.lineage.job_keys import job_of, path_in
 from agent.lineage.job_links import written_by
 from agent.lineage.listing import identity
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.runtable.indexes.change_list import Follower
 from agent.runtable.rows.model import FinishedRow, InstanceKind, Origin, Reason, Run, RunState
 from agent.runtable.rows.tick_rows import Doubt, TickState
@@ -65,8 +64,7 @@ class Doubts:
         replica = self._context.replica
         while True:
             await asyncio.sleep(LOOK_S)
-            # It must lead with a checked clock, and all agents must have a release that stores doubts.
-            if not replica.leads_in_time or replica.table.rows.level < levels.DOUBTS:
+            if not replica.leads_in_time:
                 continue
             try:
                 await self.look()
@@ -104,8 +102,6 @@ class Doubts:
         """
         table = self._context.replica.table
         index = table.rows.index
-        if table.rows.level < levels.DOUBTS:
-            return
         try:
             async with asyncio.timeout(CATCH_UP_S):
                 for path, times in (await self._just_repaired()).items():

@@ -205,11 +205,9 @@ class JobApplier:
 
     async def _changes_of_code(
         self, project: str, rows: JobRows, reach: Reach
-    ) -> tuple[dict[str, CodeChange | None] | None, tuple[str, ...], tuple[str, ...] | None]:
+    ) -> tuple[dict[str, CodeChange | None], tuple[str, ...], tuple[str, ...] | None]:
         """Return the `codes` of the command that stores these jobs, and their plain and grouped notes."""
         code = self._catalog.code_changes(project)
-        if not code.are_recorded:
-            return None, (), None
         replaced: dict[str, Job | None] = {}
         for name, new in rows.jobs.items():
             old = self._catalog.defined(project, name)
@@ -245,8 +243,7 @@ class JobApplier:
                 blob.job.name: job_row(project, namespace, digest, blob, now_ms, verdict)
                 for blob, digest, verdict in zip(blobs, digests, checked.verdicts, strict=True)
             }
-            builds = job_links.all_agents_track_builds(self._table)
-            terms = {blob.job.name: terms_of(project, blob.job, builds=builds) for blob in blobs}
+            terms = {blob.job.name: terms_of(project, blob.job) for blob in blobs}
             return JobRows(jobs, checked.resources, terms, {blob.job.name: blob for blob in blobs})
 
         specs, referenced = await asyncio.to_thread(encode)

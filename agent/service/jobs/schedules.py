@@ -18,7 +18,7 @@ from agent.jobspec.files.job import JOB_NAME
 from agent.jobspec.files.node_reader import CHARACTERS
 from agent.jobspec.files.partitions import FAMILY_NAME_MAX
 from agent.jobspec.python_calls import is_dag
-from agent.lineage import job_links, partitions
+from agent.lineage import partitions
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.indexes import families
@@ -220,7 +220,7 @@ class Schedules:
         resources = table.rows.resources.get(project, {}).get(name, JobResources())
         if self._catalog.defined(project, name) is not row:
             raise Refusal("stale", f"the job {name} was changed meanwhile; try again", 409)
-        terms = terms_of(project, blob.job, builds=job_links.all_agents_track_builds(table))
+        terms = terms_of(project, blob.job)
         holders = caller.rights.namespaces(Role.USER, project)
         command = c.RenameJob(
             now_ms, project, name, new_name, new_row, resources, terms, caller.by(context.agent), holders

@@ -206,7 +206,7 @@ class ReplayPlans:
         bundle = dataclasses.replace(bundle, upstreams=self._catalog.inferred_upstreams(*key))
         positions = upstream_positions(self._context.replica.table, draft.plan, len(draft.prepared), bundle)
         links = {key: replayed_link(draft.plan.jobs[at], draft.prepared[at].bundle) for key, at in positions.items()}
-        reader = Reader(DataWindows.of(bundle), links, all_rules=job_links.all_agents_track_builds(self._catalog.table))
+        reader = Reader(DataWindows.of(bundle), links)
         stretches = await asyncio.to_thread(_dependent_periods, draft.plan, reader, self._now())
         if not stretches:
             scheduled = bundle.timeline.parts

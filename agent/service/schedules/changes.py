@@ -30,7 +30,6 @@ from agent.runtable.ticks.schedules import key_of
 from agent.runtable.ticks.tick_record import period_of
 from agent.service.day_options import days_option, run_words
 from agent.service.schedules.terms import terms_of
-from agent.service.schedules.windows import records_windows
 from agent.util.timestamps import milliseconds, moment, timestamp
 
 AT_A_TIME: Final = 200  # jobs that are looked up in the table before other requests get their turn
@@ -126,7 +125,7 @@ async def schedule_changes(
 async def _with_former_window(catalog: AppliedJobs, project: str, change: _Change, now_ms: int) -> _Change:
     """Return a change whose old ticks keep the window that the job has now, as they will after the apply."""
     applied = await catalog.windows(project, change.job.name)
-    if applied is None or not has_window(applied.bundle) or not records_windows(catalog.table):
+    if applied is None or not has_window(applied.bundle):
         return change
     windows = (*change.old.windows, FormerWindow(now_ms, rule_of(applied.bundle)))
     return replace(change, old=replace(change.old, windows=windows))

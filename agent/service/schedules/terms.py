@@ -11,8 +11,8 @@ from agent.runtable.rows.model import Overlap
 from agent.runtable.rows.schedule_rows import OnStale, ScheduleTerms, Timetable
 
 
-def terms_of(project: str, job: JobSpec, *, builds: bool = False) -> ScheduleTerms:
-    """Return what a job says about its schedule. project: the job's project. builds: all agents know builds."""
+def terms_of(project: str, job: JobSpec) -> ScheduleTerms:
+    """Return what a job says about its schedule. project: the job's project."""
     schedule = job.schedule
     behavior = job.behavior
     timetable = Timetable(
@@ -34,7 +34,7 @@ def terms_of(project: str, job: JobSpec, *, builds: bool = False) -> ScheduleTer
         behavior.needs_ticks is NeedsTicks.LATEST,
         job.revision or 1,
         job.revision_since or "",
-        builds and is_whole_function(job),
+        is_whole_function(job),
         has_state=bool(job.state),
         on_stale=OnStale[behavior.when_stale.name],
         lookback_ms=lookback.length_ms(behavior.lookback) if behavior.lookback else 0,

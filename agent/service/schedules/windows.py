@@ -12,7 +12,6 @@ from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.timeline import Timeline, WindowRule
 from agent.leader.schedules.timelines import own_windows
-from agent.runtable import levels
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.rows.window_rows import WindowTerms
@@ -20,11 +19,6 @@ from agent.runtable.table import Table
 from agent.util.time_sets import Periods, union, without
 
 Presets = Mapping[str, Mapping[str, str]]
-
-
-def records_windows(table: Table) -> bool:
-    """Return whether all agents know former windows, added ticks and gaps."""
-    return table.rows.level >= levels.COVERED
 
 
 def terms_of_rule(rule: WindowRule) -> WindowTerms:

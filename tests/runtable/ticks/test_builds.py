@@ -1,6 +1,6 @@
 """What the record of a build keeps of its successes."""
 
-from agent.runtable import levels, released
+from agent.runtable import released
 from agent.runtable.rows.model import Reason
 from agent.runtable.ticks import builds
 from tests.runtable.hourly import Hourly, hours
@@ -41,7 +41,7 @@ def test_the_upgrade_closes_the_ticks_before_a_success_until_their_state_changes
     for hour, reason in enumerate((Reason.EXIT_CODE, Reason.EXIT_CODE, None, Reason.EXIT_CODE)):
         d.ran("job", hour + 1, reason=reason)
     d.ran("build", 1)
-    released.rules(levels.BUILDS).builds.upgrade(d.table)
+    released.rules(20).builds.upgrade(d.table)
     assert (hours(d.record("job").closed), d.record("build").builds) == ([0, 1, 2], ((d.table.rows.index, 0),))
     d.ran("job", 0, reason=Reason.EXIT_CODE)
     assert hours(d.record("job").closed) == [1, 2]

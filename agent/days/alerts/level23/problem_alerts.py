@@ -42,7 +42,6 @@ from agent.days.problems.tick_ranges import Ticks
 from agent.days.tables.doubts import Doubts
 from agent.errors import Refusal
 from agent.lineage.job_keys import job_of
-from agent.runtable import levels
 from agent.runtable.rows.notification_rows import Announcement, EventKind
 from agent.runtable.ticks import job_names
 from agent.service.context import Context
@@ -185,7 +184,7 @@ class OldProblemAlerts:
             namespace=bundle.namespace,
             job=job,
             bundle=digest,
-            facts=problem_facts(view, key, with_exception=self._context.replica.table.rows.level >= levels.EXCEPTIONS),
+            facts=problem_facts(view, key, with_exception=True),
             problem=wanted.group.id,
             root=root.path,
             root_ms=root.first_ms,

@@ -10,7 +10,6 @@ from agent.jobspec.bundle import find_preset, with_window_rules
 from agent.jobspec.intervals import has_length, is_incremental
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.needed_ticks import PastKind, past_kind
-from agent.lineage import job_links
 from agent.lineage.job_keys import job_of
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.tick_rows import UNDER_WAY, WROTE, TickRecord, TickState
@@ -64,13 +63,7 @@ class JobNeeds:
             unread = await paced(self._jobs_to_read(changed_projects, every=every))
             for start in range(0, len(unread), BATCH):
                 await self._read(unread[start : start + BATCH])
-
-            by_job = dict(self._known)
-            if not job_links.all_agents_track_builds(self._context.replica.table):
-                for path, needs in self._known.items():
-                    if needs.kind is PastKind.DATED_DAG:  # earlier releases need only the latest tick of each DAG
-                        by_job[path] = needs._replace(kind=PastKind.FREQUENT_DAG)
-            return by_job
+            return dict(self._known)
 
     def _update_presets(self) -> set[str]:
         """Copy the window presets of all projects, and return the projects in which they have changed."""

@@ -29,7 +29,6 @@ from agent.service.auth.reach import Reach
 from agent.service.day_options import period_option
 from agent.service.job_groups import listed_jobs
 from agent.service.jobs.catalog import Catalog
-from agent.service.schedules.windows import records_windows
 from agent.util.pacing import in_slices
 
 _FILL: Final = 0.9  # the share of the limit that a suggested period uses, because some days have more ticks
@@ -65,11 +64,10 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
             if key not in excepted:
                 raise Refusal("invalid", f"the window of {key[1]}: {error}; leave it out with --except", 422) from error
     await _check_size(days, selection, windows)
-    if records_windows(table):
-        try:
-            await GapTicks(catalog, days, selection, now_ms, ticks.note).change_selection(windows)
-        except ValueError as error:
-            raise Refusal("invalid", f"the gaps in these days cannot be computed: {error}", 422) from error
+    try:
+        await GapTicks(catalog, days, selection, now_ms, ticks.note).change_selection(windows)
+    except ValueError as error:
+        raise Refusal("invalid", f"the gaps in these days cannot be computed: {error}", 422) from error
     await select_batch_readers(catalog, selection)  # the jobs that take the rows of a first load
     selection.notes = ticks.notes(table, excepted) + choice.empty_set_notes(table, readable)
     return selection

@@ -25,7 +25,6 @@ from agent.lineage import job_links, partitions
 from agent.lineage.job_keys import has_record, path_of, record_of
 from agent.lineage.older_ticks import needs_older
 from agent.lineage.times import Stretch, Tick
-from agent.runtable import levels
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, reached
 from agent.runtable.rows.catalog_rows import Job, Namespace, Project
@@ -113,11 +112,6 @@ class CodeChanges:
     def _table(self) -> Table:
         return self._context.replica.table
 
-    @property
-    def are_recorded(self) -> bool:
-        """Whether all agents have a release that records codes."""
-        return self._table.rows.level >= levels.CODES
-
     def version(self, blob: JobBlob, variables: Mapping[str, str]) -> Version:
         """Return the version of one of the project's jobs."""
         return Version.of_blob(blob, variables, self._plugins)
@@ -184,8 +178,6 @@ class CodeChanges:
         self, settings: Project, blobs_of: Callable[[Sequence[Job]], Awaitable[Mapping[str, JobBlob]]]
     ) -> dict[str, Edit]:
         """Return by name the jobs with a record whose code changes if the project gets these settings."""
-        if not self.are_recorded:
-            return {}
         new_variables = cache(partial(variables_in, settings))
         jobs = families.definitions(self._table.rows, self._project)
         namespaces = {job.namespace for job in jobs.values()}
@@ -222,7 +214,7 @@ class CodeChanges:
 
     def _is_recorded(self, key: JobKey, old: Version | None, new: Version) -> bool:
         """Return whether the codes of a job get numbers. That goes on once it has had days of its own."""
-        if not self.are_recorded or not has_record(self._table, key):
+        if not has_record(self._table, key):
             return False
         if record_of(self._table, key).codes:
             return True

@@ -25,7 +25,6 @@ from agent.lineage.ledger_rows import Ledger, OutdatedCause
 from agent.lineage.ledger_sources import first_ledger
 from agent.lineage.listing import Listing
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.runtable.handlers.ledgers import version_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.service.auth.reach import Reach
@@ -122,8 +121,6 @@ class ModelChanges:
             graph = await asyncio.to_thread(dbt_models.decode, asset)
         except ValueError:  # the checks of the job report it
             return ModelEffects()
-        if table.rows.level < levels.ORIGINS:
-            before = {}
         touched = [model for model in graph.models if _has_new_ancestry(before.get(model.table), model)]
         converted = [model for model in graph.models if _becomes_incremental(before.get(model.table), model)]
         if not (for_plan or touched or converted):
