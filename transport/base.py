@@ -13,9 +13,6 @@ from transport.frames import Codec, Envelope, Frame, Kind, Lane
 OnFrames = Callable[[list[Frame]], None]
 """Receives all frames of one wake-up at once, never an empty list."""
 
-OnUnreachable = Callable[[int], None]
-"""Reports that a frame to this peer was dropped: at most once per turn of the loop, and never from inside `send`."""
-
 
 class Transport(Protocol):
     """Sends frames to peers and delivers received ones. For use in the thread of one event loop.
@@ -65,29 +62,18 @@ class Common:
         dropped: frames that were not sent, by peer.
     """
 
-    def __init__(self, envelope: Envelope, on_frames: OnFrames, on_unreachable: OnUnreachable) -> None:
+    def __init__(self, envelope: Envelope, on_frames: OnFrames) -> None:
         """Set up the common state. For the arguments see `transport.zmq.Transport`."""
         self.refused: Counter[str] = Counter()
         self.dropped: Counter[int] = Counter()
         self._codec = Codec(envelope)
         self._on_frames = on_frames
-        self._on_unreachable = on_unreachable
         self._loop = asyncio.get_running_loop()
-        self._unreachable: set[int] = set()
         self._closed = False
 
     def _drop(self, peer: int) -> bool:
         self.dropped[peer] += 1
-        if not self._unreachable:
-            self._loop.call_soon(self._report_unreachable)
-        self._unreachable.add(peer)
         return False
-
-    def _report_unreachable(self) -> None:
-        peers, self._unreachable = self._unreachable, set()
-        if not self._closed:
-            for peer in sorted(peers):
-                self._on_unreachable(peer)
 
     def _check_open(self) -> None:
         if self._closed:

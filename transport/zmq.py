@@ -45,7 +45,7 @@ import zmq
 from zmq.utils import z85
 
 from transport.authenticator import DOMAIN, Authenticator
-from transport.base import Common, OnFrames, OnUnreachable
+from transport.base import Common, OnFrames
 from transport.errors import BindFailed, FrameError, FrameMalformed
 from transport.frames import FRAME_BYTES_MAX, Codec, Envelope, Frame, Kind, Lane
 from transport.listening import listen
@@ -106,7 +106,6 @@ class Transport(Common):
         on_frames: OnFrames,
         *,
         bind: str = "",
-        on_unreachable: OnUnreachable = lambda _peer: None,
     ) -> None:
         """Create the transport. Raises BindFailed, ValueError for no key.
 
@@ -115,9 +114,8 @@ class Transport(Common):
             keys: the cluster's, first the one to listen with.
             on_frames: receives the frames.
             bind: HOST:PORT to listen on, port 0 for any, host * or [::] for all addresses; empty = do not listen.
-            on_unreachable: receives peers to which a frame was dropped.
         """
-        super().__init__(envelope, on_frames, on_unreachable)
+        super().__init__(envelope, on_frames)
         self._keys = _ring(keys)
         self._context: zmq.Context[Socket] = zmq.Context()
         self._context.set(zmq.MAX_SOCKETS, SOCKETS_MAX)

@@ -13,22 +13,17 @@ WAIT_S: Final = 60.0
 
 
 class Inbox:
-    """Frames and unreachable peers, as a transport has told of them."""
+    """The frames that a transport has delivered."""
 
     def __init__(self) -> None:
         self.frames: list[Frame] = []
         self.wake_ups = 0
-        self.unreachable: list[int] = []
         self._changed = asyncio.Event()
 
     def on_frames(self, frames: list[Frame]) -> None:
         assert frames
         self.frames += frames
         self.wake_ups += 1
-        self._changed.set()
-
-    def on_unreachable(self, peer: int) -> None:
-        self.unreachable.append(peer)
         self._changed.set()
 
     async def until(self, condition: Callable[[], bool]) -> None:

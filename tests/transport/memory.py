@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from transport.base import Common, OnFrames, OnUnreachable
+from transport.base import Common, OnFrames
 from transport.errors import BindFailed, FrameError
 from transport.frames import Codec, Envelope, Frame, Kind, Lane
 
@@ -62,10 +62,9 @@ class Transport(Common):
         on_frames: OnFrames,
         *,
         bind: str = "",
-        on_unreachable: OnUnreachable = lambda _peer: None,
     ) -> None:
         """Join the network, which replaces the keys of `transport.zmq.Transport`. Raises BindFailed."""
-        super().__init__(envelope, on_frames, on_unreachable)
+        super().__init__(envelope, on_frames)
         self._network = network
         self._peers: dict[int, str] = {}
         self._inbox: deque[tuple[bytes, bytes]] = deque()

@@ -222,7 +222,7 @@ def test_a_peer_that_is_overrun_loses_frames_and_takes_no_memory() -> None:
     async def test() -> None:
         inbox = Inbox()
         victim = Victim()
-        sender = Transport(envelope(3), KEY, inbox.on_frames, on_unreachable=inbox.on_unreachable)
+        sender = Transport(envelope(3), KEY, inbox.on_frames)
         sender.connect(1, victim.transport.address)
         await trying(lambda: sender.send(1, Lane.CONTROL, b"first"))
         sender.dropped.clear()

@@ -46,7 +46,7 @@ class World:
 
 def zmq_world(loop: Callable[[], asyncio.AbstractEventLoop] | None = None) -> World:
     def make(who: Envelope, inbox: Inbox, bind: str) -> Transport:
-        return zmq.Transport(who, KEY, inbox.on_frames, bind=bind, on_unreachable=inbox.on_unreachable)
+        return zmq.Transport(who, KEY, inbox.on_frames, bind=bind)
 
     return World(make, lambda: "127.0.0.1:0", loop)
 
@@ -56,7 +56,7 @@ def memory_world() -> World:
     numbers = iter(range(100))
 
     def make(who: Envelope, inbox: Inbox, bind: str) -> Transport:
-        return memory.Transport(who, network, inbox.on_frames, bind=bind, on_unreachable=inbox.on_unreachable)
+        return memory.Transport(who, network, inbox.on_frames, bind=bind)
 
     return World(make, lambda: f"agent-{next(numbers)}")
 
@@ -237,25 +237,22 @@ def test_two_that_talk_at_once_lose_nothing(world: World) -> None:
     in_world(world, test)
 
 
-def test_who_was_told_to_be_unreachable_is_told_once_a_turn_and_not_from_inside_send(world: World) -> None:
+def test_dropped_frames_are_counted_by_peer(world: World) -> None:
     async def test() -> None:
-        one, inbox = world.open(envelope(ONE))
+        one, _ = world.open(envelope(ONE))
         assert not any(one.send(peer, Lane.CONTROL, b"x") for peer in (9, 8, 9))
-        assert inbox.unreachable == []
-        await inbox.until(lambda: bool(inbox.unreachable))
-        assert inbox.unreachable == [8, 9]
+        assert one.dropped == {8: 1, 9: 2}
 
     in_world(world, test)
 
 
 def test_a_peer_that_came_back_at_its_address_is_reached_again(world: World) -> None:
     async def test() -> None:
-        (one, told), (two, inbox) = world.open(envelope(ONE)), world.open(envelope(TWO))
+        (one, _), (two, inbox) = world.open(envelope(ONE)), world.open(envelope(TWO))
         await connected(one, two, inbox)
         address = two.address
         two.close()
         await trying(lambda: not one.send(TWO, Lane.CONTROL, b"lost"))
-        await told.until(lambda: bool(told.unreachable))
         _, again = world.open(envelope(TWO), bind=address)
         await trying(lambda: one.send(TWO, Lane.CONTROL, b"found"))
         await again.until_frames(1)

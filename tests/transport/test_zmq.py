@@ -54,13 +54,13 @@ def test_a_server_without_the_key_gets_nothing() -> None:
         inbox, told = Inbox(), Inbox()
         stranger = Transport(envelope(1), OTHER_KEY, inbox.on_frames, bind="127.0.0.1:0")
         honest, honest_inbox = Transport(envelope(3), KEY, told.on_frames, bind="127.0.0.1:0"), told
-        agent = Transport(envelope(2), KEY, lambda _frames: None, on_unreachable=told.on_unreachable)
+        agent = Transport(envelope(2), KEY, lambda _frames: None)
         agent.connect(1, stranger.address)
         agent.connect(3, honest.address)
         await trying(lambda: agent.send(3, Lane.CONTROL, b"for the honest"))
         assert not any(agent.send(1, lane, b"secret") for lane in Lane for _ in range(10))
         await honest_inbox.until_frames(1)
-        await told.until(lambda: 1 in told.unreachable)
+        assert agent.dropped[1] == 10 * len(Lane)
         assert inbox.frames == []
         for one in (agent, honest, stranger):
             one.close()
@@ -108,23 +108,22 @@ def test_a_peer_that_does_not_read_loses_frames_and_takes_no_memory() -> None:
     """Its queue is full, the sender is told, and what goes by the other lane still leaves."""
 
     async def test() -> None:
-        told = Inbox()
         context: libzmq.Context[libzmq.Socket[bytes]] = libzmq.Context()
         stuck = context.socket(libzmq.ROUTER)
         stuck.linger, stuck.rcvhwm = 0, 4
         stuck.curve_server, stuck.curve_publickey, stuck.curve_secretkey = True, KEY.public, KEY.secret
         port = stuck.bind_to_random_port("tcp://127.0.0.1")
-        agent = Transport(envelope(2), KEY, lambda _frames: None, on_unreachable=told.on_unreachable)
+        agent = Transport(envelope(2), KEY, lambda _frames: None)
         agent.connect(1, f"127.0.0.1:{port}")
         await trying(lambda: agent.send(1, Lane.BULK, b"first"))
-        told.unreachable.clear()
+        agent.dropped.clear()
         payload = bytes(64 * 1024)
         sent = 0
         while agent.send(1, Lane.BULK, payload):
             sent += 1
             await asyncio.sleep(0)
         assert sent < 2 * QUEUE_FRAMES[Lane.BULK] + 512, "the kernel's buffers and two queues hold no more"
-        await told.until(lambda: told.unreachable == [1])
+        assert agent.dropped == {1: 1}
         await trying(lambda: agent.send(1, Lane.CONTROL, b"heartbeat"))
         assert agent.dropped[1] >= 1
         agent.close()
