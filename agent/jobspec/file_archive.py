@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import hashlib
 import zlib
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import combinations
 from typing import Annotated, Final
@@ -186,6 +186,14 @@ class Unpacker:
             yield piece
         if digest.hexdigest() != member.digest:
             raise ArchiveError(f"the content of {shorten(member.path)} does not match its hash")
+
+    def files(self, is_wanted: Callable[[str], bool]) -> Iterator[tuple[str, bytes]]:
+        """Read the whole archive, and yield the path and content of each wanted file."""
+        for member in self.listing.files.values():
+            if is_wanted(member.path):
+                yield member.path, b"".join(self.content(member))
+            else:
+                self.skip(member)
 
     def skip(self, member: Member) -> None:
         """Check the next file, and keep nothing of it."""

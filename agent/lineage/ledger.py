@@ -18,7 +18,7 @@ from agent.jobspec.tables.dbt_models import Batching, Model
 from agent.lineage import periods
 from agent.lineage.ledger_rows import AttemptKey, Entry, Gap, Ledger, OpenAttempt, OutdatedCause, joined, weightier
 from agent.lineage.model_flow import Flow
-from agent.lineage.origins import OriginsDraft
+from agent.lineage.origins import OriginsDraft, tables_by_cause
 from agent.lineage.periods import Periods, batch_start
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.util.timestamps import moment
@@ -165,7 +165,7 @@ class Draft:
             needed = periods.union(entry.days, days[table])
             reloaded = periods.union(entry.reloaded, days[table])
             self.tables[table] = replace(entry, days=needed, reloaded=reloaded, mended=mended)
-        for gap, tables in _by_gap(replaced).items():
+        for gap, tables in tables_by_cause(replaced).items():
             self._note_new_data(self._flow.strictly_below(tables) - self._flow.microbatch.keys(), gap)
         self._outdate_models_below()
 
@@ -246,7 +246,7 @@ class Draft:
     def _outdate_models_below(self) -> None:
         """Pass the gap of each out-of-date model on to all tables below it, which are made from its rows."""
         gaps = {table: entry.gap for table, entry in self.tables.items() if entry.gap is not None}
-        for gap, tables in _by_gap(gaps).items():
+        for gap, tables in tables_by_cause(gaps).items():
             below = self._flow.strictly_below(tables)
             self._lack_until_rebuilt(below, gap)
             self._outdate(below, gap)
@@ -323,7 +323,7 @@ class Draft:
             self._mend(table, work, attempt.at_ms)
         self._until_rebuilt = {table: gap for table, gap in self._until_rebuilt.items() if table not in work.built}
         # A model that was built from a table which still lacks data lacks the same.
-        for gap, tables in _by_gap(self._until_rebuilt).items():
+        for gap, tables in tables_by_cause(self._until_rebuilt).items():
             self._note_new_data(self._flow.strictly_below(tables) & work.built.keys(), gap)
         self._outdate_models_below()
         return self._settle(work.not_passed)  # a mended model is corrected once all below it is done
@@ -359,14 +359,6 @@ class Draft:
         for table in settled:
             self.tables[table] = replace(self.tables[table], mended=None)
         return settled
-
-
-def _by_gap(gaps: Mapping[str, Gap]) -> dict[Gap, list[str]]:
-    """Return the tables that have each gap. Most have the same, so one walk through the graph serves them all."""
-    found = defaultdict(list)
-    for table, gap in gaps.items():
-        found[gap].append(table)
-    return found
 
 
 def _missed(model: Model, gap: Gap, newest_day: datetime) -> Gap | None:

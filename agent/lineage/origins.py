@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
-from typing import Final
+from typing import Final, TypeVar
 
 from agent.jobspec.tables.dbt_models import Model
 from agent.lineage.ledger_rows import Origins, OutdatedCause, weightier
 from agent.lineage.model_flow import Flow
 
 _MIXED: Final = "mixed"  # in place of an ancestry: no single version of the project gives the table's rows
+T = TypeVar("T")
 _UNKNOWN: Final = ""  # in place of a hash that a listing of 0.25.0 lacks
 
 
@@ -95,7 +96,7 @@ class OriginsDraft:
 
     def pass_gaps_on(self) -> None:
         """Pass each gap on to the tables below its model, which are made from its rows."""
-        for cause, tables in _by_cause(self.gaps).items():
+        for cause, tables in tables_by_cause(self.gaps).items():
             self._reach(self._flow.strictly_below(tables), cause)
 
     def dismiss(self, table: str) -> None:
@@ -173,7 +174,7 @@ class OriginsDraft:
 
         still_old = self._inherit_old_code(plain | refreshed.keys(), old_inputs)
         self._unread = {table: cause for table, cause in self._unread.items() if table not in built}
-        for cause, tables in _by_cause(self._unread).items():  # a model that was built from these lacks the same
+        for cause, tables in tables_by_cause(self._unread).items():  # a model that was built from these lacks the same
             self._reach(flow.strictly_below(tables) & built.keys(), cause)
         self.pass_gaps_on()
         for table, cause in lacked.items():
@@ -202,7 +203,7 @@ def not_as_applied(built_with: Mapping[str, str], flow: Flow) -> list[str]:
     return [table for table, known in built_with.items() if known != applied.get(table, known)]
 
 
-def _by_cause(causes: Mapping[str, OutdatedCause]) -> dict[OutdatedCause, list[str]]:
+def tables_by_cause(causes: Mapping[str, T]) -> dict[T, list[str]]:
     """Return the tables that have each cause, so that one walk through the graph serves them all."""
     found = defaultdict(list)
     for table, cause in causes.items():

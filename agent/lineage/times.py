@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
+from agent.jobspec.timeline import Timeline
 from agent.lineage.job_keys import path_of
 from agent.runtable.indexes.dependencies import JobKey
 
@@ -49,3 +51,14 @@ class Stretch(NamedTuple):
     def as_span(self) -> TimeSpan:
         """Return the same times in the form that timelines and tick records take."""
         return TimeSpan(self.first_ms - 1, self.last_ms)
+
+
+def joined_ranges(ranges: Iterable[Stretch], timeline: Timeline) -> list[Stretch]:
+    """Return ranges with those joined that have no tick between them."""
+    joined: list[Stretch] = []
+    for ticks in ranges:
+        if joined and timeline.next_ms(joined[-1].last_ms) == ticks.first_ms:
+            joined[-1] = Stretch(joined[-1].first_ms, ticks.last_ms)
+        else:
+            joined.append(ticks)
+    return joined

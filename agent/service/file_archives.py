@@ -136,14 +136,7 @@ def _listing_of(data: bytes) -> Listing:
 
 
 def _contents_of(data: bytes, paths: Collection[str]) -> dict[str, bytes]:
-    unpacker = Unpacker.of(data)
-    found = {}
-    for member in unpacker.listing.files.values():
-        if member.path in paths:
-            found[member.path] = b"".join(unpacker.content(member))
-        else:
-            unpacker.skip(member)
-    return found
+    return dict(Unpacker.of(data).files(paths.__contains__))
 
 
 def _weight(listing: Listing) -> int:

@@ -188,14 +188,8 @@ class DockerClient:
 
     def find(self, name: str) -> Container | None:
         """Return the container with exactly that name; None = there is none."""
-        try:
-            with self._engine_errors(f"looking for container {name}"):
-                found = parse_container(self._api.inspect_container(name))
-        except ExecutorError as error:
-            if _status(error) == HTTPStatus.NOT_FOUND:
-                return None
-            raise
-        return found if found.name == name else None  # the engine also accepts the beginning of an id
+        found = self.find_id(name)
+        return found if found and found.name == name else None  # the engine also accepts the beginning of an id
 
     def create(self, spec: AttemptSpec, image: Image, *, network: str, pids_limit: int) -> str:
         """Create the container without starting it. Returns its id.

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -43,7 +43,7 @@ from agent.runtable.runs.replays import parts_of
 from agent.service.actions.run_actions import RunActions
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach, place_of
-from agent.service.context import Context, RunRequest, one_line
+from agent.service.context import Context, RunRequest, one_line, retry_on
 from agent.service.data_days import DaySpan
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
@@ -51,8 +51,6 @@ from agent.service.submit.runs import MINTED_KEEP_MS, Runs, check_request, reque
 from agent.util.pacing import in_slices
 
 TRIES: Final = 5  # plans of one request, if other repairs take its ticks meanwhile
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,13 +115,13 @@ class Repairs:
         goal = GoalWriter(context, caller, blank, request.rules, request.parallel)
         producers = Producers(context, self._catalog)  # successful ticks that must run again, as their values are gone
         with producers.naming_marks():  # a refusal names those that were marked as failed by then
-            return await _again_on_overlap(partial(self._try_start, request, caller, goal, producers))
+            return await retry_on("replay_overlap", partial(self._try_start, request, caller, goal, producers), TRIES)
 
     async def after_retry(
         self, retry: c.RepeatRun | c.ClearRuns, rules: Rules, caller: Caller
     ) -> tuple[Applied, tuple[str, ...]]:
         """Propose the retry of a tick's run with the repair of the ticks below it. Return notes about these."""
-        return await _again_on_overlap(partial(self._try_after_retry, retry, rules, caller))
+        return await retry_on("replay_overlap", partial(self._try_after_retry, retry, rules, caller), TRIES)
 
     def parts(self, repair_id: str) -> list[Replay]:
         """Return the replays of a repair, by the whole id of one of them. Raises Refusal."""
@@ -248,14 +246,3 @@ class Repairs:
             address=caller.address,
             why=one_line(why),
         )
-
-
-async def _again_on_overlap(plan_and_propose: Callable[[], Awaitable[T]]) -> T:
-    """Start a repair. If another one has taken some of its ticks since the plan, try again, `TRIES` times in all."""
-    for _ in range(TRIES - 1):
-        try:
-            return await plan_and_propose()
-        except Refusal as refusal:
-            if refusal.code != "replay_overlap":
-                raise
-    return await plan_and_propose()

@@ -104,11 +104,7 @@ def _start(
 
 
 def _sources(archive: bytes) -> Iterator[tuple[str, bytes]]:
-    unpacker = Unpacker.of(archive)
-    for member in unpacker.listing.files.values():
-        data = b"".join(unpacker.content(member))  # the archive is one stream
-        if member.path.endswith(".py"):
-            yield member.path, data
+    return Unpacker.of(archive).files(lambda path: path.endswith(".py"))
 
 
 @lru_cache(maxsize=16)  # many jobs share their files

@@ -40,22 +40,13 @@ def sql_file_warnings(spec: JobSpec, plugins: Collection[str], archives: Iterabl
         )
         near = [path for path in paths if path.startswith(beside) or any(one.has_in_checks(path) for one in instances)]
         yield from (("files", message) for _path, message in idle_checks(instances, near))
-        for path, data in _contents(archive, {path for path in paths if any(one.runs(path) for one in instances)}):
+        executed = {path for path in paths if any(one.runs(path) for one in instances)}
+        for path, data in Unpacker.of(archive.data).files(executed.__contains__) if executed else ():
             if action := _ACTION.search(data.decode(errors="replace")):
                 yield "files", f"{path} is not a template, so {action[0]} is not rendered; move the file into {ASSETS}/"
             elif path in loads and _lacks_upstreams(spec, loads[path], path, data):
                 cure = f"move it into {ASSETS}/, or list the jobs that write its tables under `dependencies`"
                 yield "files", f"no upstreams are inferred from {path}; {cure}"
-
-
-def _contents(archive: Packed, wanted: set[str]) -> Iterator[tuple[str, bytes]]:
-    unpacker = Unpacker.of(archive.data)
-    if not wanted:
-        return
-    for member in unpacker.listing.files.values():
-        data = b"".join(unpacker.content(member))  # the archive is one stream
-        if member.path in wanted:
-            yield member.path, data
 
 
 def _lacks_upstreams(spec: JobSpec, config: Mapping[str, str], path: str, query: bytes) -> bool:

@@ -18,7 +18,7 @@ from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.files import params
 from agent.leader.schedules.timelines import timeline_of
 from agent.lineage.job_keys import path_of, present_path, record_of
-from agent.lineage.times import Stretch
+from agent.lineage.times import Stretch, joined_ranges
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import Run, RunState
@@ -26,7 +26,7 @@ from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.rows.tick_rows import TickState
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
-from agent.service.jobs.code.days import RANGES_MAX, WrittenDays, days_of, joined_ranges
+from agent.service.jobs.code.days import RANGES_MAX, WrittenDays, days_of
 from agent.service.replays.request import text_of
 from agent.store.errors import BlobError
 from agent.store.history.history import History

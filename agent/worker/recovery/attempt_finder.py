@@ -80,7 +80,10 @@ class AttemptFinder:
         They are not synced, so without them the attempt may have begun all the same (P3).
         """
         try:
-            return await self._attach(executor, attempt.name, self._directory(attempt), float("-inf")) is not None
+            return (
+                await self._attach(executor, attempt.name, self._preparer.directory_of(attempt), float("-inf"))
+                is not None
+            )
         except ExecutorError:
             return False
 
@@ -97,7 +100,7 @@ class AttemptFinder:
         absent, reason: the result for an attempt that never started.
         """
         try:
-            found = await self._attach(executor, attempt.name, self._directory(attempt), not_after_s)
+            found = await self._attach(executor, attempt.name, self._preparer.directory_of(attempt), not_after_s)
         except ExecutorError as error:
             return self._records.ended(attempt, await self.end_lost(attempt, executor, str(error)))
         if found is not None:
@@ -152,14 +155,16 @@ class AttemptFinder:
             )
         row = self._row(attempt)
         facts = row.facts if row is not None and row.state is AttemptState.RUNNING else None
-        return await executor.adopt(attempt.name, self._directory(attempt), facts)
+        return await executor.adopt(attempt.name, self._preparer.directory_of(attempt), facts)
 
     async def end_lost(self, attempt: LocalAttempt, executor: Executor, why: str) -> Outcome:
         """End the rest of an attempt that can no longer be followed. Returns once its end is proven (P3)."""
         log.warning(
             "an attempt is lost; whatever still runs of it is stopped", extra={**attempt.fields(), "error": why}
         )
-        await until_stopped(lambda: executor.stop(attempt.name, self._directory(attempt), 0), attempt.fields())
+        await until_stopped(
+            lambda: executor.stop(attempt.name, self._preparer.directory_of(attempt), 0), attempt.fields()
+        )
         message = f"{why}; whatever still ran of it was stopped"
         return Outcome(None, Reason.EXECUTOR_ERROR, message, self._began_ms(attempt))
 
@@ -192,12 +197,9 @@ class AttemptFinder:
         Return why it may not start, or "". runs: it was started before and is only registered again.
         """
         try:
-            end = how_to_end(executor, attempt.name, self._directory(attempt))
+            end = how_to_end(executor, attempt.name, self._preparer.directory_of(attempt))
         except (ExecutorError, ValueError) as error:
             return str(error)
         if end is None or not fenceable(executor):  # cannot be fenced: if its agent is lost, its state is unknown
             return ""
         return await self._lease.guard(attempt.name, Guarded(attempt.epoch, attempt.outlives_loss, end), runs=runs)
-
-    def _directory(self, attempt: LocalAttempt) -> Path:
-        return self._preparer.directory(attempt.run_id, attempt.instance, attempt.number)

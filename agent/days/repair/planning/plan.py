@@ -12,7 +12,7 @@ from agent.days.risk_kinds import RiskKind
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.timeline import Timeline
 from agent.lineage.job_keys import path_of
-from agent.lineage.times import Stretch, Tick
+from agent.lineage.times import Stretch, Tick, joined_ranges
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.rows.window_rows import NewTick
@@ -403,10 +403,4 @@ def stretches(timeline: Timeline, ticks: Iterable[PlannedTick]) -> list[Stretch]
 
     For a daily job, March 1, 2, 3 and 7 give (March 1, March 3) and (March 7, March 7).
     """
-    found: list[Stretch] = []
-    for tick in ticks:
-        if found and timeline.next_ms(found[-1].last_ms) == tick.tick_ms:  # it continues the last series
-            found[-1] = Stretch(found[-1].first_ms, tick.tick_ms)
-        else:
-            found.append(Stretch(tick.tick_ms, tick.tick_ms))
-    return found
+    return joined_ranges((Stretch(tick.tick_ms, tick.tick_ms) for tick in ticks), timeline)

@@ -13,7 +13,7 @@ from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.needed_ticks import PastKind, past_kind
 from agent.jobspec.timeline import Timeline
-from agent.lineage.times import Stretch
+from agent.lineage.times import Stretch, joined_ranges
 from agent.runtable.rows.code_rows import Codes
 from agent.runtable.rows.tick_rows import TickRecord
 from agent.runtable.ticks.codes import successes
@@ -78,17 +78,6 @@ def days_of(ranges: Iterable[Stretch], timeline: Timeline, windows: DataWindows 
         label = f"{len(joined)} ranges in {whole.label}"
     is_daily = bool(newest) and all(_are_days(ticks, timeline, windows) for ticks in newest)
     return WrittenDays(count, "day" if is_daily else "tick", label, data)
-
-
-def joined_ranges(ranges: Iterable[Stretch], timeline: Timeline) -> list[Stretch]:
-    """Return ranges with those joined that have no tick between them."""
-    joined: list[Stretch] = []
-    for ticks in ranges:
-        if joined and timeline.next_ms(joined[-1].last_ms) == ticks.first_ms:
-            joined[-1] = Stretch(joined[-1].first_ms, ticks.last_ms)
-        else:
-            joined.append(ticks)
-    return joined
 
 
 def _are_days(ticks: Stretch, timeline: Timeline, windows: DataWindows | None) -> bool:

@@ -28,7 +28,7 @@ from agent.runtable import commands as c
 from agent.runtable.handlers.ledgers import version_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.service.auth.reach import Reach
-from agent.service.context import Context
+from agent.service.context import Context, retry_on
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import placed
@@ -172,18 +172,15 @@ class ModelChanges:
         """Store that some tables are out of date once they are incremental. Raises Refusal."""
         if not tables:
             return
-        for tries_left in reversed(range(TRIES)):
+
+        async def store() -> None:
             table = self._catalog.table
             data = record_of(table, key).ledger
             stored = await asyncio.to_thread(_stored, data, first_ledger(table, key))
             ledger = await asyncio.to_thread(ledger_rows.encode, _with_converted(stored, tables))
-            try:
-                await self._context.propose(c.PutLedger(self._context.now_ms(), path_of(key), version_of(data), ledger))
-            except Refusal as refusal:
-                if refusal.code != "stale" or not tries_left:
-                    raise
-            else:
-                return
+            await self._context.propose(c.PutLedger(self._context.now_ms(), path_of(key), version_of(data), ledger))
+
+        await retry_on("stale", store, TRIES)
 
     # -- the models below a load ---------------------------------------------------------------------------------------
 

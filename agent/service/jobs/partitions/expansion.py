@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Final, TypeVar
+from collections.abc import Mapping
 
 from msgspec.structs import replace
 
@@ -32,20 +31,6 @@ from agent.util.pacing import in_slices
 from agent.util.text import listed
 from agent.util.time_sets import Period, union
 from agent.util.timestamps import moment
-
-TRIES_MAX: Final = 10
-T = TypeVar("T")
-
-
-async def until_current(propose: Callable[[], Awaitable[T]]) -> T:
-    """Expand and propose a command again while other commands keep outdating it."""
-    for _ in range(TRIES_MAX - 1):
-        try:
-            return await propose()
-        except Refusal as refusal:
-            if refusal.code != "stale":
-                raise
-    return await propose()
 
 
 class Expansion:

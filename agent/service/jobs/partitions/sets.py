@@ -20,10 +20,10 @@ from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.partition_rows import KeyDates, PartitionSet
 from agent.service.auth.caller import Caller
-from agent.service.context import Context
+from agent.service.context import Context, retry_on
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.partitions import checks
-from agent.service.jobs.partitions.expansion import Expansion, until_current
+from agent.service.jobs.partitions.expansion import Expansion
 from agent.service.jobs.partitions.key_ticks import last_needed_day
 from agent.util.pacing import in_slices
 from agent.util.text import listed
@@ -92,7 +92,7 @@ class PartitionSets:
         has_more = True
         while has_more:
             async with self._turn:
-                has_more = await until_current(store_batch)
+                has_more = await retry_on("stale", store_batch)
         if rejected := results[-1].rejected:
             stored = f"{len(results[0].added)} added, {len(results[0].removed)} removed and {len(rejected)} rejected"
             raise Refusal("invalid_partitions", f"keys of {name}: {stored}: {'. '.join(rejected[:REASONS_MAX])}", 422)
