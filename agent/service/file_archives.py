@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from agent.errors import Refusal
 from agent.jobspec.errors import ArchiveError, ArchiveTooLarge, Problem
@@ -23,7 +23,6 @@ log: Final = logging.getLogger(__name__)
 
 CHECKED_MAX: Final = 10_000  # hashes in memory (P12)
 LISTED_MAX: Final = 50_000  # files in the listings in memory
-KeyT = TypeVar("KeyT")
 
 
 class FileArchives:
@@ -31,8 +30,8 @@ class FileArchives:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._checked: dict[str, None] = {}
-        self._sent: dict[tuple[str, str], None] = {}  # (principal, hash)
+        self._checked = Recent[str, bool](CHECKED_MAX)
+        self._sent = Recent[tuple[str, str], bool](CHECKED_MAX)  # (principal, hash)
         self._listings = Recent[str, Listing](LISTED_MAX)
 
     async def receive(
@@ -52,7 +51,7 @@ class FileArchives:
         count = size = 0
         for digest, where in named.items():
             proof = caller.principal, digest
-            if digest not in sent and proof not in self._sent and not caller.rights.everywhere(Role.VIEWER):
+            if digest not in sent and not self._sent.get(proof) and not caller.rights.everywhere(Role.VIEWER):
                 continue
             try:
                 listing = await self._receive(project, digest, sent.get(digest), store=store)
@@ -64,7 +63,7 @@ class FileArchives:
                 raise Refusal("invalid_files", f"{where}: its archive is invalid: {error}", 422) from error
             listings[digest] = listing
             if digest in sent:
-                _keep(self._sent, proof)
+                self._sent.put(proof, value=True)
             count = count + len(listing.files) + len(listing.folders)
             size = size + listing.size
             if count > REQUEST_FILES_MAX or size > REQUEST_FILES_BYTES_MAX:
@@ -83,14 +82,14 @@ class FileArchives:
             check_packed_size(len(sent))
             if await asyncio.to_thread(name_of, sent) != digest:
                 raise ArchiveError(f"its SHA-256 is not {digest}")
-        if listing is not None and digest in self._checked and blobs.are_recent([digest]):
+        if listing is not None and self._checked.get(digest) and blobs.are_recent([digest]):
             return self._remember(digest, listing)
         data = await asyncio.to_thread(blobs.get, digest) if sent is None else sent
         check_packed_size(len(data))
-        if digest not in self._checked:
+        if not self._checked.get(digest):
             listing = await self._context.renderer.in_thread(project, lambda: Unpacker.of(data).check())
             log.info("checked an archive", extra={"blob": digest, "files": len(listing.files), "bytes": listing.size})
-            _keep(self._checked, digest)
+            self._checked.put(digest, value=True)
         if store:  # also renews the age of a stored one, so that it is not deleted before a job refers to it
             await asyncio.to_thread(blobs.put, data)
         if listing is None:
@@ -123,12 +122,6 @@ class FileArchives:
 
     def _remember(self, digest: str, listing: Listing) -> Listing:
         return self._listings.put(digest, listing, _weight(listing))
-
-
-def _keep(keys: dict[KeyT, None], key: KeyT) -> None:
-    keys[key] = None
-    if len(keys) > CHECKED_MAX:
-        del keys[next(iter(keys))]
 
 
 def _listing_of(data: bytes) -> Listing:
