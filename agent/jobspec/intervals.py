@@ -99,7 +99,7 @@ def _on_clock(interval: Interval, zone: ZoneInfo) -> Interval:
 
 def _has_zone_of_schedule(bundle: Bundle) -> bool:
     """Return whether a window is the incremental one of a function. That of other jobs is in UTC, as in Optimus."""
-    return has_sources(bundle.job) and _is_incremental(bundle.job, bundle.preset or bundle.job.task.window)
+    return has_sources(bundle.job) and is_incremental(bundle.job, bundle.preset or bundle.job.task.window)
 
 
 def _since_previous_tick(bundle: Bundle, at: datetime, scheduled_at: datetime) -> Interval:
@@ -160,13 +160,9 @@ def span_before(bundle: Bundle, at: datetime, scheduled_at: datetime) -> Interva
     return parsed(WindowRule(rule.version, spec)).interval(at)
 
 
-def _is_incremental(job: JobSpec, spec: WindowSpec | None) -> bool:
-    return _rule(job.version, spec, "").is_incremental
-
-
 def window_at(job: JobSpec, spec: WindowSpec | None, scheduled_at: datetime) -> Interval:
     """Return the window of a job by its present timetable. spec: its own, or its preset's. Raises ValueError."""
-    if _is_incremental(job, spec):
+    if is_incremental(job, spec):
         return _incremental(job, scheduled_at)
     return parsed(WindowRule(job.version, spec or WindowSpec())).interval(scheduled_at)
 
@@ -179,12 +175,12 @@ def _incremental(job: JobSpec, scheduled_at: datetime) -> Interval:
 
 def is_incremental(job: JobSpec, spec: WindowSpec | None) -> bool:
     """Return whether each run of a job covers the time since the tick before. spec: its window, or its preset's."""
-    return _is_incremental(job, spec)
+    return _rule(job.version, spec, "").is_incremental
 
 
 def has_length(job: JobSpec, spec: WindowSpec | None) -> bool:
     """Return whether the scheduled runs of a job cover any time. spec: its window, or its preset's."""
-    if _is_incremental(job, spec):
+    if is_incremental(job, spec):
         return True
     try:
         interval = window_at(job, spec, datetime(2020, 1, 15, tzinfo=UTC))

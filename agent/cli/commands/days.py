@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     from agent.jobspec.bundle import Bundle
 
 
-def option_of_a_day(*names: str, text: str, required: bool = False) -> Callable[[F], F]:
+def option_of_a_day(*names: str, text: str) -> Callable[[F], F]:
     """Return an option whose value is a `Day`. The command passes it to `resolved`."""
-    return click.option(*names, required=required, type=DAY, help=text)
+    return click.option(*names, type=DAY, help=text)
 
 
 def day_option(command: F) -> F:

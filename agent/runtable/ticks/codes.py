@@ -19,12 +19,6 @@ from agent.runtable.table import Table
 from agent.runtable.ticks import tick_record
 
 
-def codes_of(table: Table, key: str) -> Codes:
-    """Return the codes of a job (`project/job`). A job without a record has its first one."""
-    record = table.rows.records.get(key)
-    return Codes.unpacked(b"" if record is None else record.codes)
-
-
 def successes(record: TickRecord, span: CodeSpan) -> Iterator[CodeSpan]:
     """Yield the parts of a range whose ticks have succeeded."""
     for after_ms, through_ms, state in record.states.within(span.after_ms, span.through_ms):

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
 import msgspec
+from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec.bundle import INCREMENTAL
@@ -20,6 +21,7 @@ from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import (
     Job,
+    Project,
     Role,
 )
 from agent.runtable.rows.code_rows import CodeChange
@@ -35,10 +37,11 @@ from agent.service.jobs.dependencies import (
 )
 from agent.service.jobs.file_checks import keep_unchanged
 from agent.service.jobs.job_checker import CheckedJobs, JobChecker
-from agent.service.jobs.job_commands import JobRows, job_row, store_jobs
+from agent.service.jobs.job_commands import JobRows, job_row, put_command, store_jobs
 from agent.service.jobs.job_validation import scope_of
 from agent.service.jobs.models.changes import ModelChanges
 from agent.service.jobs.name_owners import refuse_foreign_names
+from agent.service.jobs.newer_keys import refuse_newer_keys
 from agent.service.jobs.notes.batch_readers import BatchReaders
 from agent.service.jobs.notes.followed_jobs import follower_notes
 from agent.service.jobs.notes.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
@@ -132,19 +135,10 @@ class JobApplier:
         if files or not kept or family_hints.unlisted_notes(self._table.rows, project, pruned):
             by = caller.by(context.agent)
             holders = caller.rights.namespaces(Role.USER, project)
-            index, key_notes = await store_jobs(
-                context,
-                self._catalog,
-                project,
-                rows,
-                by,
-                move=move,
-                holders=holders,
-                datings=datings,
-                windows=windows,
-                codes=codes,
-                pruned=pruned,
-            )
+            await refuse_newer_keys(context, rows.blobs.values())
+            command = put_command(context.now_ms(), project, self._table.rows.projects.get(project, Project()), rows)
+            command = replace(command, move=move, by=by, holders=holders, datings=datings, windows=windows, codes=codes)
+            index, key_notes = await store_jobs(context, self._catalog, command, rows, pruned)
         state_notes = await batch_readers.keep_closed(closed, caller.by(context.agent))
         state_notes += tuple(one.note for one in unused)
         deployment = Deployment(context, self._catalog, project, rows.blobs, replaced, Reach.of(caller.rights))

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 import pytest
 from msgspec.structs import replace
 
+from agent.lineage.job_keys import record_of
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.code_rows import CODE_RANGES_MAX, CODES_MAX, EARLIER, CodeChange, Codes
 from agent.runtable.rows.model import InstanceState, Kept, Origin, RunState
 from agent.runtable.rows.tick_rows import TickState
-from agent.runtable.ticks import codes
 from tests.runtable.builders import task
 from tests.runtable.hourly import HOURLY, Hourly, at
 
@@ -31,7 +31,7 @@ class Edited(Hourly):
 
     @property
     def codes(self) -> Codes:
-        return codes.codes_of(self.table, "p/j")
+        return Codes.unpacked(record_of(self.table, ("p", "j")).codes)
 
     @property
     def spec(self) -> str:
@@ -75,7 +75,7 @@ def test_a_job_whose_code_has_never_changed_stores_nothing(d: Edited) -> None:
     d.store("by an earlier release", None)
     assert d.record("j").codes == b""
     assert d.codes.present == 1
-    assert codes.codes_of(d.table, "p/unknown").present == 1
+    assert Codes.unpacked(record_of(d.table, ("p", "unknown")).codes).present == 1
 
 
 def test_a_revert_gets_its_number_back_so_the_ticks_in_between_are_the_odd_ones(d: Edited) -> None:
