@@ -192,3 +192,8 @@ def test_a_file_has_changed_if_its_content_or_its_execute_bit_has() -> None:
         "changed text",
         "changed tool",
     ]
+
+
+def test_only_the_wanted_files_are_returned() -> None:
+    data, _listing = pack({"lib/a.sql": b"skipped", "lib/b.py": b"wanted"})
+    assert list(Unpacker.of(data).files(lambda path: path.endswith(".py"))) == [("lib/b.py", b"wanted")]

@@ -166,7 +166,6 @@ class DueTicks:
 
     def __init__(self, table: Table, timelines: Timelines, key: JobKey) -> None:
         self._table = table
-        self._timelines = timelines
         self._key = key
         self._record = record_of(table, key)
         self._timeline = timelines.of_job(key)

@@ -73,7 +73,6 @@ class Ledgers:
     """The reader. Its methods raise BlobError, Refusal, and ValueError if a window cannot be computed."""
 
     def __init__(self, context: Context, catalog: Catalog, listings: Listings | None = None) -> None:
-        self._context = context
         self._catalog = catalog
         self._listings = listings or Listings(context, catalog)
         self._known = Recent[JobKey, _Known](MODELS_MAX)

@@ -133,11 +133,17 @@ class JobApplier:
         key_notes: list[str] = []
         pruned = names if prune_partitions else []
         if files or not kept or family_hints.unlisted_notes(self._table.rows, project, pruned):
-            by = caller.by(context.agent)
-            holders = caller.rights.namespaces(Role.USER, project)
             await refuse_newer_keys(context, rows.blobs.values())
             command = put_command(context.now_ms(), project, self._table.rows.projects.get(project, Project()), rows)
-            command = replace(command, move=move, by=by, holders=holders, datings=datings, windows=windows, codes=codes)
+            command = replace(
+                command,
+                move=move,
+                by=caller.by(context.agent),
+                holders=caller.rights.namespaces(Role.USER, project),
+                datings=datings,
+                windows=windows,
+                codes=codes,
+            )
             index, key_notes = await store_jobs(context, self._catalog, command, rows, pruned)
         state_notes = await batch_readers.keep_closed(closed, caller.by(context.agent))
         state_notes += tuple(one.note for one in unused)
