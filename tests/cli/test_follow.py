@@ -164,7 +164,15 @@ def test_who_waits_for_a_run_that_does_not_begin_is_told_once_where_to_ask(capsy
 
 
 def test_who_waits_for_a_replay_is_told_how_far_it_is_whenever_that_changes(capsys: pytest.CaptureFixture[str]) -> None:
-    replay = {"id": "r-1", "ticks": 3, "counts": {}, "passed": 0, "finished_at": None, "why": "waits for run a to end"}
+    replay = {
+        "id": "r-1",
+        "ticks": 3,
+        "made": 3,
+        "counts": {},
+        "passed": 0,
+        "finished_at": None,
+        "why": "waits for run a to end",
+    }
     further = {**replay, "counts": {"success": 1}, "why": "waits for run b to end"}
     ended = {**further, "finished_at": TIME}
     with serving(*(says({"replay": one}) for one in (replay, replay, further, ended))) as server:

@@ -23,8 +23,8 @@ TIMED_NAME = re.compile(
 )
 TIMED_TEXT = re.compile(r"\b[0-9]+(s|m|h|d|w|[MG]i)\b|YYYY|20[0-9]{2}-[0-9]{2}|RFC 3339|\b[Ss]econds\b|\bdate\b")
 WINDOW_KEYS = ("size", "offset", "shift_by")  # one function reads all windows
-OTHER_KEYS = {"metadata.resource.request.cpu": "`250m` is a number of cores"}
-OTHER_OPTIONS = {"--except", "--changed-since", "--model"}  # they take jobs, a Git revision, and dbt models
+OTHER_KEYS = {"metadata.resource.request.cpu": "`250m` is a number of cores", "behavior.batch_size": "it counts ticks"}
+OTHER_OPTIONS = {"--except", "--changed-since", "--model", "--batch-size"}  # jobs, a Git revision, dbt models, a count
 TIMED_PLACEHOLDERS = {"DAY", "DATE", "TIME", "DURATION", "SECONDS", "SIZE"}
 
 

@@ -78,7 +78,15 @@ def test_stale_ticks_do_not_point_to_a_later_failure(applied: Prime, folder: Pat
 def test_a_repair_that_has_waited_for_a_replay_says_to_repair_again(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    ended = {"id": "r-1", "state": "success", "ticks": 1, "counts": {"success": 1}, "passed": 0, "why": "done"}
+    ended = {
+        "id": "r-1",
+        "state": "success",
+        "ticks": 1,
+        "made": 1,
+        "counts": {"success": 1},
+        "passed": 0,
+        "why": "done",
+    }
     monkeypatch.setattr(replay, "until_ended", lambda *_: {**ended, "repair": None})
     client = SimpleNamespace(get=lambda _path: {"replay": {"repair": None}})
     for reason in ("in_repair", "below"):

@@ -30,6 +30,8 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     "task.version": _PLUGINS,
     "hooks[].version": _PLUGINS,
     "hooks[].discards_steps": "tests/days/search generates teardown hooks",
+    "behavior.batch_size": "tests/days/search generates batches",
+    "partitions": "tests/days/search generates job families",
     "task.allow_failure": "the job itself asks for a success without data, so the model could check nothing",
     "behavior.wait_for_window": "it only adds ticks to a gate, and the tasks here read no more than Optimus awaits",
     "behavior.starts_disabled": "it gives a new job the state of `job disable`, which the seeds use",
@@ -72,4 +74,5 @@ ROUTES: Final = {
     "setLeases": _MEMBERS,
     "resumeCluster": "no cluster is restored here",
     "acceptClock": "the agents here share one clock; tests/chaos makes clocks jump",
+    "changePartitions": "tests/days/search adds and removes keys",
 }
