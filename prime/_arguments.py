@@ -24,7 +24,7 @@ Source = dict[str, Any]
 _TYPES: Final = {str: "string", int: "integer", float: "number", bool: "boolean", date: "date"}
 _VARIABLE: Final = re.compile(r"\{\{\s*(\.proj\.\w+|\.GLOBAL__\w+)\s*\}\}")
 _OTHER_TEMPLATE: Final = re.compile(
-    r"\{\{[^{}]*?\.(proj\b|partition|secret\.|params\.|DSTART|DEND|START_DATE|END_DATE).*?\}\}"
+    r"\{\{[^{}]*?\.(proj\b|(?<!\w\.)partition|secret\.|params\.|DSTART|DEND|START_DATE|END_DATE).*?\}\}"
 )
 _COMPUTED: Final = object()  # a default that is no literal
 

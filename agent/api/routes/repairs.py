@@ -52,6 +52,7 @@ _LATER_KEYS: Final = (
     "all",
     "old_code",
     "batch_size",
+    "partitions",
 )
 
 
