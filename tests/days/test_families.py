@@ -203,3 +203,23 @@ def test_a_key_beyond_a_limit_is_rejected(monkeypatch, module, limit, value, cod
     with shop_with(loaded=False) as shop:
         assert refusal(shop.add, "initech") == code
         assert len(names(shop)) == 5
+
+
+@pytest.mark.parametrize("keys", [(), ("acme",)])
+def test_new_keys_follow_disable_all_and_enable_all(keys):
+    with shop_with(LOAD, keys=keys, loaded=False) as shop:
+        shop.do("job disable --all --reason maintenance -p shop")
+        shop.add("globex", first=4)
+        assert shop.ran(march(5)) == []
+        shop.do("job disable load --reason outage -p shop")
+        shop.do("job enable --all -p shop")
+        shop.add("initech", first=5)
+        assert shop.ran(march(6)) == [f"load.{key} 5" for key in (*keys, "globex", "initech")]
+
+
+def test_enabling_a_family_announces_no_catch_up_for_the_days_of_a_disabled_key():
+    with shop_with(LOAD, loaded=False) as shop:
+        shop.do("job disable load.acme --reason outage -p shop")
+        shop.ran(march(5))
+        code, output = shop.type("prime job enable load -p shop")
+        assert (code, "catch_up" in output, shop.ran()) == (0, False, [])

@@ -22,7 +22,7 @@ from agent.cli.common import (
     show_applied,
 )
 from agent.cli.completion import applied_jobs
-from agent.cli.families import member_option, members_of, partitions_option
+from agent.cli.families import applied_families, member_option, members_of, partitions_option
 from agent.cli.lazy import Command, LazyGroup
 from agent.cli.option_types import TIME, TIME_OR_EMPTY, Time, duration_type, period_of_ticks
 from agent.cli.terminal import formatting, job_groups
@@ -278,6 +278,9 @@ def _selected(
     if names:
         return names
     jobs = client.get(("projects", project, "jobs"), namespace=namespace)["jobs"]
+    for family in applied_families(client, project):  # new keys inherit their family's state
+        if namespace in (None, family["namespace"]):
+            jobs.append(client.get(("projects", project, "jobs", family["name"]))["job"])
     return tuple(job["name"] for job in jobs if job["interval"] or job.get("dag"))
 
 

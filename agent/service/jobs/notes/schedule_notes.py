@@ -163,13 +163,11 @@ async def first_ticks(
             obstacles.setdefault(row.terms.obstacle, []).append(name)
     notes = [f"cannot schedule runs for {_named(jobs)}: {obstacle}" for obstacle, jobs in obstacles.items()]
     running = {name: row for name, row in rows.items() if row.runs and row.terms.timetable.interval}
-    marks = {
-        name: schedule_ticks.mark_ms(table.rows, project, families.sample(table.rows, project, name))
-        for name in running
-    }
+    samples = {name: families.sample(table.rows, project, name) for name in running}
 
     def first_ms(name: str) -> int | None:
-        return finder.first_ms(running[name], marks[name])
+        row = table.rows.schedules[key_of(project, samples[name])]
+        return finder.first_ms(row, schedule_ticks.mark_ms(table.rows, project, samples[name]))
 
     if len(running) > NAMED_MAX:
         notes.append(f"{len(running)} jobs are now scheduled; `schedule list --due 24h` shows their next ticks")
