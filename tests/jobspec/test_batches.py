@@ -12,6 +12,7 @@ import prime
 from agent.jobspec.batches import batch_bundle, cut
 from agent.jobspec.bundle import Bundle, decode, encode
 from agent.jobspec.checks.batch_checks import KEY, batch_problems, batch_window_problems
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.job import dump_job
@@ -22,6 +23,7 @@ from agent.jobspec.render.launch import attempt_environment
 from agent.jobspec.yaml_document import Problems
 from agent.plugins import shipped
 from agent.util.timestamps import milliseconds, moment
+from prime._contract import BATCH
 from tests.jobspec.specs import job
 
 START = "'{{ .START_DATE }}'"
@@ -177,3 +179,11 @@ def test_run_day_fails_only_in_a_batch():
     with pytest.raises(prime.Fail):
         _ = batch.day
     assert prime.Run(batch.end, batch.start, batch.end).day == date(2026, 2, 28)
+
+
+def test_a_copy_of_the_python_plugin_from_before_batches_is_rejected():
+    spec = bundle(task=shell(name="python", config={})).job
+    current = shipped()["python"]
+    old = replace(current, sources={digest: text.replace(BATCH, "") for digest, text in current.sources.items()})
+    for plugin, is_rejected in ((current, False), (old, True)):
+        assert (KEY in [problem.key for problem in check_job(spec, {"python": plugin}, "job.yaml")]) == is_rejected

@@ -33,7 +33,7 @@ from agent.jobspec.render import notifications
 from agent.jobspec.render.launch import OWN_VARIABLES
 from agent.jobspec.render.text_assets import encoding_warnings
 from agent.jobspec.yaml_document import Problems, nearest
-from prime._contract import PLUGIN_FOLDER, STORE
+from prime._contract import BATCH, PLUGIN_FOLDER, STORE
 
 _START: Final = (1, 1)
 _LASTING_STORE: Final = re.compile(r"[/~]|\{\{|[\w+.-]+://")  # an absolute path, a template or a URL
@@ -223,11 +223,18 @@ def _check_limits(behavior: BehaviorSpec, report: _Report) -> None:
 
 
 def _check_tasks(job: JobSpec, known: Mapping[str, Plugin], assets: Collection[str] | None, report: _Report) -> None:
-    """Check the assets and the partitions against the plugins of the task or the steps."""
+    """Check the assets, partitions and batch size against the plugins of the task or the steps."""
     for plugin in dict.fromkeys(task.name for task in tasks_of(job).values()):
         _check_assets(plugin, known, assets, report)
         if job.partitions and plugin in known and known[plugin].origin == "dbt":
             report("partitions", "a dbt task cannot be partitioned; remove this key, and the job waits for all keys")
+        if job.behavior.batch_size and plugin in known and _ignores_batches(known[plugin]):
+            report("behavior.batch_size", f"the project's {plugin} plugin predates batches; copy the plugin again")
+
+
+def _ignores_batches(plugin: Plugin) -> bool:
+    """Return whether a plugin is an old copy of `python`, whose `run.day` would load only a batch's first day."""
+    return plugin.origin == "python" and not any(BATCH in text for text in (plugin.sources or {}).values())
 
 
 def _check_schedulers(
