@@ -18,6 +18,7 @@ VALUE_CRC: Final = 21  # the pieces of a large value can have a CRC-32C in place
 LEDGER: Final = 21  # incremental dbt models have a ledger, and can be refreshed
 CATCH_UP: Final = 23  # a delayed learner catches up before it answers a request
 MEMORY: Final = 23  # agents declare their memory, and instances reserve it
+EXCEPTIONS: Final = 23  # problems are grouped by their exception, and their announcements store it
 MIRROR_OWNER: Final = 23  # the mirror database records which cluster and restore it belongs to
 ALERT_NEWS: Final = 24  # announcements record which days of which jobs they cover
 PLAN_FIELDS: Final = 24  # instance plans need no marks among their exit codes

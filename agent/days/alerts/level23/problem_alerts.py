@@ -42,6 +42,7 @@ from agent.days.problems.tick_ranges import Ticks
 from agent.days.tables.doubts import Doubts
 from agent.errors import Refusal
 from agent.lineage.job_keys import job_of
+from agent.runtable import levels
 from agent.runtable.rows.notification_rows import Announcement, EventKind
 from agent.runtable.ticks import job_names
 from agent.service.context import Context
@@ -184,7 +185,7 @@ class OldProblemAlerts:
             namespace=bundle.namespace,
             job=job,
             bundle=digest,
-            facts=problem_facts(view, key, with_exception=True),
+            facts=problem_facts(view, key, with_exception=self._context.replica.table.rows.level >= levels.EXCEPTIONS),
             problem=wanted.group.id,
             root=root.path,
             root_ms=root.first_ms,
