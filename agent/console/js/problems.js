@@ -107,7 +107,7 @@ function share(one, total, unit, ticks) {
   const isSumOfDays = unit === "day" && counted > 1 && jobs.size > 1;
   return [
     counted > 0 && el("p", { class: "quiet small" }, count(counted, unit), isSumOfDays && " across all affected jobs"),
-    total > counted && el("p", { class: "quiet small" }, `${total - counted} counted under another problem or project`),
+    total > counted && el("p", { class: "quiet small" }, `${total - counted} in other jobs or problems`),
   ];
 }
 
