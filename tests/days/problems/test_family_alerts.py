@@ -86,6 +86,24 @@ def test_keys_that_fail_together_share_an_alert_and_a_later_one_opens_another():
         assert states(team.obey([second, first])) == {"gone": 2}
 
 
+def test_a_failed_reload_of_one_key_sends_no_alert_about_the_other_keys():
+    with team_of("webhook") as team:
+        pipeline(team, 3, on_stale="run")
+        team.specs["load"]["behavior"]["lookback"] = "1d"
+        team.deploy()
+        team.backfill(2, 2)
+        team.until(NIGHT)
+        assert not team.news(0.1)
+        team.failing = {"load.k000"}  # tonight's load has already started, so only the reload fails
+        (opened,) = team.news(30)
+        assert (team.succeeded["total"], opened.problem.jobs) == (2, ("shop/load.k000",))
+        team.failing.clear()
+        team.run(opened.problem.command)
+        assert states(team.news()) == {"gone": 1}
+        assert team.succeeded["total"] == 3
+        team.check_closed()
+
+
 def test_the_history_of_new_keys_is_one_alert():
     with team_of("webhook", ["problem"]) as team:
         pipeline(team, 1)
