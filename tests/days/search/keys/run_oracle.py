@@ -133,8 +133,8 @@ class RunOracle:
         if any(job.kind == "build" for job in (tick.job, *self._warehouse.upstream(tick.job))):
             return False  # a build also depends on earlier days
         awaited = [upstream for upstream in self._inputs(tick) if not self._must_omit(tick, upstream)]
-        if tick.job.above and not awaited:
-            return False
+        if tick.job.above and all(map(self._is_history, awaited)):
+            return False  # it may have been skipped for lack of keys, and is then stale instead
         return all(upstream in self.succeeded and not self._has_failed(upstream) for upstream in awaited)
 
     def _must_omit(self, tick: Tick, upstream: Tick) -> bool:
