@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
+from typing import Final
 from zoneinfo import ZoneInfo
 
 from agent.jobspec import lookback
@@ -17,6 +18,8 @@ from agent.jobspec.timing import time_lists, window
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.window import Interval
 from agent.util.timestamps import milliseconds, moment
+
+_SAMPLE_MS: Final = milliseconds(datetime(2020, 1, 15, tzinfo=UTC))
 
 
 def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
@@ -183,7 +186,14 @@ def has_length(job: JobSpec, spec: WindowSpec | None) -> bool:
     if is_incremental(job, spec):
         return True
     try:
-        interval = window_at(job, spec, datetime(2020, 1, 15, tzinfo=UTC))
+        start_ms, end_ms = fixed_window(WindowRule(job.version, spec or WindowSpec()), _SAMPLE_MS)
     except ValueError:  # so long that it leaves the calendar
         return True
-    return interval.start != interval.end
+    return start_ms != end_ms
+
+
+@lru_cache(maxsize=4096)
+def fixed_window(rule: WindowRule, tick_ms: int) -> tuple[int, int]:
+    """Return the start and end of a tick's window, which must not be incremental. Raises ValueError."""
+    interval = parsed(rule).interval(moment(tick_ms))
+    return milliseconds(interval.start), milliseconds(interval.end)

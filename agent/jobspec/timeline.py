@@ -106,14 +106,14 @@ class Part:
     def first_ms(self, after_ms: int) -> int | None:
         """Return its first tick later than a time, or None."""
         begin_ms, end_ms = self.span
-        found = next_tick(self.spec, moment(max(after_ms, begin_ms))) if after_ms < end_ms else None
-        return None if found is None or milliseconds(found) > end_ms else milliseconds(found)
+        found = _next_ms(self.spec, max(after_ms, begin_ms)) if after_ms < end_ms else None
+        return None if found is None or found > end_ms else found
 
     def last_ms(self, at_ms: int) -> int | None:
         """Return its latest tick at or before a time, or None."""
         begin_ms, end_ms = self.span
-        found = latest_tick(self.spec, moment(min(at_ms, end_ms))) if at_ms > begin_ms else None
-        return None if found is None or milliseconds(found) <= begin_ms else milliseconds(found)
+        found = _latest_ms(self.spec, min(at_ms, end_ms)) if at_ms > begin_ms else None
+        return None if found is None or found <= begin_ms else found
 
     def bounds(self, after_ms: int, through_ms: int) -> tuple[int, int] | None:
         """Return the first and the last of its ticks after one time and up to another, or None."""
@@ -144,6 +144,18 @@ class Part:
     def before_ms(self, tick_ms: int) -> int:
         """Return where the data interval of a tick begins by this timetable alone."""
         return tick_ms - 1 if self.schedule.is_once else max(0, milliseconds(self.schedule.prev(moment(tick_ms))))
+
+
+@lru_cache(maxsize=4096)
+def _next_ms(spec: ScheduleSpec, after_ms: int) -> int | None:
+    found = next_tick(spec, moment(after_ms))
+    return None if found is None else milliseconds(found)
+
+
+@lru_cache(maxsize=4096)
+def _latest_ms(spec: ScheduleSpec, at_ms: int) -> int | None:
+    found = latest_tick(spec, moment(at_ms))
+    return None if found is None else milliseconds(found)
 
 
 @lru_cache(maxsize=2048)

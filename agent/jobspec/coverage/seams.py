@@ -13,13 +13,13 @@ from functools import cached_property, lru_cache
 from typing import Final
 
 from agent.jobspec.data_windows import last_where
-from agent.jobspec.intervals import parsed
+from agent.jobspec.intervals import fixed_window
 from agent.jobspec.jobspec import ScheduleSpec
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, Timeline, WindowRule
 from agent.jobspec.timing import schedules
 from agent.jobspec.timing.cron import load_location
 from agent.util.time_sets import Period, Periods, common, union
-from agent.util.timestamps import milliseconds, moment
+from agent.util.timestamps import moment
 
 DAY_MS: Final = 86_400_000
 WEEK_MS: Final = 7 * DAY_MS
@@ -31,8 +31,7 @@ _EACH_WEEK: Final = re.compile(r"@hourly|@daily|@midnight|@weekly|\S+ \S+ [*?] \
 def window_of(timeline: Timeline, rule: WindowRule, tick_ms: int) -> Period:
     """Return the window of a regular tick of a timeline."""
     if not rule.is_incremental:
-        interval = parsed(rule).interval(moment(tick_ms))
-        return milliseconds(interval.start), milliseconds(interval.end)
+        return fixed_window(rule, tick_ms)
     regular = timeline.regular
     return regular.latest_ms(tick_ms - 1) or regular.previous_ms(tick_ms) or tick_ms, tick_ms
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final
@@ -26,7 +27,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.rows.gate_rows import POKE_MS, GateKind, GatePlan, TriggerRule, WhenDisabled
 from agent.runtable.rows.replay_rows import ReplayJob
-from agent.runtable.runs.gates import TICKS_MAX, limits
+from agent.runtable.runs.gates import GATES_MAX, TICKS_MAX, limits
 from agent.runtable.table import Table
 from agent.service.jobs.catalog import Catalog
 from agent.util.timestamps import milliseconds
@@ -220,11 +221,11 @@ async def ticks_gates(
 
 
 async def gates_at(upstreams: Upstreams, at: datetime, *, strict: bool, scheduled: bool) -> tuple[GatePlan, ...]:
-    """Return `Upstreams.gates`. Many ticks are computed in a thread."""
-    try:
-        return upstreams.gates(at, scheduled=scheduled, ticks_max=INLINE_TICKS_MAX)
-    except Refusal:  # more ticks, or an error that comes again
-        return await asyncio.to_thread(upstreams.gates, at, strict=strict, scheduled=scheduled)
+    """Return `Upstreams.gates`. Many ticks or keys are computed in a thread."""
+    if len(upstreams.fan_in) <= GATES_MAX:
+        with suppress(Refusal):  # more ticks, or an error that comes again
+            return upstreams.gates(at, scheduled=scheduled, ticks_max=INLINE_TICKS_MAX)
+    return await asyncio.to_thread(upstreams.gates, at, strict=strict, scheduled=scheduled)
 
 
 def run_gates(catalog: Catalog, bundle: Bundle, runs: Mapping[JobKey, str]) -> tuple[GatePlan, ...]:

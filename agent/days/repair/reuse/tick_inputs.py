@@ -14,7 +14,7 @@ from agent.jobspec.reads import Read, Reader, reads
 from agent.lineage.builds import newest_tick
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
 from agent.runtable.rows.tick_rows import WROTE, TickState
-from agent.runtable.runs.gates import TICKS_MAX
+from agent.runtable.runs.gates import GATES_MAX, TICKS_MAX
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.submit.gates import INLINE_TICKS_MAX, Upstreams, gates_at
@@ -40,7 +40,7 @@ async def inputs_at(table: Table, upstreams: Upstreams, tick_ms: int, *, backfil
     gates = await gates_at(upstreams, moment(tick_ms), strict=False, scheduled=True)
     job_gates = [gate for gate in gates if gate.kind is GateKind.TICKS]
     awaited_count = sum(len(gate.ticks_ms) for gate in job_gates)
-    if awaited_count > INLINE_TICKS_MAX:  # too long for the event loop
+    if awaited_count > INLINE_TICKS_MAX or len(job_gates) > GATES_MAX:  # too long for the event loop
         ticks_read = await asyncio.to_thread(reads, reader, tick_ms, TICKS_MAX)
     else:
         ticks_read = reads(reader, tick_ms, TICKS_MAX)

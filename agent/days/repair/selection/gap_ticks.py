@@ -68,6 +68,7 @@ class GapTicks:
         self._note = note
         self._jobs: dict[JobKey, _Job | None] = {}
         self._new: dict[JobKey, list[AddedTick]] = {}
+        self._uncovered: dict[GapDays, tuple[Periods, Periods]] = {}  # shared by jobs with the same ticks
 
     async def change_selection(self, selected: Mapping[JobKey, DataWindows]) -> None:
         """Add ticks to the selected jobs and to the jobs that run after them, and leave dismissed gaps out."""
@@ -179,7 +180,9 @@ class GapTicks:
         """Return the newest ticks for the `changed` gaps of a job, and note the gaps that get none."""
         if self._days.again:  # a day must be reloaded even if its tick moves to a neighbouring day
             gaps = gaps.after_reload(job.windows.timeline)
-        changed, left_out = await asyncio.to_thread(_without_ticks, gaps)
+        if gaps not in self._uncovered:
+            self._uncovered[gaps] = await asyncio.to_thread(_without_ticks, gaps)
+        changed, left_out = self._uncovered[gaps]
         bundle = job.windows.bundle
         is_expected = bundle.job.behavior.expect_gaps and self._selection.periods[job.key]
         if left_out and not is_expected:
