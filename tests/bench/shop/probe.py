@@ -1,7 +1,8 @@
 """The program `prime`, with a probe and a shifted clock. It works with every release.
 
 `SHOP_SHIFT_S` is added to the wall clock. If `SHOP_PROBE` names a file, SIGUSR2 writes the probe's counters there and
-resets them. A stall is the CPU time of one turn of the event loop.
+resets them. A stall is the CPU time of one turn of the event loop. With `SHOP_IMPORTED_DAYS`, each imported run is
+recorded for that many days, which gives a job a long history cheaply.
 """
 
 from __future__ import annotations
@@ -21,6 +22,13 @@ def shift_clock(shift_s: float) -> None:
     """Move the wall clock of this process."""
     real_s, real_ns = time.time, time.time_ns
     time.time, time.time_ns = lambda: real_s() + shift_s, lambda: real_ns() + int(shift_s * 1e9)
+
+
+def widen_imports(days: int) -> None:
+    """Record each imported run for all ticks of the days that end with it."""
+    from agent.service.submit import runs
+
+    vars(runs)["previous_ms"] = lambda _table, _project, _job, tick_ms: tick_ms - days * 86_400_000
 
 
 def install(path: Path) -> None:
@@ -57,6 +65,8 @@ if __name__ == "__main__":
         shift_clock(shift)
     if file := os.environ.pop("SHOP_PROBE", ""):
         install(Path(file))
+        if days := int(os.environ.pop("SHOP_IMPORTED_DAYS", "0")):
+            widen_imports(days)
 
     from agent.cli.main import main
 

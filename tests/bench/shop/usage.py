@@ -37,6 +37,11 @@ def memory_mib(pid: int) -> int:
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") >> 20
 
 
+def peak_memory_mib(pid: int) -> int:
+    """Return the most resident memory that a process has ever used."""
+    return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) >> 10
+
+
 @dataclass(frozen=True, slots=True)
 class Space:
     """What files and folders occupy."""
