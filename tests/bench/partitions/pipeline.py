@@ -16,7 +16,7 @@ DAYS = 400
 NIGHT = datetime.now(UTC).replace(hour=2, minute=0, second=0, microsecond=0) + timedelta(days=2)
 LAST_DAY = NIGHT.date() - timedelta(days=1)  # the night loads it
 FIRST_DAY = LAST_DAY - timedelta(days=DAYS)
-RESTART_S = 15  # before the night
+RESTART_S = 15  # before the night, per agent
 SETTLE_S = 1.5  # for the background work that follows a change
 JOBS = ("load", "report", "export")
 SETTINGS = "project: {name: shop}\nnamespaces: [{name: data, job: {path: jobs}}]\n"
@@ -159,7 +159,7 @@ class Families(Pipeline):
     def _restart_before_night(self):
         self._earlier_elections = self.elections()
         self._earlier_peak_mib = self.peak_mib()
-        self.site.restart_at(NIGHT.timestamp() - RESTART_S)
+        self.site.restart_at(NIGHT.timestamp() - RESTART_S * len(self.site.agents))
         self._find_leader()
         assert self.site.now_s() < NIGHT.timestamp(), "the night began before the agents were ready"
 
