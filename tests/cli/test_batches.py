@@ -153,6 +153,19 @@ def test_an_empty_batch_makes_all_its_days_doubtful_and_a_full_one_is_no_baselin
     assert project("repair --all --dry-run")["plan"]["executions"] == 40
 
 
+def test_no_batch_starts_after_an_old_copy_of_the_python_plugin_is_applied(project):
+    write(project.root, {"jobs/jobs.py": FUNCTION % "[run.day]"})
+    project("job apply")
+    assert prime("plugin", "add", "python", folder=project.root).code == 0
+    for file in (project.root / "plugins").rglob("*.py"):
+        file.write_text(file.read_text().replace("PRIME_BATCH_TICKS", "UNKNOWN"))
+    project("plugin apply")
+
+    backfill = "backfill export --from 2024-03-01 --to 2024-03-03 --dry-run"
+    assert "--batch-size 1" in prime("--host", project.host, *backfill.split(), folder=project.root).err
+    assert len(project(f"{backfill} --batch-size 1")["plan"]["ticks"]) == 3
+
+
 def test_a_long_plan_mentions_the_key_once_if_the_sql_could_be_batched(project):
     for name in ("first", "second"):
         project.job(name, "sqlite:////a.db", TOTALS % "GROUP BY day", 1)

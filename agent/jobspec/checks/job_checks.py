@@ -228,11 +228,11 @@ def _check_tasks(job: JobSpec, known: Mapping[str, Plugin], assets: Collection[s
         _check_assets(plugin, known, assets, report)
         if job.partitions and plugin in known and known[plugin].origin == "dbt":
             report("partitions", "a dbt task cannot be partitioned; remove this key, and the job waits for all keys")
-        if job.behavior.batch_size and plugin in known and _ignores_batches(known[plugin]):
+        if job.behavior.batch_size and plugin in known and ignores_batches(known[plugin]):
             report("behavior.batch_size", f"the project's {plugin} plugin predates batches; copy the plugin again")
 
 
-def _ignores_batches(plugin: Plugin) -> bool:
+def ignores_batches(plugin: Plugin) -> bool:
     """Return whether a plugin is an old copy of `python`, whose `run.day` would load only a batch's first day."""
     return plugin.origin == "python" and not any(BATCH in text for text in (plugin.sources or {}).values())
 

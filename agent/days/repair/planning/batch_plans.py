@@ -9,10 +9,12 @@ from typing import Final
 
 from agent.days.repair.planning.plan import PlannedJob, RepairPlan
 from agent.days.repair.selection.request import Rules
+from agent.errors import Refusal
 from agent.jobspec.batches import cut
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.batch_checks import batch_problems
 from agent.jobspec.checks.compare_checks import runs_sql
+from agent.jobspec.checks.job_checks import ignores_batches
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.job_blob import JobBlob
@@ -39,6 +41,7 @@ async def plan_batches(context: Context, catalog: Catalog, plan: RepairPlan, rul
             continue
         bundle = job.prepared.bundle
         if bundle.job.behavior.batch_size:
+            _refuse_old_plugin(catalog, bundle)
             job.batch_size = min(bundle.job.behavior.batch_size, rules.batch_size)
             job.executions = await _executions(catalog.table, job, DataWindows.of(bundle))
         elif len(job.ticks_to_run) > HINT_ABOVE and all(runs_sql(bundle, one) for one in tasks_of(bundle.job).values()):
@@ -49,6 +52,15 @@ async def plan_batches(context: Context, catalog: Catalog, plan: RepairPlan, rul
                 advice = "if each day's result depends only on that day, `behavior.batch_size` can load many at once"
                 plan.notes.append(f"{family_of(bundle.job)} runs its query separately for each tick; {advice}")
                 return
+
+
+def _refuse_old_plugin(catalog: Catalog, bundle: Bundle) -> None:
+    """Raise Refusal if a plugin that cannot run batches was applied after the job."""
+    plugins = catalog.plugins(bundle.project)
+    for task in tasks_of(bundle.job).values():
+        if task.name in plugins and ignores_batches(plugins[task.name]):
+            advice = "copy the plugin again, or add --batch-size 1"
+            raise Refusal("invalid", f"{bundle.job.name}: the {task.name} plugin predates batches; {advice}", 422)
 
 
 async def _executions(table: Table, job: PlannedJob, windows: DataWindows) -> int:
