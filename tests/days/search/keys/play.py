@@ -106,7 +106,8 @@ class KeyPlayer:
             return False
         if self._well_at > max(self._disturbed_at, self._tasks.failed_at):
             self._check_quiet_period(found)
-        self._warehouse.check(simulation.now, set(self._listed_days(found)))
+        if not _is_truncated(found):
+            self._warehouse.check(simulation.now, set(self._listed_days(found)))
         if found["findings"]:
             return False
         self._well_at = simulation.now
@@ -318,6 +319,13 @@ class KeyPlayer:
         commands = ["prime repair --all"] if action.how == "all" else self.simulation.printed_commands()
         for command in commands[:1] if action.how == "first" else commands:
             self.simulation.confirm(command)
+
+
+def _is_truncated(found: Any) -> bool:
+    """Return whether an entry in a list of problems names only some of its jobs."""
+    if any(group["stale_jobs"] > len(group["ticks"]) for group in found["stale"]):
+        return True
+    return any(one["root_jobs"] + one["blocked_jobs"] > len(one["roots"] + one["blocks"]) for one in found["problems"])
 
 
 def _activity(keys: dict[str, Dates]) -> dict[str, bool]:
