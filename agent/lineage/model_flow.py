@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 
 from agent.jobspec.tables.dbt_models import MICROBATCH, SEED, SNAPSHOT, VIEW, Model
+from agent.util.graphs import breadth_first
 
 
 class Flow:
@@ -93,11 +94,4 @@ class Flow:
 
 def reached(starts: Iterable[str], links: Mapping[str, Iterable[str]]) -> set[str]:
     """Return some tables with all to which links lead from them."""
-    found = set(starts)
-    todo = list(found)
-    while todo:
-        for table in links.get(todo.pop(), ()):
-            if table not in found:
-                found.add(table)
-                todo.append(table)
-    return found
+    return set(breadth_first(starts, lambda table: links.get(table, ())))

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncGenerator, Iterable
 from datetime import date
+from functools import partial
 from typing import Final, NamedTuple
 
 from agent.days.gaps.finder import GapFinder
@@ -21,6 +22,7 @@ from agent.runtable.rows.tick_rows import Ranges, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.jobs.catalog import Catalog
+from agent.util.graphs import breadth_first
 from agent.util.pacing import Steps, in_slices, paced
 from agent.util.recent import Recent
 from agent.util.time_sets import Periods, touching
@@ -83,7 +85,8 @@ class GapReaders:
 
     async def first_gaps(self, paths: Iterable[str]) -> dict[str, FirstGap]:
         """Return the first gap that each of some jobs has or has read. The result also has the jobs above them."""
-        jobs = await _with_all_upstreams(self._catalog.table, paths)
+        with_upstreams = breadth_first(paths, partial(job_links.upstream_paths, self._catalog.table))
+        jobs = [path async for path in in_slices(with_upstreams)]
         gaps_by_job = await self._finder.find(jobs)
         first: dict[str, FirstGap] = {}
 
@@ -175,14 +178,3 @@ def _has_success(windows: DataWindows, ticks: Bounds, successes: Periods) -> boo
         if windows.timeline.bounds(max(after_ms, first_ms - 1), min(through_ms, last_ms)) is not None:
             return True
     return False
-
-
-async def _with_all_upstreams(table: Table, paths: Iterable[str]) -> list[str]:
-    """Return some jobs, and all jobs above them."""
-    queue = [job_of(path) for path in dict.fromkeys(paths)]
-    seen = set(queue)
-    async for key in in_slices(queue):  # grows in the loop
-        upstreams = [upstream for upstream in job_links.upstreams(table, key) if upstream not in seen]
-        seen.update(upstreams)
-        queue += upstreams
-    return [path_of(key) for key in queue]

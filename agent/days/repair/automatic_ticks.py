@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Final
 
 from agent.days.problems.census.open_kinds import ONLY_NAMED
@@ -28,6 +28,7 @@ from agent.runtable.runs.automatic_repairs import has_part_ended
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_data import ended_at
 from agent.service.auth.reach import place_of
+from agent.util.graphs import breadth_first
 from agent.util.pacing import in_slices
 
 _UNFINISHED_OR_FOR_OPERATOR: Final = UNDER_WAY | ONLY_NAMED.keys()
@@ -100,13 +101,8 @@ class AutomaticJobs:
 
     async def excepted_below(self, selected: Iterable[JobKey]) -> list[JobKey]:
         """Return the jobs downstream of the selected ones that the repair must not run."""
-        queue = list(selected)
-        seen = set(queue)
-        async for key in in_slices(queue):  # grows in the loop
-            below = [job for job in job_links.downstreams(self._table, key) if job not in seen]
-            seen.update(below)
-            queue += below
-        return [key async for key in in_slices(queue) if not self.may_run(key)]
+        jobs = breadth_first(selected, partial(job_links.downstreams, self._table))
+        return [key async for key in in_slices(jobs) if not self.may_run(key)]
 
     def _enabled_schedule(self, key: JobKey) -> Schedule | None:
         """Return the schedule of an applied job if its ticks get runs now, or else None."""

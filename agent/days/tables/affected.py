@@ -25,6 +25,7 @@ from agent.lineage.job_links import downstreams, may_be_build, written_by
 from agent.lineage.listing import Listing, identity
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
+from agent.util.graphs import breadth_first
 from agent.util.pacing import in_slices
 
 MODELS_MAX: Final = 20
@@ -140,16 +141,9 @@ async def _tables_of_builds_below(
 
 async def _builds_below(table: Table, paths: Sequence[str]) -> list[str]:
     """Return the builds that read some jobs, directly or through other builds."""
-    queue = [job_of(path) for path in paths]
-    seen = set(queue)
-    builds = []
-    async for key in in_slices(queue):  # grows in the loop
-        for reader in downstreams(table, key):
-            if reader not in seen and may_be_build(table, reader):
-                seen.add(reader)
-                queue.append(reader)
-                builds.append(path_of(reader))
-    return builds
+    starts = dict.fromkeys(map(job_of, paths))
+    jobs = breadth_first(starts, lambda key: (job for job in downstreams(table, key) if may_be_build(table, job)))
+    return [path_of(key) async for key in in_slices(jobs) if key not in starts]
 
 
 async def _ready_readers(

@@ -9,13 +9,14 @@ from functools import partial
 from agent.errors import Refusal
 from agent.jobspec.job_patterns import is_pattern, matching
 from agent.lineage import job_links
-from agent.lineage.job_keys import job_of
+from agent.lineage.job_keys import applied_job, job_of
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import Edges, JobKey
 from agent.runtable.table import Table
 from agent.service import family_hints
 from agent.service.auth.reach import Reach, namespace_of
 from agent.service.context import not_found
+from agent.util.graphs import breadth_first
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -127,11 +128,8 @@ def _all(table: Table, readable: Reach, project: str | None) -> Iterator[JobKey]
 
 def _reached(table: Table, readable: Reach, edges: Edges, starts: Sequence[JobKey]) -> list[JobKey]:
     """Return some jobs, and the readable applied ones that can be reached from them."""
-    line = list(starts)
-    seen = set(starts)
-    for key in line:  # grows in the loop
-        for other in edges(key):
-            if other not in seen and other[1] in table.rows.jobs.get(other[0], ()) and readable.has_job(table, other):
-                seen.add(other)
-                line.append(other)
-    return line
+
+    def is_visible(key: JobKey) -> bool:
+        return applied_job(table, key) is not None and readable.has_job(table, key)
+
+    return list(breadth_first(starts, lambda key: filter(is_visible, edges(key))))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -14,6 +15,7 @@ from agent.lineage import job_links
 from agent.lineage.job_keys import job_of, path_of
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
+from agent.util.graphs import breadth_first
 from agent.util.pacing import Steps
 
 AHEAD_MS: Final = 24 * 3_600_000  # how far ticks that are not due yet are looked at
@@ -101,12 +103,8 @@ def above_deadlines(graph: WaitGraph) -> Steps[set[str]]:
         if node.ticks.state in UNFINISHED and graph.finder.tick(node.ticks).due_ms is not None:
             jobs.add(node.ticks.path)
         yield
-    queue = list(jobs)
-    for path in queue:  # grows in the loop
-        for upstream in job_links.upstream_paths(table, path):
-            if upstream not in jobs:
-                jobs.add(upstream)
-                queue.append(upstream)
+    for path in breadth_first(list(jobs), partial(job_links.upstream_paths, table)):
+        jobs.add(path)
         yield
     return jobs
 

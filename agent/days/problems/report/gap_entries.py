@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import replace as replace_fields
+from functools import partial
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -23,6 +24,7 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import Reach, ask_owner, namespace_of
 from agent.service.data_days import DaySpan
 from agent.service.jobs.catalog import Catalog
+from agent.util.graphs import breadth_first
 from agent.util.pacing import in_slices
 from agent.util.time_sets import Periods, common, touching
 from agent.util.timestamps import moment
@@ -178,13 +180,8 @@ def _may_know(table: Table, path: str, reach: Reach) -> bool:
 
 async def _has_job_below(table: Table, path: str, is_wanted: Callable[[str], bool]) -> bool:
     """Return whether a wanted job depends on a job, at any distance."""
-    queue = [job_of(path)]
-    seen = set(queue)
-    async for key in in_slices(queue):  # grows in the loop
-        for reader in job_links.downstreams(table, key):
-            if is_wanted(path_of(reader)):
-                return True
-            if reader not in seen:
-                seen.add(reader)
-                queue.append(reader)
+    downstreams = partial(job_links.downstreams, table)
+    async for reader in in_slices(breadth_first(downstreams(job_of(path)), downstreams)):
+        if is_wanted(path_of(reader)):
+            return True
     return False

@@ -25,7 +25,8 @@ from agent.service.auth.reach import namespace_of
 from agent.service.data_days import DataDayFinder
 from agent.service.job_groups import job_groups
 from agent.util import text
-from agent.util.pacing import Steps, in_slices, paced
+from agent.util.graphs import breadth_first
+from agent.util.pacing import in_slices, paced
 
 StaleTables = Callable[[Table, Collection[str], Collection[str]], Awaitable[list[str]]]
 """Takes the roots and the jobs that they made stale, and returns their stale tables (`tables/stale_tables.py`)."""
@@ -52,7 +53,7 @@ async def stale_entry(
     table = census.finder.table
     root = roots[0]
     group_id = stale_id(root) if len(roots) == 1 else shared_id(census, root)
-    to_repair = await paced(_jobs_to_repair(table, by_job, scope))
+    to_repair = await _jobs_to_repair(table, by_job, scope)
     shown = heapq.nsmallest(list_length, by_job)
     windows = await days.of_jobs([root, *shown, *to_repair[:JOBS_MAX]])
 
@@ -110,19 +111,16 @@ def _is_repaired_automatically(table: Table, path: str) -> bool:
     return schedule.terms.on_stale is OnStale.RUN
 
 
-def _jobs_to_repair(table: Table, stale_jobs: Collection[str], scope: Scope) -> Steps[list[str]]:
+async def _jobs_to_repair(table: Table, stale_jobs: Collection[str], scope: Scope) -> list[str]:
     """Return the stale jobs in a scope, and the stale jobs above them. If the scope has none, return all."""
     found = [path for path in stale_jobs if scope.has(table, path)]
     if not found or len(found) == len(stale_jobs):
         return list(stale_jobs)
-    seen = set(found)
-    for path in found:  # grows in the loop
-        for upstream in job_links.upstream_paths(table, path):
-            if upstream in stale_jobs and upstream not in seen:
-                seen.add(upstream)
-                found.append(upstream)
-        yield
-    return found
+
+    def stale_upstreams(path: str) -> list[str]:
+        return [upstream for upstream in job_links.upstream_paths(table, path) if upstream in stale_jobs]
+
+    return [path async for path in in_slices(breadth_first(found, stale_upstreams))]
 
 
 async def _stale_days(finder: OpenTickFinder, by_job: ByJob, days: DataDayFinder) -> DataDays | None:

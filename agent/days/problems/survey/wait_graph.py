@@ -21,6 +21,7 @@ from agent.runtable.runs import past
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.job_names import followed_jobs
 from agent.service.auth.reach import UNLIMITED, Reach
+from agent.util.graphs import breadth_first
 from agent.util.pacing import Steps
 
 AHEAD_MAX: Final = 10  # nodes of an upstream, the newest, that ticks without a run can wait for (P12)
@@ -220,13 +221,9 @@ def _unique(numbers: Iterable[int]) -> tuple[int, ...]:
 
 def reachable(starts: Iterable[int], edges: Callable[[int], Iterable[int]]) -> Steps[list[int]]:
     """Return some nodes and all that edges lead to from them, the nearest first."""
-    found = list(dict.fromkeys(starts))
-    seen = set(found)
-    for number in found:  # grows in the loop
-        for other in edges(number):
-            if other not in seen:
-                seen.add(other)
-                found.append(other)
+    found = []
+    for number in breadth_first(starts, edges):
+        found.append(number)
         yield
     return found
 

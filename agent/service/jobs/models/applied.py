@@ -24,6 +24,7 @@ from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
+from agent.util.graphs import breadth_first
 from agent.util.pacing import in_slices
 from agent.util.table_names import whole_name
 from prime._dbt_contract import LISTING
@@ -139,15 +140,10 @@ class AppliedModels:
 
 async def readers_need_older(catalog: Catalog, readers: Collection[JobKey]) -> bool:
     """Return whether a repair runs the old ticks of some readers, or of the jobs below, only with `--older`."""
-    seen = set(readers)
-    todo = list(readers)
-    async for key in in_slices(todo):  # grows in the loop
+    async for key in in_slices(breadth_first(readers, lambda job: job_links.downstreams(catalog.table, job))):
         windows = await catalog.windows(*key)
         if windows is not None and windows.kind.may_need_older:
             return True
-        below = set(job_links.downstreams(catalog.table, key)) - seen
-        seen |= below
-        todo += below
     return False
 
 
