@@ -53,6 +53,18 @@ class Stretch(NamedTuple):
         return TimeSpan(self.first_ms - 1, self.last_ms)
 
 
+def merge_overlapping(periods: Iterable[Stretch]) -> list[Stretch]:
+    """Return periods in order, joined where they overlap: March 1 to 5 and March 4 to 9 become March 1 to 9."""
+    merged: list[Stretch] = []
+    for period in sorted(periods):
+        if merged and period.first_ms <= merged[-1].last_ms:
+            earlier = merged[-1]
+            merged[-1] = Stretch(earlier.first_ms, max(earlier.last_ms, period.last_ms))
+        else:
+            merged.append(period)
+    return merged
+
+
 def joined_ranges(ranges: Iterable[Stretch], timeline: Timeline) -> list[Stretch]:
     """Return ranges with those joined that have no tick between them."""
     joined: list[Stretch] = []

@@ -25,6 +25,7 @@ from agent.leader.replay_scheduler import ticks_after
 from agent.leader.schedules.timelines import previous_ms
 from agent.lineage import job_links, partitions
 from agent.lineage.readers import upstream_keys
+from agent.lineage.times import Stretch, merge_overlapping
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GatePlan
@@ -355,16 +356,11 @@ def _dependent_periods(plan: ReplayPlan, reader: Reader, now: datetime) -> Stret
                 overlapping += readers(reader, (job.project, job.job), first_ms - 1, last_ms, milliseconds(now))
             except ValueError as error:
                 raise Refusal("invalid", f"its window: {error}", 422) from error
-    merged: list[tuple[int, int]] = []
-    for first_ms, last_ms in sorted(overlapping):
-        if merged and first_ms <= merged[-1][1]:
-            merged[-1] = (merged[-1][0], max(merged[-1][1], last_ms))
-        else:
-            merged.append((first_ms, last_ms))
+    merged = merge_overlapping(Stretch(*period) for period in overlapping)
     if len(merged) > STRETCHES_MAX:
         text = f"its ticks are in more than {STRETCHES_MAX} separate periods; replay this job alone"
         raise Refusal("too_large", text, 413)
-    return tuple(merged)
+    return tuple((period.first_ms, period.last_ms) for period in merged)
 
 
 # -- dry runs ----------------------------------------------------------------------------------------------------------

@@ -13,7 +13,7 @@ from agent.days.repair.planning.planning import Planning
 from agent.errors import Refusal
 from agent.jobspec.reads import Reader, readers
 from agent.lineage.job_keys import path_of
-from agent.lineage.times import Stretch, TimeSpan
+from agent.lineage.times import Stretch, TimeSpan, merge_overlapping
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.replay_rows import TICKS_MAX
@@ -85,7 +85,7 @@ class TickSearch:
         # A job that rebuilds all its data has read every earlier day, so the plan can outdate its newest success.
         success_ms = self._outdated_success_ms(job, reader, above)
         if success_ms != NEVER:
-            periods = _merged([*periods, Stretch(success_ms, now_ms)])
+            periods = merge_overlapping([*periods, Stretch(success_ms, now_ms)])
 
         # The repair of a build helps the ticks of any day that the build has held up.
         repairs_build = any(upstream.repairs_selected_tick and upstream.key in reader.builds for upstream in above)
@@ -122,7 +122,7 @@ class TickSearch:
         affected += (period.first_ms for period in periods)
         if affected and past.job_depends_on_past(self._planning.table, job.path):
             return [Stretch(min(affected), now_ms)]
-        return _merged(periods)
+        return merge_overlapping(periods)
 
     def _outdated_success_ms(self, job: PlannedJob, reader: Reader, above: Sequence[PlannedJob]) -> int:
         """Return the newest success of a job that reads all earlier days, if the plan writes one of them; else NEVER.
@@ -194,15 +194,3 @@ class TickSearch:
                 text = f"a repair or backfill can have at most {TICKS_MAX} runs"
                 raise Refusal("too_many_ticks", f"{text}; choose fewer jobs, or a shorter period", 422)
             yield tick_ms
-
-
-def _merged(periods: list[Stretch]) -> list[Stretch]:
-    """Return periods in order, joined where they overlap: March 1 to 5 and March 4 to 9 become March 1 to 9."""
-    merged: list[Stretch] = []
-    for period in sorted(periods):
-        if merged and period.first_ms <= merged[-1].last_ms:
-            earlier = merged[-1]
-            merged[-1] = Stretch(earlier.first_ms, max(earlier.last_ms, period.last_ms))
-        else:
-            merged.append(period)
-    return merged
