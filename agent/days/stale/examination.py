@@ -144,10 +144,16 @@ class Examination:
     async def _outdate_fan_in(self, span: JobSpan) -> None:
         """Make some ticks and their readers stale. The job is its own root, because the member is gone."""
         if await self._links.job(span.key) is not None:
-            visit = partial(self._make_candidates_stale, roots={span.key: StaleCause.INPUT})
-            starts = [JobSpan(span.key, *times) for times in await visit(span)]
+            await self._outdate_with_readers([span], {span.key: StaleCause.INPUT})
+
+    async def _outdate_with_readers(self, spans: list[JobSpan], roots: Roots) -> None:
+        """Give some ticks a final stale mark, and make their readers stale."""
+        visit = partial(self._make_candidates_stale, roots=roots)
+        starts = []
+        for span in spans:
+            starts += [JobSpan(span.key, *times) for times in await visit(span)]
             self._draft.make_final(*span)
-            await self._links.walk(starts, self._candidates.any_after, visit)
+        await self._links.walk(starts, self._candidates.any_after, visit)
 
     # -- corrected dbt models ----------------------------------------------------------------------------------------
 
@@ -158,13 +164,8 @@ class Examination:
         since_then = [one for one in in_ledger if one.index >= result.restated]
         # Take the oldest of these. Their index is higher if the ledger has merged them into later ones.
         announced = [one for one in since_then if one.index == since_then[0].index]
-        visit = partial(self._make_candidates_stale, roots={key: StaleCause.CORRECTION})
-        starts: list[JobSpan] = []
-        for correction in announced:
-            for span in await self._readers_of(key, correction, result.at_ms):
-                starts += [JobSpan(span.key, *times) for times in await visit(span)]
-                self._draft.make_final(*span)
-        await self._links.walk(starts, self._candidates.any_after, visit)
+        readers = [span for correction in announced for span in await self._readers_of(key, correction, result.at_ms)]
+        await self._outdate_with_readers(readers, {key: StaleCause.CORRECTION})
 
     async def _readers_of(self, key: JobKey, correction: Correction, until_ms: int) -> list[JobSpan]:
         """Return the ticks that read the tables and days of a correction, directly or through builds."""
@@ -211,12 +212,8 @@ class Examination:
         if roots := _roots_for_readers(key, as_before, old_roots, new_roots):
             await self._outdate_readers(key, as_before, roots, was_stale=bool(old_roots))
         if result.changed:  # it has written its data again, which a mere skip has not
-            visit = partial(self._make_candidates_stale, roots=_roots_for_readers(key, result, old_roots, new_roots))
-            starts = []
-            for span in await self._inherited.overlapping_readers(key, result):
-                starts += [JobSpan(span.key, *times) for times in await visit(span)]
-                self._draft.make_final(*span)
-            await self._links.walk(starts, self._candidates.any_after, visit)
+            overlapping = await self._inherited.overlapping_readers(key, result)
+            await self._outdate_with_readers(overlapping, _roots_for_readers(key, result, old_roots, new_roots))
         if not new_roots:
             await self._inherited.clear_below(JobSpan(key, result.tick_ms - 1, result.tick_ms))
 
