@@ -22,6 +22,7 @@ import msgspec
 from agent.days.problems.census.open_kinds import OpenKind
 from agent.days.problems.problems import Problems
 from agent.days.problems.survey.survey import Census, total
+from agent.lineage.job_keys import job_of
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import RUN_FAILED, Origin, Run, RunState
 from agent.runtable.rows.schedule_rows import Off, OffReason
@@ -263,7 +264,7 @@ class JobBoard:
             changed = None
         else:
             now.position, ended = await self._read_ended(seen.position)
-            changed = {*ended, *self._jobs_of(runs), *map(_key, schedules)}
+            changed = {*ended, *self._jobs_of(runs), *map(job_of, schedules)}
             await self._load_jobs([key for key in changed if key not in self._ended and self._is_applied(key)])
         for run in leaving:
             self._add(summary_of(run))
@@ -276,9 +277,9 @@ class JobBoard:
         if census is None or census is self._census:
             return set()
         records = self._context.replica.table.rows.records
-        dismissed = {_key(key): record.dismissed for key, record in records.items() if record.dismissed.ends}
+        dismissed = {job_of(key): record.dismissed for key, record in records.items() if record.dismissed.ends}
         await asyncio.sleep(0)
-        opened = {_key(key): _lacking(census, key) for key in census.open.keys() | census.stale.keys()}
+        opened = {job_of(key): _lacking(census, key) for key in census.open.keys() | census.stale.keys()}
         await asyncio.sleep(0)
         changed = {key for key in opened.keys() | self._open.keys() if opened.get(key) != self._open.get(key)}
         changed |= {key for key, ranges in dismissed.items() if ranges != self._dismissed.get(key)}
@@ -414,11 +415,6 @@ def _shown(runs: list[RecentRun], failed: tuple[RecentRun, ...]) -> tuple[Recent
         others = sorted({*runs}.difference(failed), key=_BY_TICK, reverse=True)
         runs = [*failed, *others[: RECENT - len(failed)]]
     return tuple(sorted(runs, key=_BY_TICK)[-RECENT:])
-
-
-def _key(key: str) -> JobKey:
-    project, _, name = key.partition("/")
-    return project, name
 
 
 def _recent_ended(run: RunSummary) -> RecentRun:

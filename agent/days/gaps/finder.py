@@ -15,6 +15,7 @@ from agent.days.gaps.recorded_cover import coverage_of, idle_ticks, judged_after
 from agent.jobspec.coverage.gaps import Gaps
 from agent.jobspec.coverage.seams import DAY_MS, SEARCHED_MS
 from agent.leader.schedules.timelines import timeline_of
+from agent.lineage.job_keys import job_of
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
@@ -165,15 +166,13 @@ def _judged(table: Table, path: str, declarations: Mapping[str, Declaration]) ->
 def _may_change_with_others(table: Table, path: str, job: JudgedJob | None) -> bool:
     """Return whether the gaps of a job can change while its record stays the same."""
     schedule = table.rows.schedules[path]
-    project, _, name = path.partition("/")
     has_idle_ticks = job is not None and job.coverage is not None and bool(job.coverage.idle)
-    is_replayed = (project, name) in table.replaying.of_jobs
+    is_replayed = job_of(path) in table.replaying.of_jobs
     return any((has_idle_ticks, is_replayed, schedule.terms.after, schedule.off, schedule.earlier))
 
 
 def _surroundings(table: Table, path: str) -> object:
     """Return the rows besides its own record on which the gaps of a job can depend."""
     rows = table.rows
-    project, _, name = path.partition("/")
     followed = [(rows.records.get(job), rows.schedules.get(job)) for job in job_names.followed_jobs(table, path)]
-    return rows.schedules[path], tuple(table.replaying.of_jobs.get((project, name), ())), followed
+    return rows.schedules[path], tuple(table.replaying.of_jobs.get(job_of(path), ())), followed
