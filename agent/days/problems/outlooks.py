@@ -123,7 +123,7 @@ class Outlooks:
 
         group = survey.group_of[in_survey]
         # The tick is not open, as after a later success, but others wait for it.
-        if group.closed and not graph.finder.is_dismissed(ticks.path, ticks.last_ms):
+        if group.closed and not graph.finder.records.is_dismissed(ticks.path, ticks.last_ms):
             own_roots = [in_survey]  # the command is for one root
         else:  # other projects share only the cause
             own_roots = await paced(_in_project(survey.graph, group.roots, ticks.project))

@@ -200,4 +200,4 @@ def _runs_although_dismissed(tick: PlannedTick, finder: OpenTickFinder) -> bool:
     """Return whether the plan runs a missing tick that an operator had dismissed before."""
     if not tick.runs or tick.state is TickState.STALE:
         return False
-    return finder.is_dismissed(tick.path, tick.tick_ms)
+    return finder.records.is_dismissed(tick.path, tick.tick_ms)

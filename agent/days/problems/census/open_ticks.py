@@ -133,14 +133,6 @@ class OpenTickFinder:
         """Return the latest successful tick of a job, or NEVER."""
         return self.records.succeeded_ms(path)
 
-    def is_dismissed(self, path: str, tick_ms: int) -> bool:
-        """Return whether an operator has dismissed a tick."""
-        return self.records.is_dismissed(path, tick_ms)
-
-    def is_superseded(self, path: str, tick_ms: int) -> bool:
-        """Return whether a later success has closed a tick."""
-        return self.records.is_superseded(path, tick_ms)
-
     def replay_of(self, ticks: Ticks) -> str | None:
         """Return the id of the replay or repair that runs the last tick of a range, or is about to."""
         run = self.run_of(ticks)

@@ -177,7 +177,7 @@ def _for_other_closed(finder: OpenTickFinder, nodes: Sequence[Node], windows: Jo
     """Return the remedy for awaited ticks that are superseded or were never due."""
     ticks = nodes[-1].ticks
     give_up = _give_up_command(nodes[-1], windows)
-    if finder.is_superseded(ticks.path, ticks.last_ms):
+    if finder.records.is_superseded(ticks.path, ticks.last_ms):
         why = "a later run succeeded, so repairs skip this one. The command only releases the runs that wait for it"
         return Remedy(give_up, advice=[*_advice_on_needs(finder, nodes), why])
     advice = f"to continue without its data: `{give_up}`"
@@ -188,7 +188,9 @@ def _for_other_closed(finder: OpenTickFinder, nodes: Sequence[Node], windows: Jo
 
 def _advice_on_needs(finder: OpenTickFinder, nodes: Sequence[Node]) -> list[str]:
     """Return the advice to set `needs_ticks`, for jobs whose superseded ticks still keep other runs waiting."""
-    superseded = {node.ticks.path for node in nodes if finder.is_superseded(node.ticks.path, node.ticks.last_ms)}
+    superseded = {
+        node.ticks.path for node in nodes if finder.records.is_superseded(node.ticks.path, node.ticks.last_ms)
+    }
     schedules = finder.table.rows.schedules
     # These jobs lack a written `needs_ticks: latest`, so their later success opens no gate.
     undeclared = sorted(path for path in superseded if not schedules[path].terms.supersedes)

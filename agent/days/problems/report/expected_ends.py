@@ -149,7 +149,7 @@ class ExpectedEnds:
         if ticks.state is TickState.NONE and not schedule.runs:  # this cluster does not start it
             return None
         needs_repair = ended_without_success(ticks)
-        if needs_repair and finder.is_superseded(ticks.path, ticks.last_ms):  # no repair starts it
+        if needs_repair and finder.records.is_superseded(ticks.path, ticks.last_ms):  # no repair starts it
             return None
 
         at_once = schedule.terms.at_once or ticks.count  # 0 = all may run at once

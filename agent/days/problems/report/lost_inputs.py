@@ -79,7 +79,7 @@ def _is_rebuilt(finder: OpenTickFinder, ticks: Ticks) -> bool:
     terms = finder.table.rows.schedules[ticks.path].terms
     # It has `needs_ticks: latest`, or is a function without a window.
     replaces_all_data = terms.supersedes or terms.whole_function
-    return replaces_all_data and finder.is_superseded(ticks.path, ticks.last_ms)
+    return replaces_all_data and finder.records.is_superseded(ticks.path, ticks.last_ms)
 
 
 def _failed_previous_tick(finder: OpenTickFinder, ticks: Ticks) -> Ticks | None:

@@ -54,7 +54,7 @@ def _obstacle(planning: Planning, reader: PlannedTick, upstream: Tick) -> _Obsta
     tick_ms = upstream.tick_ms
     if not planning.caller_may_run(key):
         return _Obstacle(f"you may not run; {ask_owner(planning.table, key)}")
-    if planning.finder.is_superseded(path, tick_ms):  # a later success of its job has closed it
+    if planning.finder.records.is_superseded(path, tick_ms):  # a later success of its job has closed it
         return _Obstacle("can no longer run; `prime problems` shows how to continue without it")
     planned = planning.plan.find(*upstream)
     if planned is not None:  # the plan has it: it runs on stale input, or does not run
@@ -64,7 +64,7 @@ def _obstacle(planning: Planning, reader: PlannedTick, upstream: Tick) -> _Obsta
         state = "has never run" if needs_first_load(planning.table, key) else "is not in this backfill"
         return _Obstacle(state, _wider_backfill(planning, reader, upstream))
     option = planning.plan.option_for(key, tick_ms)
-    if planning.finder.is_dismissed(path, tick_ms):
+    if planning.finder.records.is_dismissed(path, tick_ms):
         return _Obstacle("was dismissed", f"add {option}, or mark it as a success", is_dismissed=True)
     if state_of(planning.table, *upstream) in _WAITED_FOR_INPUT:
         return _Obstacle("is also blocked", f"see `prime problems --job {path}`")

@@ -112,7 +112,7 @@ class Dangers:
         """Return whether an operator has declared that a tick without a success needs no repair."""
         tick = case.tick
         has_succeeded = tick.state is TickState.STALE  # the state of each success in a plan
-        return not has_succeeded and self._planning.finder.is_dismissed(tick.path, tick.tick_ms)
+        return not has_succeeded and self._planning.finder.records.is_dismissed(tick.path, tick.tick_ms)
 
     def _is_protected_by_ignore(self, case: Candidate) -> bool:
         """Return whether `on_stale: ignore` protects the successful work of a tick. A mark as failed ends that."""
