@@ -104,7 +104,7 @@ class Selection:
         upstreams = {job["name"]: job["upstreams"] for job in self.unchanged.values() if job["upstreams"]}
         if not upstreams:
             return []
-        from agent.runtable.indexes.dependencies import circle
+        from agent.util.graphs import circle
 
         assert self.folder.project is not None
         specs = [spec for job in self.changed if (spec := job.file.parsed.draft) is not None]

@@ -33,6 +33,7 @@ from agent.jobspec.render import notifications
 from agent.jobspec.render.launch import OWN_VARIABLES
 from agent.jobspec.render.text_assets import encoding_warnings
 from agent.jobspec.yaml_document import Problems, nearest
+from agent.util.graphs import circle
 from prime._contract import BATCH, PLUGIN_FOLDER, STORE
 
 _START: Final = (1, 1)
@@ -420,24 +421,7 @@ def _cycle(job: JobSpec, known: Mapping[str, Plugin]) -> list[str]:
     """Return a circle among the job's hooks, with the same name first and last, or an empty list."""
     hooks = {instance_name(job, hook): hook for hook in job.hooks}
     waits = {name: hooks_before(hooks, hook, known[hook.name]) for name, hook in hooks.items() if hook.name in known}
-    done: set[str] = set()
-    for start in sorted(waits):
-        # Depth-first search without recursion. `path` has the names from `start` down, `pending` the remaining ones at
-        # each.
-        path = [start]
-        pending = [list(waits[start])]
-        while path:
-            if not pending[-1]:
-                done.add(path.pop())
-                pending.pop()
-                continue
-            name = pending[-1].pop(0)
-            if name in path:
-                return [*path[path.index(name) :], name]
-            if name not in done:
-                path.append(name)
-                pending.append(list(waits.get(name, ())))
-    return []
+    return circle(lambda name: waits.get(name, ()), sorted(waits)) or []
 
 
 def relocate(problem: Problem, file: str, positions: Mapping[str, Position], assets: Collection[str] = ()) -> Problem:

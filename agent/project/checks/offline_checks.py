@@ -187,7 +187,7 @@ def _between(project: str, jobs: Collection[tuple[str, ParsedJob]], unreadable: 
             # No error: it may be applied from elsewhere.
             yield replace(dependencies[name], message=message, severity=Severity.WARNING)
     if any(awaited.values()):
-        from agent.runtable.indexes.dependencies import circle
+        from agent.util.graphs import circle
 
         cycle = circle(
             lambda key: [(project, name) for name in awaited.get(key[1], ())], [(project, k) for k in awaited]

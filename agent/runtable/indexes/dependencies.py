@@ -1,4 +1,4 @@
-"""The dependency graph of applied jobs: circles, and the jobs upstream and downstream of one.
+"""The dependency graph of applied jobs: the jobs upstream and downstream of one.
 
 All functions are pure, and none is recursive.
 """
@@ -32,30 +32,6 @@ def edges_of(jobs: Jobs, new: Mapping[JobKey, Job] | None = None) -> Edges:
         return awaited_jobs(job) if job is not None else ()
 
     return edges
-
-
-def circle(edges: Edges, starts: Iterable[JobKey]) -> list[JobKey] | None:
-    """Return a circle that can be reached from `starts`, with the same job first and last, or None."""
-    done: set[JobKey] = set()
-    for start in starts:
-        path: dict[JobKey, None] = {}
-        open_: list[tuple[JobKey, list[JobKey]]] = [(start, list(edges(start)))] if start not in done else []
-        path[start] = None
-        while open_:
-            key, left = open_[-1]
-            if not left:
-                open_.pop()
-                del path[key]
-                done.add(key)
-                continue
-            following = left.pop(0)
-            if following in path:
-                keys = list(path)
-                return [*keys[keys.index(following) :], following]
-            if following not in done:
-                path[following] = None
-                open_.append((following, list(edges(following))))
-    return None
 
 
 def reached(edges: Edges, start: JobKey, at_most: int, depth: int | None = None) -> list[JobKey]:

@@ -16,7 +16,7 @@ from agent.jobspec.yaml_document import nearest_to_few
 from agent.lineage import job_links
 from agent.lineage.readers import job_key
 from agent.runtable.indexes import families
-from agent.runtable.indexes.dependencies import JobKey, awaited_jobs, circle, edges_of
+from agent.runtable.indexes.dependencies import JobKey, awaited_jobs, edges_of
 from agent.runtable.indexes.job_graph import Circle, JobGraph
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
 from agent.runtable.runs.gates import GATES_MAX
@@ -24,6 +24,7 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.jobs.job_validation import invalid, placed
 from agent.service.schedules.terms import followed_key
+from agent.util.graphs import circle
 
 ENTANGLED: Final = (
     "more than 1000 dependencies form cycles between jobs that read from each other, so this job does not wait for them"

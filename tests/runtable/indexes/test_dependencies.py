@@ -8,9 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.runtable import commands as c
-from agent.runtable.indexes.dependencies import JobKey, awaited_jobs, circle, edges_of, in_order, reached
+from agent.runtable.indexes.dependencies import JobKey, awaited_jobs, edges_of, in_order, reached
 from agent.runtable.indexes.job_graph import JobGraph
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
+from agent.util.graphs import circle
 from tests.runtable.builders import START_MS, Driver
 
 

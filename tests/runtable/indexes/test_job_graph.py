@@ -12,11 +12,12 @@ from hypothesis import strategies as st
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.indexes import job_graph
-from agent.runtable.indexes.dependencies import JobKey, circle, in_order
+from agent.runtable.indexes.dependencies import JobKey, in_order
 from agent.runtable.indexes.job_graph import INFERRED_MAX, JobGraph
 from agent.runtable.indexes.writers import Writers
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job, JobResources, TableRead
 from agent.runtable.table import Table
+from agent.util.graphs import circle
 from tests.runtable.builders import START_MS, Driver
 
 pytestmark = pytest.mark.system
