@@ -22,7 +22,7 @@ from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
 from agent.runtable.runs.gates import GATES_MAX
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.jobs.job_validation import invalid, placed
+from agent.service.jobs.job_validation import invalid, placed, warning_at
 from agent.service.schedules.terms import followed_key
 from agent.util.graphs import circle
 
@@ -124,9 +124,10 @@ def broken_circles(
     for cycle in graph.circles:
         names = [name for owner, name in cycle.jobs if owner == project and name in blobs]
         if names:
-            found.append(_warning(blobs[names[0]], circle_text(graph, cycle, project, partial(reach.has_job, table))))
-    found += [_warning(blobs[name], ENTANGLED) for name in sorted(blobs) if (project, name) in graph.entangled]
-    found += [_warning(blobs[name], CROWDED) for name in sorted(blobs) if is_crowded(graph, (project, name))]
+            text = circle_text(graph, cycle, project, partial(reach.has_job, table))
+            found.append(warning_at(blobs[names[0]], "", text))
+    found += [warning_at(blobs[name], "", ENTANGLED) for name in sorted(blobs) if (project, name) in graph.entangled]
+    found += [warning_at(blobs[name], "", CROWDED) for name in sorted(blobs) if is_crowded(graph, (project, name))]
     return tuple(found)
 
 
@@ -155,10 +156,6 @@ def is_crowded(graph: JobGraph, key: JobKey) -> bool:
     """Return whether a job has more upstreams than a run can wait for. Fan-ins have their own check."""
     upstreams = graph.upstreams(key)
     return len(upstreams) > GATES_MAX and not any(map(graph.is_member, upstreams))
-
-
-def _warning(blob: JobBlob, text: str) -> Problem:
-    return placed([Problem(spec_file(blob.job), 1, 1, "", text, Severity.WARNING)], blob)[0]
 
 
 def _problem(project: str, blob: JobBlob, upstream: JobKey, text: str, severity: Severity) -> Problem:

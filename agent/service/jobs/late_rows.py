@@ -15,7 +15,7 @@ from agent.jobspec.checks.batch_checks import batch_window_problems
 from agent.jobspec.checks.compare_checks import compare_window_problems
 from agent.jobspec.checks.lookback_checks import is_rolling, lookback_problems
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.lookback import DAY_MS
@@ -35,7 +35,7 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
-from agent.service.jobs.job_validation import placed
+from agent.service.jobs.job_validation import placed, warning_at
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 from agent.util.text import listed
@@ -286,9 +286,7 @@ class LateRows:
 
     def _warning(self, job: JobKey, key: str, text: str) -> Problem:
         """Return a warning at a key in the file of a job of this apply."""
-        blob = self._applied[job]
-        (problem,) = placed([Problem(spec_file(blob.job), 1, 1, key, text, Severity.WARNING)], blob)
-        return problem
+        return warning_at(self._applied[job], key, text)
 
 
 def _misses_late_rows(model: Model, mode: Incremental, lookback_ms: int) -> bool:

@@ -11,10 +11,9 @@ import msgspec
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.instances import task_path
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.render.compile import spec_file
 from agent.jobspec.tables import dbt_models
 from agent.jobspec.tables.dbt_models import Graph, Model
 from agent.jobspec.tables.dbt_warnings import keeps_ledger
@@ -31,7 +30,7 @@ from agent.service.auth.reach import Reach
 from agent.service.context import Context, retry_on
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
-from agent.service.jobs.job_validation import placed
+from agent.service.jobs.job_validation import warning_at
 from agent.service.jobs.models.applied import (
     AppliedModels,
     OldModelsView,
@@ -103,8 +102,7 @@ class ModelChanges:
                 effects = await self._of_listing(old, blob, await self._context.load(digest), for_plan=False)
                 await self._note_converted((self._project, name), effects.converted)
                 warnings += effects.warnings
-            found = [Problem(spec_file(blob.job), 1, 1, key, text, Severity.WARNING) for key, text in warnings]
-            problems += placed(found, blob) if found else ()
+            problems += [warning_at(blob, key, text) for key, text in warnings]
         return tuple(problems)
 
     # -- the job's own models ------------------------------------------------------------------------------------------

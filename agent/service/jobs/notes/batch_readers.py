@@ -9,16 +9,15 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from agent.errors import Refusal
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec, NeedsTicks
 from agent.jobspec.needed_ticks import followed_input
-from agent.jobspec.render.compile import spec_file
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.tick_rows import FOR_EVER, TickRecord, TickState
 from agent.service.context import Context
-from agent.service.jobs.job_validation import placed
+from agent.service.jobs.job_validation import warning_at
 from agent.util.pacing import in_slices
 
 _NO_FAILURE: Final = frozenset(
@@ -52,7 +51,7 @@ class BatchReaders:
                         f"run it `after` {producer} with `needs_ticks: all`, or set `needs_ticks: latest` "
                         "if it only needs the latest value"
                     )
-                    found += placed([Problem(spec_file(job), 1, 1, "inputs", text, Severity.WARNING)], blob)
+                    found.append(warning_at(blob, "inputs", text))
         return tuple(found)
 
     async def closed_ticks(self) -> dict[str, tuple[c.SeenTicks, ...]]:

@@ -6,13 +6,12 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from agent.jobspec.bundle import timing_bundle
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.needed_ticks import past_kind
-from agent.jobspec.render.compile import spec_file
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.table import Table
-from agent.service.jobs.job_validation import placed
+from agent.service.jobs.job_validation import warning_at
 from agent.service.jobs.notes.schedule_notes import Before
 
 _NO_RECORD: Final = TickRecord()
@@ -37,5 +36,4 @@ def former_build_warnings(
                 "and late rows for those days will not reach it or its downstream jobs; "
                 f"use `prime backfill {name} --from DAY` to run each day"
             )
-            problem = Problem(spec_file(blob.job), 1, 1, "behavior.needs_ticks", text, Severity.WARNING)
-            yield from placed([problem], blob)
+            yield warning_at(blob, "behavior.needs_ticks", text)

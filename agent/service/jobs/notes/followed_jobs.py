@@ -5,15 +5,14 @@ The jobs at the end of too long a chain get runs, but have no timeline.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
 from agent.jobspec.checks.job_checks import without_schedule
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.render.compile import spec_file
 from agent.leader.schedules.timelines import FOLLOWED_MAX
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.base_row import FOR_EVER
@@ -23,7 +22,7 @@ from agent.runtable.ticks import job_names
 from agent.runtable.ticks.schedules import key_of
 from agent.service.auth.reach import UNLIMITED, Reach, hidden_cause, namespace_of
 from agent.service.jobs.dependencies import relative_name
-from agent.service.jobs.job_validation import placed
+from agent.service.jobs.job_validation import warning_at
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX
 from agent.service.schedules.status import INVALID, TickFinder
 from agent.service.schedules.terms import followed_key
@@ -53,15 +52,11 @@ def follower_warnings(
         together = upstream[0] == project and upstream[1] in blobs
         is_first = not (together and blobs[upstream[1]].job.schedule.after)
         if is_first and (cause := _first_cause(table, project, upstream, finder, reach)):
-            warnings += _at_after(blob, f"will not trigger any runs: {cause}")
+            warnings.append(warning_at(blob, "schedule.after", f"will not trigger any runs: {cause}"))
         above = _count_above(table, (project, blob.job.name))
         if above == FOLLOWED_MAX or (is_first and above > FOLLOWED_MAX):
-            warnings += _at_after(blob, f"is beyond the limit: {_BEYOND_LIMIT}")
+            warnings.append(warning_at(blob, "schedule.after", f"is beyond the limit: {_BEYOND_LIMIT}"))
     return tuple(warnings)
-
-
-def _at_after(blob: JobBlob, message: str) -> Iterable[Problem]:
-    return placed([Problem(spec_file(blob.job), 1, 1, "schedule.after", message, Severity.WARNING)], blob)
 
 
 def _count_above(table: Table, job: JobKey) -> int:

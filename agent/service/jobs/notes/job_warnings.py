@@ -14,7 +14,6 @@ from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.job_blob import JobBlob, member_blob
-from agent.jobspec.render.compile import spec_file
 from agent.lineage.job_keys import record_of
 from agent.lineage.lost_writers import abandoned_tables, dropped_tables
 from agent.lineage.partitions import family_key
@@ -27,7 +26,7 @@ from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import broken_circles, may_be_warned_of, missing_jobs
 from agent.service.jobs.dependency_plans import abandoned_warnings
-from agent.service.jobs.job_validation import placed
+from agent.service.jobs.job_validation import warning_at
 from agent.service.jobs.late_rows import LateRows, follower_window_problems
 from agent.service.jobs.notes.batch_readers import BatchReaders
 from agent.service.jobs.notes.build_changes import former_build_warnings
@@ -207,7 +206,7 @@ async def _lost_writers(deployment: Deployment) -> Iterable[Problem]:
     found: list[Problem] = []
     for one, text in abandoned_warnings(project, abandoned, partial(deployment.reach.has_job, deployment.table)):
         if blob := deployment.blobs.get(one.writer):
-            found += placed([Problem(spec_file(blob.job), 1, 1, f"writes.{one.table}", text, Severity.WARNING)], blob)
+            found.append(warning_at(blob, f"writes.{one.table}", text))
     return found
 
 
@@ -226,7 +225,7 @@ async def _changed_time_zones(deployment: Deployment) -> Iterable[Problem]:
     found: list[Problem] = []
     for name, text in (await deployment.catalog.zone_warnings(project, edited)).items():
         if blob := deployment.blobs.get(name):
-            found += placed([Problem(spec_file(blob.job), 1, 1, "schedule.location", text, Severity.WARNING)], blob)
+            found.append(warning_at(blob, "schedule.location", text))
     return found
 
 

@@ -11,14 +11,13 @@ from typing import Final
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.reads import Link, Reader, direct_read, value_ticks
-from agent.jobspec.render.compile import spec_file
 from agent.jobspec.timeline import END_MS
 from agent.jobspec.timing import time_lists
 from agent.runtable.runs.gates import TICKS_MAX
-from agent.service.jobs.job_validation import placed
+from agent.service.jobs.job_validation import warning_at
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 
@@ -35,7 +34,7 @@ async def repeated_value_warnings(
         for producer in sorted({*(blob.job.inputs or ())} - {blob.job.schedule.after}):
             with suppress(Refusal, BlobError, ValueError):  # a missing job and a wrong window have their own messages
                 if text := await asyncio.to_thread(_warning, await timing(name), await timing(producer), now_ms):
-                    warnings += placed([Problem(spec_file(blob.job), 1, 1, "inputs", text, Severity.WARNING)], blob)
+                    warnings.append(warning_at(blob, "inputs", text))
     return warnings
 
 

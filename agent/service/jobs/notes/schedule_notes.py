@@ -8,9 +8,8 @@ from operator import itemgetter
 from typing import Final
 
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.render.compile import spec_file
 from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing import time_lists
 from agent.leader.schedules.due_ticks import spec_of
@@ -20,7 +19,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags, revisions, schedule_ticks
 from agent.runtable.ticks.schedules import key_of
 from agent.service.day_options import day_words, run_words
-from agent.service.jobs.job_validation import placed
+from agent.service.jobs.job_validation import warning_at
 from agent.service.schedules.changes import ScheduleChangeView
 from agent.service.schedules.status import TickFinder, count_ticks
 from agent.util.text import listed
@@ -79,11 +78,7 @@ def revision_warnings(table: Table, project: str, before: Before, blobs: Mapping
     """Return a warning for each job that was just applied with another revision, which outdates nothing."""
     idle = (name for name, outdates in _new_revisions(table, project, before).items() if not outdates and name in blobs)
     idle = (name for name in idle if not blobs[name].job.state)  # the reader warns of these
-    found = (
-        (blobs[name], Problem(spec_file(blobs[name].job), 1, 1, "revision", NO_EFFECT, Severity.WARNING))
-        for name in idle
-    )
-    return tuple(one for blob, problem in found for one in placed([problem], blob))
+    return tuple(warning_at(blobs[name], "revision", NO_EFFECT) for name in idle)
 
 
 def _of_revisions(table: Table, project: str, before: Before) -> Iterator[str]:

@@ -11,16 +11,15 @@ from typing import Final
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.instances import task_called, tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.reads import Link, Reader, direct_read, value_ticks
-from agent.jobspec.render.compile import spec_file
 from agent.jobspec.timeline import END_MS
 from agent.jobspec.timing import duration
 from agent.runtable.runs.gates import TICKS_MAX
-from agent.service.jobs.job_validation import placed
+from agent.service.jobs.job_validation import warning_at
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 from prime._contract import STORE, VALUES
@@ -48,7 +47,7 @@ async def expiry_warnings(
                         f"{name} reads return values from {producer} that are up to {age} old, but values over "
                         f"1 MiB expire after {keep}; raise the agents' values-keep, or give {producer} a store"
                     )
-                    warnings += placed([Problem(spec_file(blob.job), 1, 1, "inputs", text, Severity.WARNING)], blob)
+                    warnings.append(warning_at(blob, "inputs", text))
     return tuple(warnings)
 
 
