@@ -4,7 +4,7 @@ import { ask, check, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
 import { count, listed, sentence, tickText, time, withCode, withCommands } from "./format.js";
 import { isApproval, label, labels, urgentItems } from "./items.js";
-import { guarded, lacks } from "./rights.js";
+import { guardedButton, lacks } from "./rights.js";
 import { session } from "./session.js";
 import { asks, fullName, instanceState, runPath, word } from "./states.js";
 import { stepsOf } from "./steps.js";
@@ -54,16 +54,15 @@ export function buttons(run, plans) {
   };
   const result = plans.refusedSuccess ? "failed" : run.finished_at && opposite(run);
   return ACTIONS.filter((action) => plans[action] && !plans[action].refused).map((action) =>
-    el(
-      "button",
-      guarded(lacks("operator", run), {
+    guardedButton(
+      lacks("operator", run),
+      action === "mark" && result ? `Mark as ${word(result).toLowerCase()}` : WORDS[action],
+      () => open(action, run, result),
+      {
         key: action,
-        type: "button",
         class: action === "retry" ? "first" : null,
         "data-hint": hints[action] ?? effectOf(plans[action], run),
-        on: { click: () => open(action, run, result) },
-      }),
-      action === "mark" && result ? `Mark as ${word(result).toLowerCase()}` : WORDS[action],
+      },
     ),
   );
 }

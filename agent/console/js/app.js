@@ -12,7 +12,7 @@ import {
   setToken,
 } from "./api.js";
 import { notice, showKeys } from "./dialogs.js";
-import { at, draw, el } from "./dom.js";
+import { at, draw, el, linkButton } from "./dom.js";
 import { MINUTE, SECOND, ZONE, clock, now, seconds, withCommands } from "./format.js";
 import { hideHint } from "./hints.js";
 import cluster from "./cluster.js";
@@ -256,7 +256,7 @@ connection.lost = () =>
 connection.loggedOut = () =>
   notice("connection", [
     "Your proxy session has expired. This page may be out of date. ",
-    el("button", { type: "button", class: "link", on: { click: () => location.reload() } }, "Sign in again"),
+    linkButton("Sign in again", () => location.reload()),
   ]);
 connection.restored = () => {
   notice("connection", null);

@@ -3,7 +3,7 @@ import { get, part, post } from "./api.js";
 import { ask, say } from "./dialogs.js";
 import { el, thead } from "./dom.js";
 import { bytes, count, rough, now, time } from "./format.js";
-import { guarded, lacks, may } from "./rights.js";
+import { guardedButton, lacks, may } from "./rights.js";
 import { session } from "./session.js";
 import { badge, runPath } from "./states.js";
 
@@ -201,16 +201,10 @@ function row(agent, hasMemory) {
     el(
       "td",
       {},
-      el(
-        "button",
-        guarded(lacks("admin", {}), {
-          type: "button",
-          disabled: agent.state === "lost",
-          "aria-label": `${agent.state === "draining" ? "Undrain" : "Drain"} ${agent.id}`,
-          on: { click: () => drain(agent) },
-        }),
-        agent.state === "draining" ? "Undrain" : "Drain",
-      ),
+      guardedButton(lacks("admin", {}), agent.state === "draining" ? "Undrain" : "Drain", () => drain(agent), {
+        disabled: agent.state === "lost",
+        "aria-label": `${agent.state === "draining" ? "Undrain" : "Drain"} ${agent.id}`,
+      }),
     ),
   );
 }
@@ -273,7 +267,7 @@ function notification(event) {
             ? `retrying in ${rough(Date.parse(event.next) - now())}`
             : "",
       ),
-      el("button", guarded(lacks("operator", event), { type: "button", on: { click: retry } }), "Retry"),
+      guardedButton(lacks("operator", event), "Retry", retry),
     ),
   );
 }

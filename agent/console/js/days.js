@@ -2,7 +2,7 @@
 import { get, getGrouped, getNewer, query } from "./api.js";
 import { showCodeChange } from "./code-diff.js";
 import { say } from "./dialogs.js";
-import { draw, el, own, thead } from "./dom.js";
+import { actionButton, draw, el, linkButton, own, thead } from "./dom.js";
 import { DAY, ZONE, count, dated, during, monthLabel } from "./format.js";
 import { showHint } from "./hints.js";
 import { health } from "./keys.js";
@@ -268,12 +268,7 @@ export default function days(expanded) {
         on: { click: () => mend().catch((error) => say(`Could not load the days: ${error.message}`)) },
       }),
       action("Backfill", { class: open || stale ? null : "first", on: { click: load } }),
-      change &&
-        el(
-          "button",
-          { type: "button", class: "spare", on: { click: () => openChange(rows[0], change) } },
-          "View code change",
-        ),
+      change && actionButton("View code change", () => openChange(rows[0], change), { class: "spare" }),
       el(
         "span",
         { class: "soft", role: "status" },
@@ -282,7 +277,7 @@ export default function days(expanded) {
         uncovered > 0 && `; ${uncovered} in a gap`,
         all && " on this page",
       ),
-      el("button", { type: "button", class: "link", on: { click: clear } }, "Clear"),
+      linkButton("Clear", clear),
     ];
   }
 

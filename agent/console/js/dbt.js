@@ -1,7 +1,7 @@
 // The nodes of an attempt of the task `dbt`, from its output `details`. It has the failed ones first.
 import { get } from "./api.js";
 import { showCompiled } from "./compiled-sql.js";
-import { el } from "./dom.js";
+import { el, linkButton } from "./dom.js";
 import { count, span } from "./format.js";
 import { session } from "./session.js";
 import { badge } from "./states.js";
@@ -34,7 +34,7 @@ const hasFaultySql = ([id, status]) =>
 /** @param {string} run @param {string} node its id @param {string} text */
 export function sqlButton(run, node, text) {
   const click = () => showCompiled(nodeName(node).name, get(`/runs/${run}/sql`, { node }));
-  return el("button", { type: "button", class: "link", on: { click } }, text);
+  return linkButton(text, click);
 }
 
 /** @param {Node} node @param {string} run which has its SQL; "" = none */

@@ -1,5 +1,5 @@
 // Dialogs: confirmations that say what an action does, the list of keys; and messages.
-import { at, draw, el } from "./dom.js";
+import { actionButton, at, draw, el, linkButton } from "./dom.js";
 import { withCommands } from "./format.js";
 
 /** @typedef {import("./dom.js").Child} Child */
@@ -19,9 +19,7 @@ export function notice(name, text) {
         { class: "notice", key },
         typeof message === "string" ? withCommands(message) : message,
         " ",
-        key === "connection" || key === "paused"
-          ? null
-          : el("button", { type: "button", class: "link", on: { click: () => notice(key, null) } }, "Close"),
+        key === "connection" || key === "paused" ? null : linkButton("Close", () => notice(key, null)),
       ),
     ),
   );
@@ -49,7 +47,12 @@ export function ask({ title, word, wide, body, effect, act }) {
     el("h2", {}, title),
     told,
     failure,
-    el("div", { class: "last" }, el("button", { type: "button", on: { click: () => box.close() } }, "Close"), yes),
+    el(
+      "div",
+      { class: "last" },
+      actionButton("Close", () => box.close()),
+      yes,
+    ),
   );
   const box = el("dialog", { "aria-label": title, class: wide && "wide" }, form);
   const filled = Promise.resolve(body).then((fields) => {

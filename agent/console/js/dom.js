@@ -67,6 +67,10 @@ function nodesOf(children) {
 export const el = (tag, props = null, ...children) => made(document.createElement(tag), props, children);
 /** Create the head of a table. @param {...Child} cells */
 export const thead = (...cells) => el("thead", {}, el("tr", {}, ...cells));
+/** Create a button that submits no form. @param {Child} text @param {Handlers[string]} click @param {Props} [props] */
+export const actionButton = (text, click, props) => el("button", { type: "button", ...props, on: { click } }, text);
+/** Create a button that looks like a link. @param {Child} text @param {Handlers[string]} click */
+export const linkButton = (text, click) => actionButton(text, click, { class: "link" });
 /**
  * Create the top of a page about one thing.
  * @param {Child[]} path the parts of its breadcrumb

@@ -4,7 +4,7 @@ import { codeView } from "./code.js";
 import days from "./days.js";
 import { crown, el } from "./dom.js";
 import { count } from "./format.js";
-import job, { action, around, facts, lastWeek, source, toggle } from "./job.js";
+import job, { around, facts, lastWeek, operatorButton, source, toggle } from "./job.js";
 import { keyLink, keySummary } from "./keys.js";
 import { problemLines, readProblems, staleLines } from "./problems.js";
 import { backfill } from "./repair.js";
@@ -68,9 +68,9 @@ function family(project, name) {
     const readers = graph.edges.filter((/** @type {{on: string}} */ edge) => edge.on === `${project}/${name}`);
     const flip = () => toggle(row, readers.length);
     return [
-      el("button", action(row, run, "first"), "Run now"),
-      row.schedule && !detail.spec.state && el("button", action(row, load), "Backfill"),
-      row.schedule && el("button", action(row, flip), switchedOff(row) ? "Enable" : "Disable"),
+      operatorButton(row, "Run now", run, "first"),
+      row.schedule && !detail.spec.state && operatorButton(row, "Backfill", load),
+      row.schedule && operatorButton(row, switchedOff(row) ? "Enable" : "Disable", flip),
     ];
   }
 

@@ -1,7 +1,7 @@
 // The dbt jobs of the graph. Each is a frame around its models, or one box while it is folded.
 import { getNewer } from "./api.js";
 import { nodeName } from "./dbt.js";
-import { el } from "./dom.js";
+import { actionButton } from "./dom.js";
 import { count } from "./format.js";
 import { parameters, remember, session } from "./session.js";
 import { reached, linksOf } from "./stage.js";
@@ -49,13 +49,15 @@ export function foldAll(frames) {
 export function foldButton(frame) {
   const shown = frame.models.length;
   const isCut = shown > 0 && shown < frame.model_count;
-  return el(
-    "button",
-    { type: "button", key: frame.job, class: "chip", on: { click: () => toggle(frame) } },
-    `${shown ? "Collapse" : "Expand"} ${jobOf(frame.job).job}: `,
-    isCut && `the ${shown} most urgent of `,
-    count(frame.model_count, "model"),
-    frame.outdated_count > 0 && `, ${frame.outdated_count} out of date`,
+  return actionButton(
+    [
+      `${shown ? "Collapse" : "Expand"} ${jobOf(frame.job).job}: `,
+      isCut && `the ${shown} most urgent of `,
+      count(frame.model_count, "model"),
+      frame.outdated_count > 0 && `, ${frame.outdated_count} out of date`,
+    ],
+    () => toggle(frame),
+    { key: frame.job, class: "chip" },
   );
 }
 

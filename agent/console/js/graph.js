@@ -2,7 +2,7 @@
 import { get, getGrouped, getNewer, part } from "./api.js";
 import { CELLS, legendOf, stateOf } from "./days.js";
 import { say } from "./dialogs.js";
-import { el, svg, thead } from "./dom.js";
+import { actionButton, el, linkButton, svg, thead } from "./dom.js";
 import { DAY, ZONE, count, dated, during, now, when } from "./format.js";
 import { foldAll, foldButton, readFrames, tableOf, toggle, withModels, withRelatedModels } from "./frames.js";
 import { fold, suggested } from "./groups.js";
@@ -405,7 +405,7 @@ function namespaces(items, edges, lanes, open) {
           el(
             "td",
             {},
-            el("button", { type: "button", class: "link", on: { click: () => open(lane) } }, el("b", {}, lane)),
+            linkButton(el("b", {}, lane), () => open(lane)),
           ),
           el("td", {}, own.length.toLocaleString("en-GB")),
           el(
@@ -462,7 +462,7 @@ function side(job, items, edges, reached, pick, toggle, only, always) {
                   "span",
                   { class: "row clip" },
                   icon(item.state),
-                  el("button", { type: "button", class: "link", on: { click: () => pick(id) } }, name),
+                  linkButton(name, () => pick(id)),
                 ),
                 note && el("span", { class: "quiet small nowrap" }, note),
               );
@@ -505,9 +505,8 @@ function side(job, items, edges, reached, pick, toggle, only, always) {
       "div",
       { class: "row" },
       job.run && el("a", { class: "button", href: runPath(job.run) }, "Open run"),
-      !always &&
-        el("button", { type: "button", "aria-pressed": String(only), on: { click: toggle } }, "Related jobs only"),
-      el("button", { type: "button", on: { click: () => pick(null) } }, "Clear selection"),
+      !always && actionButton("Related jobs only", toggle, { "aria-pressed": String(only) }),
+      actionButton("Clear selection", () => pick(null)),
     ),
     section(
       "Upstream",

@@ -4,7 +4,7 @@ import { Problem, get, getGrouped, getNewer, part, post, postOnce, query } from 
 import { callbackLines } from "./callbacks.js";
 import { codeView } from "./code.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
-import { crown, draw, el, own, roving, svg } from "./dom.js";
+import { crown, draw, el, linkButton, own, roving, svg } from "./dom.js";
 import {
   DAY,
   HOUR,
@@ -32,7 +32,7 @@ import { health } from "./keys.js";
 import { outdatedLines } from "./outdated.js";
 import { eventLines, problemLines, readProblems, staleLines } from "./problems.js";
 import { backfill } from "./repair.js";
-import { guarded, lacks, may } from "./rights.js";
+import { guardedButton, lacks, may } from "./rights.js";
 import { local, runNow } from "./run-now.js";
 import { describeSchedule, hasSwitch, switchedOff, unscheduled } from "./schedule.js";
 import { parameters, session } from "./session.js";
@@ -147,26 +147,14 @@ export default function job(project, name) {
           el(
             "div",
             { class: "row" },
-            el(
-              "button",
-              action(row, () => runNow(detail, row, record?.ranges[0]?.data?.to), "first"),
-              "Run now",
-            ),
+            operatorButton(row, "Run now", () => runNow(detail, row, record?.ranges[0]?.data?.to), "first"),
             row.schedule &&
               !state &&
-              el(
-                "button",
-                action(row, () =>
-                  backfill(`Backfill ${name}`, { jobs: [`${project}/${name}`] }, lastWeek(record), () => replay(row)),
-                ),
-                "Backfill",
+              operatorButton(row, "Backfill", () =>
+                backfill(`Backfill ${name}`, { jobs: [`${project}/${name}`] }, lastWeek(record), () => replay(row)),
               ),
             hasSwitch(row) &&
-              el(
-                "button",
-                action(row, () => toggle(row, readers.length)),
-                switchedOff(row) ? "Enable" : "Disable",
-              ),
+              operatorButton(row, switchedOff(row) ? "Enable" : "Disable", () => toggle(row, readers.length)),
           ),
         ),
         lines.length > 0 && el("ul", { class: "attention", "aria-label": "Problems" }, lines),
@@ -194,11 +182,7 @@ export default function job(project, name) {
                 el(
                   "p",
                   { class: "more" },
-                  el(
-                    "button",
-                    { type: "button", class: "link", on: { click: toggleSteps } },
-                    allSteps ? "Show fewer steps" : `Show ${count(hidden, "more step")}`,
-                  ),
+                  linkButton(allSteps ? "Show fewer steps" : `Show ${count(hidden, "more step")}`, toggleSteps),
                 ),
             ),
             failures(grid),
@@ -318,11 +302,7 @@ function trouble(row, grid, told) {
         "div",
         { class: "row" },
         el("a", { class: "button", href: runPath(latest.id) }, several ? "Open latest run" : "Open run"),
-        el(
-          "button",
-          action(row, () => retry(failed)),
-          several ? `Retry all ${failed.length}` : "Retry",
-        ),
+        operatorButton(row, several ? `Retry all ${failed.length}` : "Retry", () => retry(failed)),
       ),
     );
   }
@@ -398,13 +378,7 @@ function pastTicks(row, record, more) {
     record.ranges.length
       ? el("ul", { class: "list record" }, record.ranges.map(line))
       : el("p", { class: "quiet" }, "None yet"),
-    record.more &&
-      more &&
-      el(
-        "p",
-        { class: "more" },
-        el("button", { type: "button", class: "link", on: { click: more } }, "Show earlier runs"),
-      ),
+    record.more && more && el("p", { class: "more" }, linkButton("Show earlier runs", more)),
   );
 }
 
@@ -756,9 +730,9 @@ export function around(graph, project, name) {
 }
 
 // ---- actions ----
-/** The properties of a button for operators. @param {Job} row @param {() => unknown} click @param {string} [look] */
-export const action = (row, click, look) =>
-  guarded(lacks("operator", row), { class: look, type: "button", on: { click } });
+/** @param {Job} row @param {string} text @param {() => unknown} click @param {string} [look] */
+export const operatorButton = (row, text, click, look) =>
+  guardedButton(lacks("operator", row), text, click, { class: look });
 /** @param {Schemas["RecentRunView"][]} failed */
 const retry = (failed) =>
   Promise.all(failed.map(async (one) => (await get(`/runs/${one.id}`)).run)).then(

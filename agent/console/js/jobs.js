@@ -1,10 +1,10 @@
 // The list of jobs. The agent filters and sorts; the address has the filters, so that a view can be shared.
 import { getGrouped, part, post } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
-import { at, el, own, thead } from "./dom.js";
+import { actionButton, at, el, linkButton, own, thead } from "./dom.js";
 import { ZONE, count, listed, now, rough, span, tickTime, time } from "./format.js";
 import { keySummary } from "./keys.js";
-import { guarded, lacks } from "./rights.js";
+import { guardedButton, lacks } from "./rights.js";
 import { describeSchedule, hasSwitch, switchedOff, unscheduled } from "./schedule.js";
 import { parameters, remember, session } from "./session.js";
 import { badge, bars, fullyNamed } from "./states.js";
@@ -122,7 +122,7 @@ export default function jobs() {
             class: kind,
             "aria-sort": key === sort ? (key === "duration" ? "descending" : "ascending") : null,
           },
-          el("button", { type: "button", on: { click: () => change({ sort: key === "state" ? null : key }) } }, word),
+          actionButton(word, () => change({ sort: key === "state" ? null : key })),
         );
       return el(
         "div",
@@ -159,34 +159,25 @@ export default function jobs() {
               namespaces.map((name) => el("option", { value: name, selected: name === given.get("namespace") }, name)),
             ),
           label &&
-            el(
-              "button",
-              {
-                type: "button",
-                class: "chip",
-                "aria-pressed": "true",
-                "aria-label": `Remove the filter ${label}`,
-                on: { click: () => change({ label: null }) },
-              },
-              `${label} ×`,
-            ),
+            actionButton(`${label} ×`, () => change({ label: null }), {
+              class: "chip",
+              "aria-pressed": "true",
+              "aria-label": `Remove the filter ${label}`,
+            }),
           el(
             "div",
             { class: "chips", role: "group", "aria-label": "State" },
             CHOICES.filter(([key, , states]) => !RARE.has(key) || number(key, states) || state === key).map(
               ([key, word, states]) =>
-                el(
-                  "button",
+                actionButton(
+                  [word, el("span", { class: "count" }, number(key, states).toLocaleString("en-GB"))],
+                  () => change({ state: key }),
                   {
                     key,
-                    type: "button",
                     class: "chip",
                     "aria-pressed": String(key === state),
                     disabled: !number(key, states) && key !== state,
-                    on: { click: () => change({ state: key }) },
                   },
-                  word,
-                  el("span", { class: "count" }, number(key, states).toLocaleString("en-GB")),
                 ),
             ),
           ),
@@ -217,14 +208,7 @@ export default function jobs() {
               all || [...given.keys()].length
                 ? [
                     el("p", {}, "No jobs match these filters."),
-                    el(
-                      "button",
-                      {
-                        type: "button",
-                        on: { click: () => change({ q: null, namespace: null, state: null, label: null }) },
-                      },
-                      "Clear filters",
-                    ),
+                    actionButton("Clear filters", () => change({ q: null, namespace: null, state: null, label: null })),
                   ]
                 : [
                     el(
@@ -280,22 +264,12 @@ function selection(selected) {
     "div",
     { class: "row", role: "group", "aria-label": "Selected jobs" },
     el("span", { class: "soft" }, `${selected.size} selected`),
-    el("button", guarded(missing, { type: "button", on: { click: () => change(false) } }), "Disable"),
-    el("button", guarded(missing, { type: "button", on: { click: () => change(true) } }), "Enable"),
-    el(
-      "button",
-      {
-        type: "button",
-        class: "link",
-        on: {
-          click: () => {
-            selected.clear();
-            session.redraw();
-          },
-        },
-      },
-      "Clear selection",
-    ),
+    guardedButton(missing, "Disable", () => change(false)),
+    guardedButton(missing, "Enable", () => change(true)),
+    linkButton("Clear selection", () => {
+      selected.clear();
+      session.redraw();
+    }),
   );
 }
 

@@ -2,7 +2,7 @@
 import { LoggedOut, download, follow, get, part, query } from "./api.js";
 import { pieces } from "./ansi.js";
 import { say } from "./dialogs.js";
-import { draw, el, own } from "./dom.js";
+import { actionButton, draw, el, own } from "./dom.js";
 import { SECOND, clipped, count, seconds } from "./format.js";
 import { hasLog, label } from "./items.js";
 import { ERROR, INFO, WARNING, levelReader } from "./levels.js";
@@ -67,11 +67,7 @@ export function logView(choose) {
     hidden: true,
     on: { click: () => setFollowing(true) },
   });
-  const earlier = el(
-    "button",
-    { type: "button", class: "link earlier", hidden: true, on: { click: () => loadEarlier() } },
-    "Show earlier lines",
-  );
+  const earlier = actionButton("Show earlier lines", () => loadEarlier(), { class: "link earlier", hidden: true });
   const excerpt = el("figure", { class: "excerpt", hidden: true }); // the lines around an older match
   const note = el("p", { class: "quiet part", hidden: true });
   const hits = el("span", { class: "small quiet", role: "status" });
@@ -113,22 +109,14 @@ export function logView(choose) {
     el("option", { value: WARNING }, "Warnings and errors"),
     el("option", { value: ERROR }, "Errors"),
   );
-  const times = el(
-    "button",
-    {
-      type: "button",
-      "aria-pressed": "true",
-      on: { click: () => times.setAttribute("aria-pressed", String(!text.classList.toggle("bare"))) },
-    },
+  const times = actionButton(
     "Timestamps",
+    () => times.setAttribute("aria-pressed", String(!text.classList.toggle("bare"))),
+    { "aria-pressed": "true" },
   );
-  const followed = el(
-    "button",
-    { type: "button", "aria-pressed": "true", on: { click: () => setFollowing(!following) } },
-    "Follow",
-  );
+  const followed = actionButton("Follow", () => setFollowing(!following), { "aria-pressed": "true" });
   const where = el("span", { class: "quiet" });
-  const save = el("button", { type: "button", on: { click: () => saveAll().catch(notSaved) } }, "Download");
+  const save = actionButton("Download", () => saveAll().catch(notSaved));
   const node = own(
     el(
       "section",

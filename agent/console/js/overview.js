@@ -2,7 +2,7 @@
 import { get, getGrouped } from "./api.js";
 import { approvalList } from "./approvals.js";
 import { callbackLines } from "./callbacks.js";
-import { draw, el, own, svg } from "./dom.js";
+import { draw, el, linkButton, own, svg } from "./dom.js";
 import {
   DAY,
   HOUR,
@@ -34,7 +34,7 @@ import {
 import { gapLines } from "./gaps.js";
 import { outdatedModels } from "./outdated.js";
 import { repair } from "./repair.js";
-import { guarded, lacks } from "./rights.js";
+import { guardedButton, lacks } from "./rights.js";
 import { kindOf, ran, splitBar } from "./replay-grid.js";
 import { session } from "./session.js";
 import { badge, fullName, fullyNamed, icon, jobName, jobPath, progress, projectMark, runPath } from "./states.js";
@@ -149,12 +149,7 @@ function welcome(cluster) {
 /** @param {number} shown groups @param {number} all @param {() => void} click */
 const others = (shown, all, click) =>
   all > shown &&
-  el(
-    "p",
-    { class: "more quiet" },
-    `${shown} of ${all}. `,
-    shown < GROUPS_MAX && el("button", { type: "button", class: "link", on: { click } }, "Show more"),
-  );
+  el("p", { class: "more quiet" }, `${shown} of ${all}. `, shown < GROUPS_MAX && linkButton("Show more", click));
 
 /** The headline for the most urgent kind of problem, in the agent's words. @param {Problems | null} problems */
 function verdictOf(problems) {
@@ -205,11 +200,7 @@ function verdict(data, problems, all, more, paused) {
       ),
       el("span", { class: "quiet" }, open || rest.join(", ")),
       (mendsAll || (problems?.problem_count ?? 0) > 1) &&
-        el(
-          "button",
-          guarded(lacks("operator", { project: session.project }), { type: "button", class: "end", on: { click } }),
-          "Repair all",
-        ),
+        guardedButton(lacks("operator", { project: session.project }), "Repair all", click, { class: "end" }),
     ),
     shown.length + (problems?.problems.length ?? 0) > 0 &&
       el("ul", { class: "attention" }, problems && problemLines(problems), shown.map(trouble)),

@@ -1,14 +1,13 @@
 // What the lists of days and of tables share: filters and pages, which are kept in the address.
 import { get } from "./api.js";
-import { el } from "./dom.js";
+import { actionButton, el } from "./dom.js";
 import { parameters, remember, session } from "./session.js";
 
 const PAGE = 100; // rows
 const TYPING = 200; // milliseconds without a key before the agent is asked
 
 /** @param {string} text @param {(() => void) | false} click */
-export const button = (text, click) =>
-  el("button", { key: text, type: "button", disabled: !click, on: { click: click || (() => {}) } }, text);
+export const button = (text, click) => actionButton(text, click || (() => {}), { key: text, disabled: !click });
 
 /**
  * @template Answer
@@ -80,16 +79,10 @@ export function pagedList(Thing, ask, take, changed = () => {}, { size = PAGE, h
             el("option", { value, selected: value === given.get("namespace") }, value || "All namespaces"),
           ),
         ),
-      el(
-        "button",
-        {
-          type: "button",
-          class: "chip",
-          "aria-pressed": String(only),
-          on: { click: () => filter({ only_problems: only ? null : "true" }) },
-        },
-        "Only missing or stale",
-      ),
+      actionButton("Only missing or stale", () => filter({ only_problems: only ? null : "true" }), {
+        class: "chip",
+        "aria-pressed": String(only),
+      }),
       ...more,
     );
   }

@@ -19,7 +19,7 @@ import {
 import { groupLinks, jobsOfEntry, keysOf } from "./keys.js";
 import { repair } from "./repair.js";
 import { ran, splitBar } from "./replay-grid.js";
-import { guarded, lacks, lacksAll, may } from "./rights.js";
+import { guarded, guardedButton, lacks, lacksAll, may } from "./rights.js";
 import { session } from "./session.js";
 import { badge, fullName, fullyNamed, jobPath, projectMark, runPath, word } from "./states.js";
 import { firstOf, tableLink } from "./table-names.js";
@@ -189,27 +189,15 @@ const actions = (id, name, list, mend, roots, blocked = []) =>
     "div",
     { class: "act row" },
     mend &&
-      el(
-        "button",
-        guarded(lacksAll(roots), {
-          key: "repair",
-          type: "button",
-          class: "first",
-          "aria-label": `Repair ${name}`,
-          on: { click: () => mend(`Repair ${name}`) },
-        }),
-        "Repair",
-      ),
-    el(
-      "button",
-      guarded(lacksAll([...roots, ...blocked]), {
-        key: "dismiss",
-        type: "button",
-        "aria-label": `Dismiss ${name}`,
-        on: { click: () => dismiss(id, name, list) },
+      guardedButton(lacksAll(roots), "Repair", () => mend(`Repair ${name}`), {
+        key: "repair",
+        class: "first",
+        "aria-label": `Repair ${name}`,
       }),
-      "Dismiss",
-    ),
+    guardedButton(lacksAll([...roots, ...blocked]), "Dismiss", () => dismiss(id, name, list), {
+      key: "dismiss",
+      "aria-label": `Dismiss ${name}`,
+    }),
   );
 
 /** What repairs a group. Like its command, it keeps to the chosen project if the trouble begins there. */
@@ -457,16 +445,10 @@ export const eventLines = (answer) =>
   );
 /** @param {FailedEvent} one @param {string} text @param {(one: FailedEvent) => void} open */
 const eventButton = (one, text, open) =>
-  el(
-    "button",
-    guarded(lacks("operator", one), {
-      key: text,
-      type: "button",
-      "aria-label": `${text} ${one.event} for ${fullName(one)}`,
-      on: { click: () => open(one) },
-    }),
-    text,
-  );
+  guardedButton(lacks("operator", one), text, () => open(one), {
+    key: text,
+    "aria-label": `${text} ${one.event} for ${fullName(one)}`,
+  });
 /** @param {FailedEvent} one */
 function retryEvent(one) {
   ask({

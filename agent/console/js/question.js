@@ -1,7 +1,7 @@
 // The form that answers one question. It is built once, so it keeps what was typed and the attempt that was shown.
 import { Problem, part, post } from "./api.js";
 import { check, reasonField } from "./dialogs.js";
-import { draw, el, own } from "./dom.js";
+import { actionButton, draw, el, own } from "./dom.js";
 import { listed, time } from "./format.js";
 import { asText, parse, stringify } from "./json.js";
 import { lacks } from "./rights.js";
@@ -74,7 +74,7 @@ function controlsOf({ options, multiple, defaults }, send) {
   const button = (text, isFirst, chosen) => {
     // The second half of a double click may have been meant for what was here before.
     const click = (/** @type {MouseEvent} */ event) => event.detail < 2 && send(chosen());
-    return el("button", { type: "button", class: isFirst && "first", on: { click } }, text);
+    return actionButton(text, click, { class: isFirst && "first" });
   };
   if (!multiple && options.length <= BUTTONS)
     return { buttons: options.map((one) => button(one, one === (defaults[0] ?? "Approve"), () => [one])) };
@@ -159,7 +159,7 @@ export function questionForm(question, replace) {
         status,
         el("b", {}, outcome || (sending ? "Sending…" : "This request is no longer pending.")),
         " ",
-        newer && el("button", { type: "button", on: { click: () => replace(newer) } }, "Show the new request"),
+        newer && actionButton("Show the new request", () => replace(newer)),
       );
     },
   };

@@ -1,7 +1,7 @@
 // The dialog of a repair or backfill: its plan, what it leaves out and why, and how to include that.
 import { get, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
-import { el } from "./dom.js";
+import { actionButton, el } from "./dom.js";
 import { count, inExecutions, listed, period, sentence, withCode, withCommands } from "./format.js";
 import { groupLinks } from "./keys.js";
 import { planModels } from "./plan-models.js";
@@ -315,7 +315,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
         el(
           "p",
           { class: "row" },
-          el("button", { type: "button", on: { click: asReplay } }, "Replay instead"),
+          actionButton("Replay instead", asReplay),
           el("span", { class: "small quiet" }, "Selects runs by scheduled time, and skips the safety checks."),
         ),
     ],

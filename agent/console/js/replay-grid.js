@@ -1,5 +1,5 @@
 // A backfill, repair or replay as jobs by days of data, and its progress as a bar that is split by state.
-import { draw, el, own, roving, svg, thead } from "./dom.js";
+import { actionButton, draw, el, own, roving, svg, thead } from "./dom.js";
 import { count, dated, during, inExecutions, monthLabel } from "./format.js";
 import { session } from "./session.js";
 import { jobPath, projectMark, runPath, word } from "./states.js";
@@ -113,7 +113,7 @@ export function replayGrid() {
         session.refresh();
       };
       const disabled = offsets[name] + step < 0 || offsets[name] + step >= total;
-      return el("button", { key: words[index], type: "button", disabled, on: { click } }, words[index]);
+      return actionButton(words[index], click, { key: words[index], disabled });
     });
   /** @param {Grid["jobs"][number]} row @param {string[]} days @param {Schemas["ReplayedJobView"] | undefined} job */
   function line(row, days, job) {

@@ -18,7 +18,7 @@ import {
 } from "./format.js";
 import { keyLink } from "./keys.js";
 import { done, kindOf, ran, replayGrid, splitBar, told } from "./replay-grid.js";
-import { guarded, lacks } from "./rights.js";
+import { guardedButton, lacks } from "./rights.js";
 import { session } from "./session.js";
 import { KINDS, badge, fullName, projectMark } from "./states.js";
 import { firstOf, jobOf } from "./table-names.js";
@@ -204,16 +204,10 @@ function detail(replay, runs, grid) {
         "div",
         { class: "row" },
         ended(replay)
-          ? el(
-              "button",
-              guarded(missing, {
-                type: "button",
-                disabled: finished === replay.ticks && !failed && !replay.counts.cancelled && !replay.blocked,
-                on: { click: () => resume(replay) },
-              }),
-              "Resume",
-            )
-          : el("button", guarded(missing, { type: "button", on: { click: () => cancel(replay) } }), "Cancel"),
+          ? guardedButton(missing, "Resume", () => resume(replay), {
+              disabled: finished === replay.ticks && !failed && !replay.counts.cancelled && !replay.blocked,
+            })
+          : guardedButton(missing, "Cancel", () => cancel(replay)),
       ),
     ),
     splitBar(replay),

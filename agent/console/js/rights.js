@@ -1,5 +1,6 @@
 // What the user's grants allow. The agent decides; the console only says so beforehand.
 import { say } from "./dialogs.js";
+import { el } from "./dom.js";
 import { session } from "./session.js";
 
 /** @typedef {"viewer" | "operator" | "user" | "admin"} Role */
@@ -57,3 +58,11 @@ export const guarded = (missing, props) =>
         on: { click: () => say(`${missing}. Ask an admin for access.`) },
       }
     : props;
+
+/**
+ * Create a button that is disabled if a grant is missing.
+ * @param {string} missing from `lacks` @param {import("./dom.js").Child} text @param {() => unknown} click
+ * @param {import("./dom.js").Props} [props]
+ */
+export const guardedButton = (missing, text, click, props) =>
+  el("button", guarded(missing, { type: "button", ...props, on: { click } }), text);

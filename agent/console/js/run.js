@@ -4,7 +4,7 @@ import { get, part } from "./api.js";
 import { decisions, runQuestions } from "./approvals.js";
 import { codeView, lastPlace } from "./code.js";
 import { dbtNodes } from "./dbt.js";
-import { crown, el, own } from "./dom.js";
+import { actionButton, crown, el, linkButton, own } from "./dom.js";
 import {
   MINUTE,
   SECOND,
@@ -26,7 +26,7 @@ import { asText } from "./json.js";
 import { ALL, lastLine, lastOutput, logView } from "./log.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
 import { repair } from "./repair.js";
-import { guarded, lacksAll, may } from "./rights.js";
+import { guardedButton, lacksAll, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
 import { asks, attemptState, badge, fullName, jobName, jobPath, originOf, runPath, word } from "./states.js";
 import { MANY, stepGraph, stepsOf, urgentSteps } from "./steps.js";
@@ -197,7 +197,7 @@ export default function run(id) {
     };
     return [
       line && el("samp", {}, line),
-      place && el("button", { type: "button", class: "link place", on: { click } }, place.path, at),
+      place && actionButton([place.path, at], click, { class: "link place" }),
       nodes.failedSql(name),
     ];
   }
@@ -406,7 +406,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
   const closedRoots = [...new Set(roots.filter((root) => root.names_ticks).flatMap((root) => root.problem ?? []))];
   const stale = isStale(outlook);
   const click = () => repair(`Repair ${fullName(run)}`, { problems, stale }, closedRoots);
-  const mend = problems.length > 0 && el("button", guarded(missing, { type: "button", on: { click } }), "Repair");
+  const mend = problems.length > 0 && guardedButton(missing, "Repair", click);
   if (stale) {
     const lines = roots.map((root) => el("p", { class: "reason" }, el("b", {}, "Stale: "), `${root.why}.`));
     return el("div", { class: "why" }, lines, el("div", { class: "row" }, mend));
@@ -475,8 +475,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
       .filter((name) => steps.has(name))
       .slice(NAMED);
     const others = new Set([...otherItems, ...otherSteps]);
-    const link = (/** @type {string} */ name) =>
-      el("button", { type: "button", class: "link", on: { click: () => reveal(name) } }, el("b", {}, named(name)));
+    const link = (/** @type {string} */ name) => linkButton(el("b", {}, named(name)), () => reveal(name));
     return el(
       "div",
       { class: "why" },

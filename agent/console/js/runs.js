@@ -1,9 +1,9 @@
 // The list of runs, newest first, with actions on a selection. The address has the filters.
 import { openMany } from "./actions.js";
 import { get, getGrouped } from "./api.js";
-import { el, own, thead } from "./dom.js";
+import { actionButton, el, linkButton, own, thead } from "./dom.js";
 import { HOUR, SECOND, count, now, span, tickText, tickTime, time, withCode } from "./format.js";
-import { guarded, lacks } from "./rights.js";
+import { guardedButton, lacks } from "./rights.js";
 import { drawRuns } from "./runs-timeline.js";
 import { parameters, remember, session } from "./session.js";
 import { ORIGINS, badge, fullyNamed, originOf, runPath, shownState, word } from "./states.js";
@@ -127,14 +127,11 @@ export default function runs() {
     const chosen = answer.runs.filter((run) => selected.has(run.id));
     /** @param {"retry" | "cancel" | "mark"} action @param {string} text */
     const button = (action, text) =>
-      el(
-        "button",
-        guarded(lacks("operator", ...chosen), {
-          type: "button",
-          disabled: !chosen.length,
-          on: { click: () => openMany(action, chosen, (run) => selected.delete(run.id)) },
-        }),
+      guardedButton(
+        lacks("operator", ...chosen),
         text,
+        () => openMany(action, chosen, (run) => selected.delete(run.id)),
+        { disabled: !chosen.length },
       );
     const all = chosen.length === answer.runs.length;
     return el(
@@ -144,11 +141,7 @@ export default function runs() {
       button("cancel", "Cancel"),
       button("mark", "Mark"),
       el("span", { class: "soft", role: "status" }, `${chosen.length} selected`),
-      el(
-        "button",
-        { type: "button", class: "link", on: { click: () => select(answer.runs, !all) } },
-        all ? "Clear selection" : `Select all ${answer.runs.length}`,
-      ),
+      linkButton(all ? "Clear selection" : `Select all ${answer.runs.length}`, () => select(answer.runs, !all)),
     );
   }
 
@@ -213,7 +206,7 @@ export default function runs() {
           ),
           filter("origin", "Origin", "All origins", Object.entries(ORIGINS)),
           filter("hours", "Created", "Any time", Object.entries(AGES)),
-          el("button", { type: "button", "aria-pressed": String(asTimeline()), on: { click: toggle } }, "Timeline"),
+          actionButton("Timeline", toggle, { "aria-pressed": String(asTimeline()) }),
         ),
         answer.incomplete &&
           el("p", { class: "why" }, "Some finished runs are missing on this agent. Other agents may have them."),
@@ -235,21 +228,14 @@ export default function runs() {
               el("p", {}, filtered ? "No runs match these filters." : "No runs yet."),
               answer.notes.map((note) => el("p", { class: "small" }, withCode(note))),
               filtered &&
-                el(
-                  "button",
-                  {
-                    type: "button",
-                    on: { click: () => change(Object.fromEntries(FILTERS.map((name) => [name, null]))) },
-                  },
-                  "Clear filters",
-                ),
+                actionButton("Clear filters", () => change(Object.fromEntries(FILTERS.map((name) => [name, null])))),
             ),
         more &&
           el(
             "p",
             { class: "quiet" },
             limit < MOST
-              ? el("button", { type: "button", on: { click: extend } }, "Show older runs")
+              ? actionButton("Show older runs", extend)
               : `This list is limited to ${count(MOST, "run")}. Use the filters to find older ones.`,
           ),
       );

@@ -1,6 +1,6 @@
 // Signing in: at a provider, by authorization code with PKCE, or with a token. And signing out.
 import { anonymous, hasToken, identify, setToken, signOut } from "./api.js";
-import { el } from "./dom.js";
+import { el, linkButton } from "./dom.js";
 import { withCommands } from "./format.js";
 import { PREFIX, pathOf, session } from "./session.js";
 
@@ -147,11 +147,4 @@ function ask(why, issuers) {
 
 /** The button that signs out, if this tab has a token. */
 export const signOutButton = () =>
-  hasToken() && [
-    " ",
-    el(
-      "button",
-      { type: "button", class: "link", on: { click: () => signOut().finally(() => location.reload()) } },
-      "Sign out",
-    ),
-  ];
+  hasToken() && [" ", linkButton("Sign out", () => signOut().finally(() => location.reload()))];

@@ -1,5 +1,5 @@
 // A graph of boxes and arrows that scrolls and zooms: the jobs of a project, or the steps of a run.
-import { draw, el, own, roving, svg } from "./dom.js";
+import { actionButton, draw, el, own, roving, svg } from "./dom.js";
 import { shortened } from "./format.js";
 import { health } from "./keys.js";
 import { FRAMED_TALL, FRAME_PAD, LANE_HEAD, PAD, STEP, TALL, WIDE, place } from "./layout.js";
@@ -249,9 +249,9 @@ export function stageView(title, pick, keepsSize = false) {
     el(
       "div",
       { class: "row", role: "group", "aria-label": "Zoom" },
-      el("button", { type: "button", "aria-label": "Zoom out", on: { click: () => size(zoom / 1.2) } }, "−"),
-      el("button", { type: "button", on: { click: fit } }, "Fit"),
-      el("button", { type: "button", "aria-label": "Zoom in", on: { click: () => size(zoom * 1.2) } }, "+"),
+      actionButton("−", () => size(zoom / 1.2), { "aria-label": "Zoom out" }),
+      actionButton("Fit", fit),
+      actionButton("+", () => size(zoom * 1.2), { "aria-label": "Zoom in" }),
     );
   const isTooWide = () => stage.scrollWidth > stage.clientWidth + 1;
   return { node: stage, show, sizes, isTooWide, close: () => watcher.disconnect() };

@@ -1,5 +1,5 @@
 // The steps of a run as a graph, and which of many steps come first.
-import { el } from "./dom.js";
+import { el, linkButton } from "./dom.js";
 import { SECOND, count, span } from "./format.js";
 import { isApproval, urgency, worked } from "./items.js";
 import { columnsOf } from "./layout.js";
@@ -96,7 +96,7 @@ export function stepGraph(choose) {
             { class: "head" },
             el("h2", { id: "steps-title" }, "Steps"),
             el("span", { class: "quiet" }, count(steps, "step")),
-            opened.size > 0 && el("button", { type: "button", class: "link", on: { click: foldAll } }, "Collapse"),
+            opened.size > 0 && linkButton("Collapse", foldAll),
             steps > MANY && stage.sizes(),
           ),
           stage.node,

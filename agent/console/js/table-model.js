@@ -3,10 +3,10 @@ import { get, part, post, postOnce } from "./api.js";
 import { showCompiled } from "./compiled-sql.js";
 import { nodeName } from "./dbt.js";
 import { ask, check, reasonField } from "./dialogs.js";
-import { el, thead } from "./dom.js";
+import { el, linkButton, thead } from "./dom.js";
 import { count, withCode } from "./format.js";
 import { repair } from "./repair.js";
-import { guarded, lacks, may } from "./rights.js";
+import { guardedButton, lacks, may } from "./rights.js";
 import { session } from "./session.js";
 import { badge, runPath } from "./states.js";
 import { addsRows, jobOf, resultWord, shortName } from "./table-names.js";
@@ -96,8 +96,7 @@ export function oldCode(table, model) {
   const place = { ...jobOf(model.job), namespace: table.jobs.find((one) => one.job === model.job)?.namespace ?? "" };
   const selection = { jobs: [model.job], old_code: true, full_refresh: true, stale: true };
   /** @param {"user" | "operator"} role @param {string} word @param {() => void} click */
-  const button = (role, word, click) =>
-    el("button", guarded(lacks(role, place), { type: "button", class: "link", on: { click } }), word);
+  const button = (role, word, click) => guardedButton(lacks(role, place), word, click, { class: "link" });
   return el(
     "p",
     { class: "prose soft", key: "old-code" },
@@ -162,7 +161,7 @@ export function tableContent() {
           failures ? `${count(failures, "row")} ` : "",
           ["fail", "warn", "error"].includes(result) &&
             id.startsWith("test.") &&
-            el("button", { type: "button", class: "link", on: { click: () => showSql(table, id) } }, "SQL"),
+            linkButton("SQL", () => showSql(table, id)),
         ),
       );
     const counts = [...Map.groupBy(all, (one) => TESTS[one.result][1].toLowerCase())];

@@ -1,11 +1,11 @@
 // One table: how complete it is, its lineage, its content, and the newest ticks of its writers.
 import { get, query } from "./api.js";
-import { crown, el } from "./dom.js";
+import { actionButton, crown, el, linkButton } from "./dom.js";
 import { count, withCommands } from "./format.js";
 import { groupLinks } from "./keys.js";
 import { refreshButton } from "./outdated.js";
 import { repair } from "./repair.js";
-import { guarded, lacksAll, may } from "./rights.js";
+import { guarded, guardedButton, lacksAll, may } from "./rights.js";
 import { parameters, session } from "./session.js";
 import { LETTERS, stageView } from "./stage.js";
 import { badge, fullName, fullyNamed } from "./states.js";
@@ -98,10 +98,7 @@ export default function table() {
     for (const one of found.grouped_causes ?? []) if (may("operator", one)) jobs.push(`${one.project}/${one.job}`);
     const click = () =>
       repair(`Repair ${shortName(found.name)}`, { jobs, stale: found.state === "stale" || isOfSource });
-    return (
-      troubled.length > 0 &&
-      el("button", guarded(lacksAll(troubled), { type: "button", class: "first", on: { click } }), "Repair")
-    );
+    return troubled.length > 0 && guardedButton(lacksAll(troubled), "Repair", click, { class: "first" });
   }
   function buttons() {
     const { model, state } = found;
@@ -111,7 +108,7 @@ export default function table() {
     return [
       model.builds.some((one) => one.result !== "skipped") &&
         !model.id.startsWith("seed.") &&
-        el("button", { type: "button", key: "sql", on: { click: () => showSql(found) } }, "Compiled SQL"),
+        actionButton("Compiled SQL", () => showSql(found), { key: "sql" }),
       el("button", { ...builds, key: "build" }, "Build"),
       found.outdated && state === "stale" ? jobsOf([model.job]).map(refreshButton) : lacksData && repairButton(),
     ];
@@ -127,8 +124,7 @@ export default function table() {
       { class: "head" },
       el("h2", {}, "Lineage"),
       el("span", { class: "quiet" }, found.lineage?.cut && "the nearest ", count(all, "table")),
-      all > near &&
-        el("button", { type: "button", class: "link", on: { click } }, whole ? "Direct dependencies only" : "Show all"),
+      all > near && linkButton(whole ? "Direct dependencies only" : "Show all", click),
       all > 2 * NAMED && stage.sizes(),
     );
   }

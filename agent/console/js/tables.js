@@ -1,6 +1,6 @@
 // The list of tables: how complete each is, and which jobs write and read it.
 import { getNewer } from "./api.js";
-import { el, thead } from "./dom.js";
+import { actionButton, el, thead } from "./dom.js";
 import { groupLinks } from "./keys.js";
 import { pagedList } from "./paged-list.js";
 import { parameters } from "./session.js";
@@ -81,11 +81,7 @@ export default function tables() {
     const kinds = new Set(["", ...KINDS, kind, ...(answer?.tables.map((table) => table.kind ?? "") ?? [])]);
     const click = () => list.filter({ by: isGrouped() ? null : "job" });
     return [
-      el(
-        "button",
-        { type: "button", class: "chip", "aria-pressed": String(isGrouped()), on: { click } },
-        "Group by job",
-      ),
+      actionButton("Group by job", click, { class: "chip", "aria-pressed": String(isGrouped()) }),
       el(
         "select",
         { key: "kind", "aria-label": "Type", on: { change: (event) => list.filter({ kind: event.target.value }) } },

@@ -1,7 +1,7 @@
 // The tabs of a run: its log, code, rendered files, outputs, the changes since the last success, and notes.
 import { Problem, get, post } from "./api.js";
 import { say } from "./dialogs.js";
-import { draw, el, own, roving } from "./dom.js";
+import { actionButton, draw, el, linkButton, own, roving } from "./dom.js";
 import { bytes, clipped, count, sentence, time, withCommands } from "./format.js";
 import { labels } from "./items.js";
 import { readRunState, runState, stateHooks } from "./job-state.js";
@@ -34,20 +34,10 @@ const PATHS = { files: "assets", outputs: "outputs", diff: "diff?success=true" }
 
 /** @param {() => void} extend */
 export const showMore = (extend) =>
-  el(
-    "button",
-    {
-      type: "button",
-      class: "link",
-      on: {
-        click: () => {
-          extend();
-          session.redraw();
-        },
-      },
-    },
-    "Show more",
-  );
+  linkButton("Show more", () => {
+    extend();
+    session.redraw();
+  });
 /** @param {string} text */
 const quiet = (text) => el("p", { class: "quiet" }, text);
 
@@ -123,18 +113,10 @@ export function tabsView(log, code) {
       draw(
         bar,
         tabsOf(run).map(([tab, title]) =>
-          el(
-            "button",
-            {
-              key: tab,
-              type: "button",
-              role: "tab",
-              id: `tab-${tab}`,
-              "aria-selected": String(tab === shown),
-              on: { click: () => show(tab) },
-            },
-            title,
-            tab === "notes" && noted > 0 && el("span", { class: "quiet" }, noted),
+          actionButton(
+            [title, tab === "notes" && noted > 0 && el("span", { class: "quiet" }, noted)],
+            () => show(tab),
+            { key: tab, role: "tab", id: `tab-${tab}`, "aria-selected": String(tab === shown) },
           ),
         ),
       );
