@@ -1,5 +1,5 @@
 // Dialogs: confirmations that say what an action does, the list of keys; and messages.
-import { actionButton, at, draw, el, linkButton } from "./dom.js";
+import { actionButton, at, draw, el, formField, linkButton } from "./dom.js";
 import { withCommands } from "./format.js";
 
 /** @typedef {import("./dom.js").Child} Child */
@@ -111,10 +111,8 @@ export const check = (props, text, help) =>
   );
 /** @param {boolean} required @param {string} [help] */
 export const reasonField = (required, help = "Recorded in the audit log") =>
-  el(
-    "label",
-    { class: "field" },
-    el("span", {}, "Reason"),
+  formField(
+    "Reason",
     el("input", { name: "reason", required, maxlength: 400, autocomplete: "off" }),
     el("small", {}, help),
   );

@@ -71,6 +71,8 @@ export const thead = (...cells) => el("thead", {}, el("tr", {}, ...cells));
 export const actionButton = (text, click, props) => el("button", { type: "button", ...props, on: { click } }, text);
 /** Create a button that looks like a link. @param {Child} text @param {Handlers[string]} click */
 export const linkButton = (text, click) => actionButton(text, click, { class: "link" });
+/** Create a form field with its label. @param {Child} label @param {...Child} content */
+export const formField = (label, ...content) => el("label", { class: "field" }, el("span", {}, label), content);
 /**
  * Create the top of a page about one thing.
  * @param {Child[]} path the parts of its breadcrumb

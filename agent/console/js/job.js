@@ -4,7 +4,7 @@ import { Problem, get, getGrouped, getNewer, part, post, postOnce, query } from 
 import { callbackLines } from "./callbacks.js";
 import { codeView } from "./code.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
-import { crown, draw, el, linkButton, own, roving, svg } from "./dom.js";
+import { crown, draw, el, formField, linkButton, own, roving, svg } from "./dom.js";
 import {
   DAY,
   HOUR,
@@ -791,29 +791,15 @@ function replay(row) {
       el(
         "div",
         { class: "row" },
-        el(
-          "label",
-          { class: "field" },
-          el("span", {}, "First scheduled date"),
-          el("input", { type: "date", name: "from", value: days(3), required: true }),
-        ),
-        el(
-          "label",
-          { class: "field" },
-          el("span", {}, "Last scheduled date"),
-          el("input", { type: "date", name: "to", value: days(1), required: true }),
-        ),
-        el(
-          "label",
-          { class: "field" },
-          el("span", {}, "Parallel runs"),
+        formField("First scheduled date", el("input", { type: "date", name: "from", value: days(3), required: true })),
+        formField("Last scheduled date", el("input", { type: "date", name: "to", value: days(1), required: true })),
+        formField(
+          "Parallel runs",
           el("input", { type: "number", name: "parallel", min: 1, max: 100, value: 2, required: true }),
         ),
       ),
-      el(
-        "label",
-        { class: "field" },
-        el("span", {}, "Existing runs"),
+      formField(
+        "Existing runs",
         el(
           "select",
           { name: "which" },

@@ -1,7 +1,7 @@
 // The form that answers one question. It is built once, so it keeps what was typed and the attempt that was shown.
 import { Problem, part, post } from "./api.js";
 import { check, reasonField } from "./dialogs.js";
-import { actionButton, draw, el, own } from "./dom.js";
+import { actionButton, draw, el, formField, own } from "./dom.js";
 import { listed, time } from "./format.js";
 import { asText, parse, stringify } from "./json.js";
 import { lacks } from "./rights.js";
@@ -54,10 +54,8 @@ function fieldOf(name, param) {
       if (/^[+-]?\d+$/.test(typed.trim())) return BigInt(typed);
       return Number.isFinite(+typed) ? +typed : typed; // the agent refuses the text
     },
-    node: el(
-      "label",
-      { class: "field" },
-      el("span", {}, asText(schema.title ?? name), input.required && el("span", { class: "quiet" }, " (required)")),
+    node: formField(
+      [asText(schema.title ?? name), input.required && el("span", { class: "quiet" }, " (required)")],
       input,
       param.description && el("small", {}, param.description),
       type === "json" && !choices && el("small", {}, "Enter JSON"),

@@ -1,7 +1,7 @@
 // The dialog of a repair or backfill: its plan, what it leaves out and why, and how to include that.
 import { get, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
-import { actionButton, el } from "./dom.js";
+import { actionButton, el, formField } from "./dom.js";
 import { count, inExecutions, listed, period, sentence, withCode, withCommands } from "./format.js";
 import { groupLinks } from "./keys.js";
 import { planModels } from "./plan-models.js";
@@ -274,12 +274,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
   }
   /** @param {string} name @param {string} text */
   const dayField = (name, text) =>
-    el(
-      "label",
-      { class: "field" },
-      el("span", {}, text),
-      el("input", { type: "date", name, value: selection.backfill[name], required: true }),
-    );
+    formField(text, el("input", { type: "date", name, value: selection.backfill[name], required: true }));
   const asReplay = () => {
     box.close();
     replay?.();
@@ -291,10 +286,8 @@ export function repair(title, selection, closed = [], replay = undefined) {
     body: [
       asksDays && el("div", { class: "row" }, dayField("from", "First day"), dayField("to", "Last day")),
       selection.partitions &&
-        el(
-          "label",
-          { class: "field" },
-          el("span", {}, "Keys, separated by commas"),
+        formField(
+          "Keys, separated by commas",
           el("input", { name: "partitions", placeholder: "All keys", autocomplete: "off" }),
         ),
       selection.backfill &&

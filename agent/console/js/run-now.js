@@ -1,7 +1,7 @@
 // The form that starts a run of a job with its params, alone or with the jobs around it.
 import { get, part, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
-import { el } from "./dom.js";
+import { el, formField } from "./dom.js";
 import { MINUTE, ZONE, count, listed, now, withCode } from "./format.js";
 import { lacks } from "./rights.js";
 import { session } from "./session.js";
@@ -80,15 +80,13 @@ async function others(row, scope) {
 }
 /** The fields for the day of the data, or else for a time. @param {string | undefined} day */
 function timeFields(day) {
-  /** @param {string} text @param {import("./dom.js").Child[]} more */
-  const field = (text, ...more) => el("label", { class: "field" }, el("span", {}, text), more);
   if (day)
     return [
-      field("Data date", el("input", { type: "date", name: "day", value: day, required: true })),
-      el("div", { hidden: true }, field("Window", el("select", { name: "at" }))),
+      formField("Data date", el("input", { type: "date", name: "day", value: day, required: true })),
+      el("div", { hidden: true }, formField("Window", el("select", { name: "at" }))),
     ];
   const value = local(Math.floor(now() / MINUTE) * MINUTE);
-  return field(
+  return formField(
     "Scheduled time",
     el("input", { type: "datetime-local", name: "at", value, required: true }),
     el("small", {}, `${ZONE}. Determines the run's data window.`),
@@ -152,21 +150,17 @@ export function runNow(detail, job, day, keys) {
     title: `Run ${job.name} now`,
     word: "Run now",
     body: [
-      keys && el("label", { class: "field" }, el("span", {}, "Key"), el("select", { name: "partition" }, choices)),
+      keys && formField("Key", el("select", { name: "partition" }, choices)),
       timeFields(day),
       params.map(([name, param]) =>
         param.type === "boolean" && !isComputed(param)
           ? check({ name: `param ${name}`, checked: param.default === "true" }, name, param.description)
-          : el(
-              "label",
-              { class: "field" },
-              el(
-                "span",
-                {},
+          : formField(
+              [
                 name,
                 param.default === null &&
                   el("span", { class: "quiet" }, isRequired(param) ? " (required)" : " (optional)"),
-              ),
+              ],
               paramField(name, param, Boolean(missing(param))),
               param.description && el("small", {}, param.description),
               param.type === "json" && el("small", {}, "JSON, such as ", el("code", {}, '{"key": "value"}')),
@@ -175,10 +169,8 @@ export function runNow(detail, job, day, keys) {
             ),
       ),
       !params.length && el("p", { class: "quiet" }, "This job has no parameters."),
-      el(
-        "label",
-        { class: "field" },
-        el("span", {}, "Jobs to run"),
+      formField(
+        "Jobs to run",
         el(
           "select",
           { name: "scope" },

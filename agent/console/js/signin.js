@@ -1,6 +1,6 @@
 // Signing in: at a provider, by authorization code with PKCE, or with a token. And signing out.
 import { anonymous, hasToken, identify, setToken, signOut } from "./api.js";
-import { el, linkButton } from "./dom.js";
+import { el, formField, linkButton } from "./dom.js";
 import { withCommands } from "./format.js";
 import { PREFIX, pathOf, session } from "./session.js";
 
@@ -61,7 +61,7 @@ function showCode(response) {
       el("code", {}, "prime login"),
       ". Do not share it: anyone with this code can sign in as you.",
     ),
-    el("label", { class: "field" }, el("span", {}, "Code"), field),
+    formField("Code", field),
     el("div", { class: "last" }, el("button", {}, "Open the web UI"), copy),
   );
   field.select();
@@ -101,10 +101,8 @@ function ask(why, issuers) {
     failure.hidden = false;
   };
   const token = el("input", { type: "password", autocomplete: "off", required: true, spellcheck: "false" });
-  const field = el(
-    "label",
-    { class: "field" },
-    el("span", {}, "Token"),
+  const field = formField(
+    "Token",
     token,
     el("small", {}, "An admin can create one with ", el("code", {}, "prime token new"), "."),
   );
