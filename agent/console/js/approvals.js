@@ -1,6 +1,6 @@
 // Questions that wait for a person: their list in the overview, and those of a run on its page.
 import { get, getNewer } from "./api.js";
-import { el } from "./dom.js";
+import { el, titledSection } from "./dom.js";
 import { clipped, count, tickText, tickTime, time } from "./format.js";
 import { deciders, questionForm } from "./question.js";
 import { parameters, session } from "./session.js";
@@ -66,15 +66,12 @@ export function approvalList() {
       const found = approvals.filter(matches).sort((one, other) => +other.may_decide - +one.may_decide);
       const shown = found.slice(0, most);
       const search = { type: "search", "aria-label": "Search approval requests", placeholder: "Job, text or approver" };
-      return el(
-        "section",
-        { "aria-labelledby": "approvals-title" },
-        el(
-          "div",
-          { class: "head" },
-          el("h2", { id: "approvals-title" }, count(total, "pending approval")),
-          (total > FIRST || wanted) && el("input", { ...search, class: "end", value: wanted, on: { input } }),
-        ),
+      return titledSection(
+        {
+          title: count(total, "pending approval"),
+          titleId: "approvals-title",
+          extras: (total > FIRST || wanted) && el("input", { ...search, class: "end", value: wanted, on: { input } }),
+        },
         el("ul", { class: "attention" }, shown.map(line)),
         shown.length < total &&
           el(

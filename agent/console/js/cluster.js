@@ -1,7 +1,7 @@
 // The cluster: its agents, notifications that could not be delivered, and the audit log.
 import { get, part, post } from "./api.js";
 import { ask, say } from "./dialogs.js";
-import { el, thead } from "./dom.js";
+import { el, pageHeading, thead, titledSection } from "./dom.js";
 import { bytes, count, rough, now, time } from "./format.js";
 import { guardedButton, lacks, may } from "./rights.js";
 import { session } from "./session.js";
@@ -51,23 +51,13 @@ export default function cluster() {
         el(
           "section",
           {},
-          el(
-            "div",
-            { class: "head" },
-            el(
-              "h1",
-              {},
-              data.leader
-                ? away
-                  ? `${away} of ${count(data.agents.length, "agent")} ${away === 1 ? "is" : "are"} unavailable`
-                  : `The cluster is ${data.paused_since ? "paused" : "healthy"}`
-                : "The cluster has no leader",
-            ),
-            el(
-              "span",
-              { class: "quiet" },
-              `${data.cluster}, term ${data.term}, ${taken} of ${count(slots, "slot")} in use`,
-            ),
+          pageHeading(
+            data.leader
+              ? away
+                ? `${away} of ${count(data.agents.length, "agent")} ${away === 1 ? "is" : "are"} unavailable`
+                : `The cluster is ${data.paused_since ? "paused" : "healthy"}`
+              : "The cluster has no leader",
+            `${data.cluster}, term ${data.term}, ${taken} of ${count(slots, "slot")} in use`,
           ),
           !data.leader &&
             el(
@@ -116,20 +106,17 @@ export default function cluster() {
                 ? `${count(data.mirror.behind, "run")} behind`
                 : "up to date",
           ),
-        el(
-          "section",
-          {},
-          el(
-            "div",
-            { class: "head" },
-            el("h2", {}, "Undelivered notifications"),
-            events.waiting + events.given_up > 0 &&
+        titledSection(
+          {
+            title: "Undelivered notifications",
+            extras:
+              events.waiting + events.given_up > 0 &&
               el(
                 "span",
                 { class: "quiet" },
                 `${events.waiting} waiting, ${events.given_up} abandoned since the cluster was created`,
               ),
-          ),
+          },
           el(
             "ul",
             { class: "list" },
@@ -137,10 +124,8 @@ export default function cluster() {
           ),
         ),
         may("admin") &&
-          el(
-            "section",
-            {},
-            el("div", { class: "head" }, el("h2", {}, "Audit log")),
+          titledSection(
+            { title: "Audit log" },
             changes(audit?.changes.slice(-FIRST) ?? []),
             (audit?.changes.length ?? 0) > FIRST &&
               el(

@@ -1,7 +1,7 @@
 // The nodes of an attempt of the task `dbt`, from its output `details`. It has the failed ones first.
 import { get } from "./api.js";
 import { showCompiled } from "./compiled-sql.js";
-import { el, linkButton } from "./dom.js";
+import { el, linkButton, titledSection } from "./dom.js";
 import { count, span } from "./format.js";
 import { session } from "./session.js";
 import { badge } from "./states.js";
@@ -123,15 +123,8 @@ export function dbtNodes() {
         wanted = event.target.value.trim().toLowerCase();
         session.redraw();
       };
-      return el(
-        "section",
-        { key: "nodes", class: "nodes", "aria-labelledby": "nodes-title" },
-        el(
-          "div",
-          { class: "head" },
-          el("h2", { id: "nodes-title" }, title),
-          el("span", { class: "quiet" }, summary(nodes)),
-        ),
+      return titledSection(
+        { title, titleId: "nodes-title", key: "nodes", class: "nodes", remark: summary(nodes) },
         many &&
           el(
             "div",

@@ -74,6 +74,19 @@ export const linkButton = (text, click) => actionButton(text, click, { class: "l
 /** Create a form field with its label. @param {Child} label @param {...Child} content */
 export const formField = (label, ...content) => el("label", { class: "field" }, el("span", {}, label), content);
 /**
+ * Create a section with a heading. `remark` and `extras` follow the title, and `titleId` makes the title the section's
+ * accessible name.
+ * @param {Props & {title: Child, titleId?: string, remark?: Child, extras?: Child}} props @param {...Child} content
+ */
+export function titledSection({ title, titleId, remark, extras, ...props }, ...content) {
+  const note = remark !== undefined && el("span", { class: "quiet" }, remark);
+  const head = el("div", { class: "head" }, el("h2", { id: titleId }, title), note, extras);
+  return el("section", { "aria-labelledby": titleId, ...props }, head, content);
+}
+/** Create the heading of a list page. @param {Child} title @param {Child} remark */
+export const pageHeading = (title, remark) =>
+  el("div", { class: "head" }, el("h1", {}, title), el("span", { class: "quiet" }, remark));
+/**
  * Create the top of a page about one thing.
  * @param {Child[]} path the parts of its breadcrumb
  * @param {Child[]} title @param {Child[]} facts @param {Child} actions

@@ -2,7 +2,7 @@
 import { Problem, get, getGrouped, part, query } from "./api.js";
 import { codeView } from "./code.js";
 import days from "./days.js";
-import { crown, el } from "./dom.js";
+import { crown, el, titledSection } from "./dom.js";
 import { count } from "./format.js";
 import job, { around, facts, lastWeek, operatorButton, source, toggle } from "./job.js";
 import { keyLink, keySummary } from "./keys.js";
@@ -126,10 +126,8 @@ function keyList(project, { name, set, keys }) {
     return el("li", { key }, keyLink({ project, name }, key), el("span", { class: "quiet" }, dates));
   });
   const total = el("span", { class: "quiet" }, count(keys.length, "key"), removed > 0 && `, ${removed} removed`);
-  return el(
-    "section",
-    {},
-    el("div", { class: "head" }, el("h2", {}, set ? `Keys in ${set}` : "Keys"), total),
+  return titledSection(
+    { title: set ? `Keys in ${set}` : "Keys", extras: total },
     keys.length > 0 && el("ul", { class: "list pairs choices", tabindex: 0, "aria-label": "Keys" }, lines),
     set && el("p", { class: "more soft" }, "To add a key, run ", el("code", {}, `prime partition add ${set} KEY`)),
   );

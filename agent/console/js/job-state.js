@@ -1,6 +1,6 @@
 // The state that a job keeps between its runs: on the job's page, and before and after a run.
 import { get } from "./api.js";
-import { el } from "./dom.js";
+import { el, titledSection } from "./dom.js";
 import { time } from "./format.js";
 import { stringify } from "./json.js";
 import { runPath } from "./states.js";
@@ -15,21 +15,14 @@ const json = (value) => el("pre", { tabindex: 0, class: "json" }, stringify(valu
 
 /** @param {Schemas["StateValueAnswer"]} state */
 export const jobState = ({ value, run, updated_at }) =>
-  el(
-    "section",
-    { "aria-labelledby": "state-title" },
-    el(
-      "div",
-      { class: "head" },
-      el("h2", { id: "state-title" }, "State"),
-      el(
-        "span",
-        { class: "quiet" },
-        updated_at
-          ? ["Set by ", run ? el("a", { href: runPath(run) }, "a run") : "a user", " ", time(updated_at)]
-          : "Initial value",
-      ),
-    ),
+  titledSection(
+    {
+      title: "State",
+      titleId: "state-title",
+      remark: updated_at
+        ? ["Set by ", run ? el("a", { href: runPath(run) }, "a run") : "a user", " ", time(updated_at)]
+        : "Initial value",
+    },
     json(value),
   );
 

@@ -4,7 +4,7 @@ import { Problem, get, getGrouped, getNewer, part, post, postOnce, query } from 
 import { callbackLines } from "./callbacks.js";
 import { codeView } from "./code.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
-import { crown, draw, el, formField, linkButton, own, roving, svg } from "./dom.js";
+import { crown, draw, el, formField, linkButton, own, roving, svg, titledSection } from "./dom.js";
 import {
   DAY,
   HOUR,
@@ -166,17 +166,16 @@ export default function job(project, name) {
             "div",
             { class: "stack" },
             record && pastTicks(row, record, ranges < 1000 && more),
-            el(
-              "section",
-              { "aria-labelledby": "runs-title" },
-              el(
-                "div",
-                { class: "head" },
-                el("h2", { id: "runs-title" }, "Runs"),
-                el("span", { class: "quiet" }, grid.runs.length ? "Run durations and instance states" : ""),
-                el("a", { class: "small quiet", href: `/ui/runs${query({ project, job: name })}` }, "View as list"),
-                parameters().has("around") && el("a", { class: "small", href: jobPath(row) }, "Show latest"),
-              ),
+            titledSection(
+              {
+                title: "Runs",
+                titleId: "runs-title",
+                remark: grid.runs.length ? "Run durations and instance states" : "",
+                extras: [
+                  el("a", { class: "small quiet", href: `/ui/runs${query({ project, job: name })}` }, "View as list"),
+                  parameters().has("around") && el("a", { class: "small", href: jobPath(row) }, "Show latest"),
+                ],
+              },
               grid.runs.length ? place : el("p", { class: "quiet" }, "No runs yet"),
               hidden > 0 &&
                 el(
@@ -218,12 +217,7 @@ export default function job(project, name) {
 
 /** The code and the definition. @param {ReturnType<typeof codeView>} code @param {Schemas["JobDetailView"]} detail */
 export const source = (code, detail) => [
-  el(
-    "section",
-    { "aria-labelledby": "code-title" },
-    el("div", { class: "head" }, el("h2", { id: "code-title" }, "Code")),
-    code.view(),
-  ),
+  titledSection({ title: "Code", titleId: "code-title" }, code.view()),
   el(
     "details",
     { key: "spec" },
@@ -360,21 +354,20 @@ function pastTicks(row, record, more) {
       el("span", { class: "quiet" }, withCode(notes.filter(Boolean).join(", "))),
     );
   };
-  return el(
-    "section",
-    { "aria-labelledby": "ticks-title" },
-    el(
-      "div",
-      { class: "head" },
-      el("h2", { id: "ticks-title" }, "Schedule history"),
-      !record.complete && el("span", { class: "quiet" }, "Earlier results are still being indexed"),
-      parameters().has("until") && el("a", { class: "small", href: jobPath(row) }, "Show latest"),
-      el(
-        "a",
-        { class: "small quiet", href: `/ui/days${query({ project: row.project, search: row.name })}` },
-        "View by day",
-      ),
-    ),
+  return titledSection(
+    {
+      title: "Schedule history",
+      titleId: "ticks-title",
+      extras: [
+        !record.complete && el("span", { class: "quiet" }, "Earlier results are still being indexed"),
+        parameters().has("until") && el("a", { class: "small", href: jobPath(row) }, "Show latest"),
+        el(
+          "a",
+          { class: "small quiet", href: `/ui/days${query({ project: row.project, search: row.name })}` },
+          "View by day",
+        ),
+      ],
+    },
     record.ranges.length
       ? el("ul", { class: "list record" }, record.ranges.map(line))
       : el("p", { class: "quiet" }, "None yet"),
@@ -547,10 +540,8 @@ function failures(grid) {
     .filter((run) => FAILED.has(run.state))
     .slice(-5)
     .reverse();
-  return el(
-    "section",
-    {},
-    el("div", { class: "head" }, el("h2", {}, "Recent failures")),
+  return titledSection(
+    { title: "Recent failures" },
     el(
       "ul",
       { class: "list reasons" },
@@ -587,10 +578,8 @@ function upcoming(row, ticks, withMissed) {
   const zone = row.schedule?.location ?? ZONE;
   const missed = ticks.past.filter((tick) => withMissed && tick.state === "missed").slice(0, 3);
   return [
-    el(
-      "section",
-      {},
-      el("div", { class: "head" }, el("h2", {}, "Upcoming runs")),
+    titledSection(
+      { title: "Upcoming runs" },
       el(
         "ol",
         { class: "list" },
@@ -631,10 +620,8 @@ function upcoming(row, ticks, withMissed) {
       ),
     ),
     missed.length > 0 &&
-      el(
-        "section",
-        {},
-        el("div", { class: "head" }, el("h2", {}, "Missed runs")),
+      titledSection(
+        { title: "Missed runs" },
         el(
           "ul",
           { class: "list" },
@@ -705,15 +692,15 @@ export function around(graph, project, name) {
         list.length > 50 && el("li", { class: "quiet" }, `and ${count(list.length - 50, "other")}`),
       ),
     );
-  return el(
-    "section",
-    {},
-    el(
-      "div",
-      { class: "head" },
-      el("h2", {}, "Dependencies"),
-      el("a", { class: "small quiet", href: `/ui/graph?project=${part(project)}&job=${part(box)}` }, "View in graph"),
-    ),
+  return titledSection(
+    {
+      title: "Dependencies",
+      extras: el(
+        "a",
+        { class: "small quiet", href: `/ui/graph?project=${part(project)}&job=${part(box)}` },
+        "View in graph",
+      ),
+    },
     el(
       "div",
       { class: "stack tight" },

@@ -2,7 +2,7 @@
 import { post } from "./api.js";
 import { nodeName } from "./dbt.js";
 import { ask, check, reasonField } from "./dialogs.js";
-import { el } from "./dom.js";
+import { el, titledSection } from "./dom.js";
 import { count, during, listed } from "./format.js";
 import { repair } from "./repair.js";
 import { guarded, lacks } from "./rights.js";
@@ -139,15 +139,13 @@ export function outdatedModels(answer) {
   const { outdated_models: models, outdated_model_count: total } = answer;
   const lines = outdatedLines(answer);
   if (!lines.length) return null;
-  return el(
-    "section",
-    { "aria-labelledby": "outdated-title", key: "outdated" },
-    el(
-      "div",
-      { class: "head" },
-      el("h2", { id: "outdated-title" }, count(total, "out-of-date model")),
-      el("span", { class: "quiet" }, "Rows may be missing or wrong even though dbt succeeded"),
-    ),
+  return titledSection(
+    {
+      title: count(total, "out-of-date model"),
+      titleId: "outdated-title",
+      key: "outdated",
+      remark: "Rows may be missing or wrong even though dbt succeeded",
+    },
     el("ul", { class: "attention" }, lines),
     total > models.length &&
       el(

@@ -2,7 +2,7 @@
 import { get, getGrouped } from "./api.js";
 import { approvalList } from "./approvals.js";
 import { callbackLines } from "./callbacks.js";
-import { draw, el, linkButton, own, svg } from "./dom.js";
+import { draw, el, linkButton, own, svg, titledSection } from "./dom.js";
 import {
   DAY,
   HOUR,
@@ -220,73 +220,53 @@ function verdict(data, problems, all, more, paused) {
 /** @param {Problems} problems @param {() => void} more */
 const failedCallbacks = (problems, more) =>
   problems.failed_callback_count > 0 &&
-  el(
-    "section",
-    { "aria-labelledby": "callbacks-title", key: "failed-callbacks" },
-    el(
-      "div",
-      { class: "head" },
-      el("h2", { id: "callbacks-title" }, count(problems.failed_callback_count, "failed callback")),
-    ),
+  titledSection(
+    {
+      title: count(problems.failed_callback_count, "failed callback"),
+      titleId: "callbacks-title",
+      key: "failed-callbacks",
+    },
     el("ul", { class: "attention" }, callbackLines(problems)),
     others(problems.failed_callbacks.length, problems.failed_callback_count, more),
   );
 /** @param {Problems} problems @param {() => void} more */
 const failedEvents = (problems, more) =>
   problems.failed_event_count > 0 &&
-  el(
-    "section",
-    { "aria-labelledby": "events-title", key: "failed-events" },
-    el("div", { class: "head" }, el("h2", { id: "events-title" }, count(problems.failed_event_count, "failed event"))),
+  titledSection(
+    { title: count(problems.failed_event_count, "failed event"), titleId: "events-title", key: "failed-events" },
     el("ul", { class: "attention" }, eventLines(problems)),
     others(problems.failed_events.length, problems.failed_event_count, more),
   );
 /** @param {Problems} problems @param {() => void} more */
 const stale = (problems, more) =>
   problems.stale_count > 0 &&
-  el(
-    "section",
-    { "aria-labelledby": "stale-title" },
-    el(
-      "div",
-      { class: "head" },
-      el("h2", { id: "stale-title" }, staleTitle(problems)),
-      el("span", { class: "quiet" }, "These runs succeeded, but their data is out of date"),
-    ),
+  titledSection(
+    {
+      title: staleTitle(problems),
+      titleId: "stale-title",
+      remark: "These runs succeeded, but their data is out of date",
+    },
     el("ul", { class: "attention" }, staleLines(problems)),
     others(problems.stale.length, problems.stale_count, more),
   );
 /** @param {Problems} problems @param {() => void} more */
 const uncovered = (problems, more) =>
   problems.uncovered_count > 0 &&
-  el(
-    "section",
-    { "aria-labelledby": "gaps-title", key: "gaps" },
-    el(
-      "div",
-      { class: "head" },
-      el("h2", { id: "gaps-title" }, "Gaps"),
-      el("span", { class: "quiet" }, "No run covered these periods. Nothing is blocked"),
-    ),
+  titledSection(
+    { title: "Gaps", titleId: "gaps-title", key: "gaps", remark: "No run covered these periods. Nothing is blocked" },
     el("ul", { class: "attention" }, gapLines(problems)),
     others(problems.uncovered.flatMap(jobsOfEntry).length, problems.uncovered_count, more),
   );
 /** @param {Problems} problems @param {() => void} more */
 const doubtful = (problems, more) =>
   problems.doubtful_tick_count > 0 &&
-  el(
-    "section",
-    { "aria-labelledby": "doubtful-title", key: "doubtful" },
-    el(
-      "div",
-      { class: "head" },
-      el("h2", { id: "doubtful-title" }, "Low row counts"),
-      el(
-        "span",
-        { class: "quiet" },
-        `${problems.doubtful_tick_count} with far fewer rows than usual. Nothing is blocked`,
-      ),
-    ),
+  titledSection(
+    {
+      title: "Low row counts",
+      titleId: "doubtful-title",
+      key: "doubtful",
+      remark: `${problems.doubtful_tick_count} with far fewer rows than usual. Nothing is blocked`,
+    },
     el("ul", { class: "attention" }, doubtLines(problems)),
     others(problems.doubtful_ticks.flatMap(jobsOfEntry).length, problems.doubtful_tick_count, more),
   );
@@ -359,19 +339,13 @@ function activity(data, ruler) {
       ),
       text,
     );
-  return el(
-    "section",
-    { class: "ruler", "aria-labelledby": "ruler-title" },
-    el(
-      "div",
-      { class: "head" },
-      el("h2", { id: "ruler-title" }, "Runs per half hour"),
-      el(
-        "span",
-        { class: "quiet" },
-        `${ended.toLocaleString("en-GB")} in the last 24 hours, ${failed.toLocaleString("en-GB")} failed`,
-      ),
-      el(
+  return titledSection(
+    {
+      title: "Runs per half hour",
+      titleId: "ruler-title",
+      class: "ruler",
+      remark: `${ended.toLocaleString("en-GB")} in the last 24 hours, ${failed.toLocaleString("en-GB")} failed`,
+      extras: el(
         "span",
         { class: "legend" },
         key("success", "succeeded", 0),
@@ -380,7 +354,7 @@ function activity(data, ruler) {
         key("running", "unfinished", 0),
         key("planned", "scheduled", 0.5),
       ),
-    ),
+    },
     ruler,
   );
 }
@@ -487,10 +461,8 @@ function drawRuler(place, steps) {
 // ---- lists ----
 /** @param {string} title @param {import("./dom.js").Child} lines @param {string} kind @param {string} empty */
 const section = (title, lines, kind, empty) =>
-  el(
-    "section",
-    {},
-    el("div", { class: "head" }, el("h2", {}, title)),
+  titledSection(
+    { title },
     el(
       "ul",
       { class: kind },

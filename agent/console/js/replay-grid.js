@@ -1,5 +1,5 @@
 // A backfill, repair or replay as jobs by days of data, and its progress as a bar that is split by state.
-import { actionButton, draw, el, own, roving, svg, thead } from "./dom.js";
+import { actionButton, draw, el, own, roving, svg, thead, titledSection } from "./dom.js";
 import { count, dated, during, inExecutions, monthLabel } from "./format.js";
 import { session } from "./session.js";
 import { jobPath, projectMark, runPath, word } from "./states.js";
@@ -142,25 +142,23 @@ export function replayGrid() {
         pager("job_offset", grid.jobs_total, ["Previous jobs", "Next jobs"]),
         pager("day_offset", grid.days_total, ["Earlier", "Later"]),
       ];
-      return el(
-        "section",
-        {},
-        el(
-          "div",
-          { class: "head" },
-          el("h2", {}, "Progress by job and day"),
-          el("span", { class: "quiet" }, count(grid.jobs_total, "job"), grid.days[0] && `, ${during(grid.days)}`),
-          el(
-            "span",
-            { class: "legend" },
-            Object.entries(CELLS)
-              .filter(([state]) => used.has(state))
-              .map(([, [look, sign, text]]) =>
-                el("span", {}, el("i", { class: `cell ${look}`, "aria-hidden": "true" }, sign), text),
-              ),
-          ),
-          pagers.some(Boolean) && el("span", { class: "row" }, pagers),
-        ),
+      return titledSection(
+        {
+          title: "Progress by job and day",
+          remark: [count(grid.jobs_total, "job"), grid.days[0] && `, ${during(grid.days)}`],
+          extras: [
+            el(
+              "span",
+              { class: "legend" },
+              Object.entries(CELLS)
+                .filter(([state]) => used.has(state))
+                .map(([, [look, sign, text]]) =>
+                  el("span", {}, el("i", { class: `cell ${look}`, "aria-hidden": "true" }, sign), text),
+                ),
+            ),
+            pagers.some(Boolean) && el("span", { class: "row" }, pagers),
+          ],
+        },
         place,
       );
     },

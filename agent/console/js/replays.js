@@ -1,7 +1,7 @@
 // Backfills, repairs and replays: how far each has come by job and day, what it waits for; cancel and resume.
 import { get, getGrouped, part, post } from "./api.js";
 import { ask, check } from "./dialogs.js";
-import { crown, el, thead } from "./dom.js";
+import { crown, el, pageHeading, thead } from "./dom.js";
 import {
   clock,
   count,
@@ -95,12 +95,7 @@ function list(all) {
   return el(
     "div",
     { class: "sheet" },
-    el(
-      "div",
-      { class: "head" },
-      el("h1", {}, "Backfills and repairs"),
-      el("span", { class: "quiet" }, all.length ? `${all.filter((one) => !ended(one)).length} unfinished` : ""),
-    ),
+    pageHeading("Backfills and repairs", all.length ? `${all.filter((one) => !ended(one)).length} unfinished` : ""),
     all.length
       ? el(
           "div",

@@ -4,7 +4,7 @@ import { get, part } from "./api.js";
 import { decisions, runQuestions } from "./approvals.js";
 import { codeView, lastPlace } from "./code.js";
 import { dbtNodes } from "./dbt.js";
-import { actionButton, crown, el, linkButton, own } from "./dom.js";
+import { actionButton, crown, el, linkButton, own, titledSection } from "./dom.js";
 import {
   MINUTE,
   SECOND,
@@ -297,15 +297,8 @@ export default function run(id) {
         deletedFiles(run),
         graph.view(run.instances),
         run.instances.length > 0 &&
-          el(
-            "section",
-            { "aria-labelledby": "timeline-title" },
-            el(
-              "div",
-              { class: "head" },
-              el("h2", { id: "timeline-title" }, "Timeline"),
-              el("span", { class: "quiet" }, estimate(expected())),
-            ),
+          titledSection(
+            { title: "Timeline", titleId: "timeline-title", remark: estimate(expected()) },
             filter(),
             timeline,
           ),

@@ -1,5 +1,5 @@
 // The steps of a run as a graph, and which of many steps come first.
-import { el, linkButton } from "./dom.js";
+import { linkButton, titledSection } from "./dom.js";
 import { SECOND, count, span } from "./format.js";
 import { isApproval, urgency, worked } from "./items.js";
 import { columnsOf } from "./layout.js";
@@ -88,17 +88,14 @@ export function stepGraph(choose) {
       const steps = stepsOf(instances).length;
       return (
         steps > 1 &&
-        el(
-          "section",
-          { class: "step-graph", "aria-labelledby": "steps-title" },
-          el(
-            "div",
-            { class: "head" },
-            el("h2", { id: "steps-title" }, "Steps"),
-            el("span", { class: "quiet" }, count(steps, "step")),
-            opened.size > 0 && linkButton("Collapse", foldAll),
-            steps > MANY && stage.sizes(),
-          ),
+        titledSection(
+          {
+            title: "Steps",
+            titleId: "steps-title",
+            class: "step-graph",
+            remark: count(steps, "step"),
+            extras: [opened.size > 0 && linkButton("Collapse", foldAll), steps > MANY && stage.sizes()],
+          },
           stage.node,
         )
       );

@@ -3,7 +3,7 @@ import { get, part, post, postOnce } from "./api.js";
 import { showCompiled } from "./compiled-sql.js";
 import { nodeName } from "./dbt.js";
 import { ask, check, reasonField } from "./dialogs.js";
-import { el, linkButton, thead } from "./dom.js";
+import { el, linkButton, thead, titledSection } from "./dom.js";
 import { count, withCode } from "./format.js";
 import { repair } from "./repair.js";
 import { guardedButton, lacks, may } from "./rights.js";
@@ -32,12 +32,7 @@ const TESTS = {
 
 /** @param {string} title @param {Child} remark @param {...Child} content */
 const section = (title, remark, ...content) =>
-  el(
-    "section",
-    { key: title, "aria-label": title },
-    el("div", { class: "head" }, el("h2", {}, title), el("span", { class: "quiet" }, remark)),
-    content,
-  );
+  titledSection({ title, key: title, "aria-label": title, remark }, content);
 
 /** Ask, and start a run of only this model. @param {Table} table @param {Model} model */
 export function build(table, model) {

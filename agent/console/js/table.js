@@ -1,6 +1,6 @@
 // One table: how complete it is, its lineage, its content, and the newest ticks of its writers.
 import { get, query } from "./api.js";
-import { actionButton, crown, el, linkButton } from "./dom.js";
+import { actionButton, crown, el, linkButton, titledSection } from "./dom.js";
 import { count, withCommands } from "./format.js";
 import { groupLinks } from "./keys.js";
 import { refreshButton } from "./outdated.js";
@@ -205,10 +205,8 @@ export default function table() {
         ),
         content(found),
         [...Map.groupBy(found.ticks, (tick) => tick.job)].map(([key, ticks]) =>
-          el(
-            "section",
-            { key },
-            el("div", { class: "head" }, el("h2", {}, `Recent runs of ${fullName(jobOf(key))}`)),
+          titledSection(
+            { title: `Recent runs of ${fullName(jobOf(key))}`, key },
             !found.model?.builds?.length && tickChart(ticks),
             tickList(ticks, addsRows(found.kind)),
           ),
