@@ -4,7 +4,7 @@ import { ask, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
 import { time } from "./format.js";
 import { withOutput } from "./problems.js";
-import { guarded, lacks } from "./rights.js";
+import { guardedButton, lacks } from "./rights.js";
 import { session } from "./session.js";
 import { badge, fullName, fullyNamed, runPath } from "./states.js";
 
@@ -15,10 +15,8 @@ export const callbackLines = (answer) => (answer.failed_callbacks ?? []).map(lin
 
 /** @param {Callback} one */
 function line(one) {
-  const button = guarded(lacks("operator", one), {
-    type: "button",
+  const button = guardedButton(lacks("operator", one), "Dismiss", () => dismiss(one), {
     "aria-label": `Dismiss failed callbacks for ${fullName(one)}`,
-    on: { click: () => dismiss(one) },
   });
   return el(
     "li",
@@ -31,7 +29,7 @@ function line(one) {
       el("p", { class: "soft reason" }, `${one.callback}: `, withOutput(one)),
     ),
     el("div", { class: "since" }, el("p", {}, "1 callback"), el("p", { class: "quiet small" }, time(one.failed_at))),
-    el("div", { class: "act row" }, el("button", button, "Dismiss")),
+    el("div", { class: "act row" }, button),
   );
 }
 

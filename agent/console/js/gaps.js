@@ -5,7 +5,7 @@ import { el } from "./dom.js";
 import { count, dataText, sentence, withCode } from "./format.js";
 import { jobsOfEntry, keysOf } from "./keys.js";
 import { backfill } from "./repair.js";
-import { guarded, lacks } from "./rights.js";
+import { guardedButton, lacks } from "./rights.js";
 import { session } from "./session.js";
 import { badge, fullName, fullyNamed } from "./states.js";
 import { firstOf, jobLink } from "./table-names.js";
@@ -61,8 +61,11 @@ function line(entry) {
   /** @param {string} text @param {(entry: Entry, name: string) => void} open @param {string | null} look */
   const button = (text, open, look) => {
     const click = () => open(entry, name);
-    const props = { key: text, type: "button", class: look, "aria-label": `${text} ${name}`, on: { click } };
-    return el("button", guarded(lacks("operator", entry), props), text);
+    return guardedButton(lacks("operator", entry), text, click, {
+      key: text,
+      class: look,
+      "aria-label": `${text} ${name}`,
+    });
   };
   return el(
     "li",

@@ -5,7 +5,7 @@ import { ask, check, reasonField } from "./dialogs.js";
 import { el, titledSection } from "./dom.js";
 import { count, during, listed } from "./format.js";
 import { repair } from "./repair.js";
-import { guarded, lacks } from "./rights.js";
+import { guardedButton, lacks } from "./rights.js";
 import { session } from "./session.js";
 import { badge, fullName, fullyNamed } from "./states.js";
 import { CAUSES, firstOf, jobLink, tableLink } from "./table-names.js";
@@ -26,8 +26,11 @@ const namesOf = (jobs) => listed(jobs.map(fullName), NAMED);
 function refreshOf(jobs) {
   const title = `Full refresh of ${namesOf(jobs)}`;
   const click = () => repair(title, { jobs: jobs.map(keyOf), full_refresh: true, stale: true });
-  const props = { key: "refresh", type: "button", class: "first", "aria-label": title, on: { click } };
-  return el("button", guarded(lacks("user", ...jobs), props), "Full refresh");
+  return guardedButton(lacks("user", ...jobs), "Full refresh", click, {
+    key: "refresh",
+    class: "first",
+    "aria-label": title,
+  });
 }
 /** The same for one job. @param {Job} job */
 export const refreshButton = (job) => refreshOf([job]);
@@ -81,12 +84,10 @@ function jobLine(models, seen) {
   const own = new Set(jobs.map(keyOf));
   const readers = [...new Set(models.flatMap((model) => model.readers))].filter((reader) => !own.has(reader));
   const rest = models.slice(NAMED);
-  const dismissal = {
+  const dismissal = guardedButton(lacks("operator", ...jobs), "Dismiss", () => dismiss(models, seen), {
     key: "dismiss",
-    type: "button",
     "aria-label": `Dismiss models in ${namesOf(jobs)}`,
-    on: { click: () => dismiss(models, seen) },
-  };
+  });
   return el(
     "li",
     { key: keyOf(jobs[0]) },
@@ -105,12 +106,7 @@ function jobLine(models, seen) {
         el("p", { class: "soft small" }, "Read by ", firstOf(readers.slice(0, NAMED).map(jobLink), readers.length)),
     ),
     el("div", { class: "since" }, el("p", {}, count(models.length, "model"))),
-    el(
-      "div",
-      { class: "act row" },
-      models.some((model) => model.refreshable) && refreshOf(jobs),
-      el("button", guarded(lacks("operator", ...jobs), dismissal), "Dismiss"),
-    ),
+    el("div", { class: "act row" }, models.some((model) => model.refreshable) && refreshOf(jobs), dismissal),
   );
 }
 

@@ -19,7 +19,7 @@ import {
 import { groupLinks, jobsOfEntry, keysOf } from "./keys.js";
 import { repair } from "./repair.js";
 import { ran, splitBar } from "./replay-grid.js";
-import { guarded, guardedButton, lacks, lacksAll, may } from "./rights.js";
+import { guardedButton, lacks, lacksAll, may } from "./rights.js";
 import { session } from "./session.js";
 import { badge, fullName, fullyNamed, jobPath, projectMark, runPath, word } from "./states.js";
 import { firstOf, tableLink } from "./table-names.js";
@@ -329,11 +329,9 @@ export const staleLines = (answer) =>
       one.revised_job_count > 1 ? `${one.revised_job_count} revised jobs` : fullName(one.grouped_roots?.[0] ?? one);
     const name = `the days downstream of ${roots}`;
     const mend = (/** @type {string} */ title) => repair(title, { ...selection(one, answer), stale: true });
-    const dismissal = guarded(lacksAll(one.ticks), {
-      type: "button",
+    const dismissal = guardedButton(lacksAll(one.ticks), "Dismiss", () => dismiss(one.id, name, answer), {
       class: "link",
       "aria-label": `Dismiss ${name}`,
-      on: { click: () => dismiss(one.id, name, answer) },
     });
     return el(
       "li",
@@ -350,7 +348,7 @@ export const staleLines = (answer) =>
             "p",
             { class: "soft small", key: "refresh" },
             "These jobs read out-of-date models. A full refresh of the models also reruns them. ",
-            el("button", dismissal, "Dismiss"),
+            dismissal,
           ),
         details(one.id, one.ticks, one.stale_ticks),
       ),
@@ -371,8 +369,7 @@ export const doubtLines = (answer) =>
     const name = `${fullName(one)}, ${tickText(one)}`;
     /** @param {string} text @param {() => void} click */
     const button = (text, click) => {
-      const props = { key: text, type: "button", "aria-label": `${text}: ${name}`, on: { click } };
-      return el("button", guarded(lacks("operator", one), props), text);
+      return guardedButton(lacks("operator", one), text, click, { key: text, "aria-label": `${text}: ${name}` });
     };
     return el(
       "li",

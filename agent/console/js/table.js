@@ -5,7 +5,7 @@ import { count, withCommands } from "./format.js";
 import { groupLinks } from "./keys.js";
 import { refreshButton } from "./outdated.js";
 import { repair } from "./repair.js";
-import { guarded, guardedButton, lacksAll, may } from "./rights.js";
+import { guardedButton, lacksAll, may } from "./rights.js";
 import { parameters, session } from "./session.js";
 import { LETTERS, stageView } from "./stage.js";
 import { badge, fullName, fullyNamed } from "./states.js";
@@ -104,12 +104,11 @@ export default function table() {
     const { model, state } = found;
     const lacksData = ["open", "stale"].includes(state);
     if (!model?.builds) return lacksData && repairButton(); // older agents send no builds
-    const builds = guarded(lacksAll(jobsOf([model.job])), { type: "button", on: { click: () => build(found, model) } });
     return [
       model.builds.some((one) => one.result !== "skipped") &&
         !model.id.startsWith("seed.") &&
         actionButton("Compiled SQL", () => showSql(found), { key: "sql" }),
-      el("button", { ...builds, key: "build" }, "Build"),
+      guardedButton(lacksAll(jobsOf([model.job])), "Build", () => build(found, model), { key: "build" }),
       found.outdated && state === "stale" ? jobsOf([model.job]).map(refreshButton) : lacksData && repairButton(),
     ];
   }
