@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import asdict
 from datetime import datetime
 
 import msgspec
@@ -219,19 +220,7 @@ def jobs_applied(done: Accepted) -> c.JobsAppliedView:
 
 def problems(items: Iterable[Problem]) -> list[s.ProblemView]:
     """Convert errors and warnings in submitted files."""
-    return [
-        s.ProblemView(
-            file=problem.file,
-            line=problem.line,
-            column=problem.column,
-            key=problem.key,
-            message=problem.message,
-            severity=problem.severity,
-            code=problem.code,
-            name=problem.name,
-        )
-        for problem in items
-    ]
+    return [s.ProblemView(**asdict(problem)) for problem in items]
 
 
 def job(project: str, name: str, row: Job, schedules: Schedules) -> c.JobView:

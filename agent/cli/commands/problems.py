@@ -632,16 +632,11 @@ def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project
     if ids and (jobs or period):
         fail("expected either --problem ID, or jobs and a period; --project and --namespace narrow both", USAGE)
     events = {key: value for key in ("runs", "events") if (value := options.pop(key))}  # older agents refuse the keys
-    if not options["doubtful"]:
-        del options["doubtful"]  # older agents refuse the key
+    for key in ("doubtful", "models", "uncovered", "callbacks"):
+        if not options[key]:
+            del options[key]  # older agents refuse the key
     if not any((ids, jobs, period, options["namespace"], "runs" in events)):
         fail("expected --problem ID, --run RUN, jobs, --namespace or a period", USAGE)
-    if not options["models"]:
-        del options["models"]  # older agents refuse the key
-    if not options["uncovered"]:
-        del options["uncovered"]  # older agents refuse the key
-    if not options["callbacks"]:
-        del options["callbacks"]  # older agents refuse the key
     by_id = ids or ("runs" in events and not jobs)
     selection = {**({"problems": ids, "project": project} if by_id else _jobs(jobs, project)), **period, **events}
     response = client.post(("problems", "dismiss"), cast("api.DismissBody", options | selection), read_s=READ_S)
