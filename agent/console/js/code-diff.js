@@ -1,5 +1,6 @@
 // The dialog of a change of code: its diff, the days that keep the old code, and their repair.
 import { get } from "./api.js";
+import { showDialog } from "./dialogs.js";
 import { el } from "./dom.js";
 import { count, during, listed, sentence } from "./format.js";
 import { repair } from "./repair.js";
@@ -53,29 +54,16 @@ export async function showCodeChange(job, change) {
     repair(`Rerun ${fullName(job)} with the current code`, selection);
   };
   const action = { type: "button", class: "first", disabled: !record.old.ticks, on: { click: restate } };
-  /** @type {HTMLDialogElement} */
-  const box = el(
-    "dialog",
+  const box = showDialog(
     { class: "wide", "aria-label": title },
+    el("h2", {}, title),
+    oldDays(record),
+    el("div", { class: "code-diff" }, diff instanceof Error ? el("p", {}, sentence(diff.message)) : differences(diff)),
     el(
-      "form",
-      { method: "dialog" },
-      el("h2", {}, title),
-      oldDays(record),
-      el(
-        "div",
-        { class: "code-diff" },
-        diff instanceof Error ? el("p", {}, sentence(diff.message)) : differences(diff),
-      ),
-      el(
-        "div",
-        { class: "last" },
-        el("button", { autofocus: true }, "Close"),
-        el("button", guarded(lacksAll([job]), action), "Repair old days"),
-      ),
+      "div",
+      { class: "last" },
+      el("button", { autofocus: true }, "Close"),
+      el("button", guarded(lacksAll([job]), action), "Repair old days"),
     ),
   );
-  box.addEventListener("close", () => box.remove());
-  document.body.append(box);
-  box.showModal();
 }

@@ -1,4 +1,5 @@
 // The dialog with the compiled SQL of a dbt model or test.
+import { showDialog } from "./dialogs.js";
 import { el } from "./dom.js";
 import { sentence } from "./format.js";
 import { highlighted } from "./highlight.js";
@@ -31,19 +32,10 @@ export async function showCompiled(name, request) {
       el("div", { class: "code", tabindex: 0, role: "group", "aria-label": "SQL" }, highlighted(sql, "sql").map(line)),
     ),
   ];
-  /** @type {HTMLDialogElement} */
-  const box = el(
-    "dialog",
+  const box = showDialog(
     { class: "sql", "aria-label": title },
-    el(
-      "form",
-      { method: "dialog" },
-      el("h2", {}, title),
-      found instanceof Error ? el("p", {}, sentence(found.message)) : content(found),
-      el("div", { class: "last" }, el("button", { autofocus: true }, "Close")),
-    ),
+    el("h2", {}, title),
+    found instanceof Error ? el("p", {}, sentence(found.message)) : content(found),
+    el("div", { class: "last" }, el("button", { autofocus: true }, "Close")),
   );
-  box.addEventListener("close", () => box.remove());
-  document.body.append(box);
-  box.showModal();
 }

@@ -132,29 +132,33 @@ const KEYS = [
   ["?", "Show this list"],
 ];
 export function showKeys() {
-  const box = el(
-    "dialog",
+  showDialog(
     { "aria-labelledby": "keys-title" },
+    el("h2", { id: "keys-title" }, "Keyboard shortcuts"),
     el(
-      "form",
-      { method: "dialog" },
-      el("h2", { id: "keys-title" }, "Keyboard shortcuts"),
-      el(
-        "dl",
-        { class: "keys" },
-        KEYS.map(([key, does]) => [
-          el(
-            "dt",
-            {},
-            key.split(" ").map((one) => [el("kbd", {}, one), " "]),
-          ),
-          el("dd", {}, does),
-        ]),
-      ),
-      el("div", { class: "last" }, el("button", {}, "Close")),
+      "dl",
+      { class: "keys" },
+      KEYS.map(([key, does]) => [
+        el(
+          "dt",
+          {},
+          key.split(" ").map((one) => [el("kbd", {}, one), " "]),
+        ),
+        el("dd", {}, does),
+      ]),
     ),
+    el("div", { class: "last" }, el("button", {}, "Close")),
   );
+}
+
+/**
+ * Show a modal dialog that its submit button closes.
+ * @param {import("./dom.js").Props} props @param {...Child} content
+ */
+export function showDialog(props, ...content) {
+  const box = el("dialog", props, el("form", { method: "dialog" }, content));
   box.addEventListener("close", () => box.remove());
   document.body.append(box);
   box.showModal();
+  return box;
 }
