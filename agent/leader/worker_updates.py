@@ -10,7 +10,6 @@ import asyncio
 from typing import NamedTuple
 
 from agent.replication.replica import Replica
-from agent.runtable import levels
 from agent.runtable.indexes.change_list import Follower
 from agent.runtable.rows.model import Run, Slot
 from agent.runtable.table import Table
@@ -57,13 +56,6 @@ def _orders_of(run: Run) -> set[_Order]:
     }
 
 
-def _unable_to_catch_up(table: Table) -> set[str]:
-    """Return the agents of earlier releases. They need every entry promptly, or their clients would see old data."""
-    if table.rows.level >= levels.CATCH_UP:
-        return set()
-    return {agent.id for agent in table.rows.agents.values() if agent.level < levels.CATCH_UP}
-
-
 async def run_worker_updates(replica: Replica) -> None:
     """Update workers while this agent leads a cluster with delayed learners. Ends when cancelled."""
 
@@ -75,7 +67,7 @@ async def run_worker_updates(replica: Replica) -> None:
         changed = replica.changed_if(is_needed)
         if is_needed():
             agents = replica.table.rows.agents
-            due = orders.changed_agents(replica.table) | _unable_to_catch_up(replica.table)
+            due = orders.changed_agents(replica.table)
             for name in sorted(due & agents.keys()):
                 replica.update_learner(agents[name].node)
         else:

@@ -16,7 +16,6 @@ HUMAN_INPUT: Final = 20  # the task of a DAG can ask a person
 DAG_LIMITS: Final = 20  # `pool_slots` and `max_active_tis_per_dag` take effect
 VALUE_CRC: Final = 21  # the pieces of a large value can have a CRC-32C in place of a SHA-256
 LEDGER: Final = 21  # incremental dbt models have a ledger, and can be refreshed
-CATCH_UP: Final = 23  # a delayed learner catches up before it answers a request
 MEMORY: Final = 23  # agents declare their memory, and instances reserve it
 EXCEPTIONS: Final = 23  # problems are grouped by their exception, and their announcements store it
 MIRROR_OWNER: Final = 23  # the mirror database records which cluster and restore it belongs to

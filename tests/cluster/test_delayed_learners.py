@@ -14,7 +14,7 @@ from agent.leader.worker_updates import run_worker_updates
 from agent.leases.manager import AskLease, Granted, Leases
 from agent.replication import catch_up, driver
 from agent.runtable import commands as c
-from agent.runtable.levels import CATCH_UP, NEWEST
+from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.model import Origin
 from agent.util.clock import loop_time
@@ -124,21 +124,6 @@ async def test_an_assignment_and_a_cancellation_reach_their_worker_at_once(tmp_p
             updated = await having(cancelled.index, learners)
             assert learner in updated
             assert len(updated) <= 2  # and one whose turn it was
-
-
-@in_virtual_time
-async def test_learners_of_an_earlier_release_get_every_entry_at_once_p6(tmp_path, slow_turns):
-    async with fleet(tmp_path) as (_agents, leader, learners):
-        older = learners[:3]
-        rows = leader.replica.table.rows
-        rows.level = CATCH_UP - 1
-        for learner in older:
-            rows.agents[f"a{learner.node}"].level = rows.level
-        leader.go(run_worker_updates(leader.replica))
-        for _ in range(3):
-            updated = await having(await write(leader), learners)
-            assert updated[:3] == older
-            assert len(updated) <= 4  # and one whose turn it was
 
 
 @in_virtual_time
