@@ -73,7 +73,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",
@@ -83,6 +83,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.RUN,
         handler=_decide,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
 )

@@ -249,7 +249,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_overview,
-        refusals=(404,),
     ),
     Route(
         method="GET",
@@ -259,7 +258,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
-        refusals=(404, 422),
+        refusals=(422,),
     ),
     Route(
         method="GET",
@@ -269,7 +268,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.JOB,
         handler=_grid,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="GET",
@@ -279,7 +278,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.JOB,
         handler=_job_code,
-        refusals=(404, 410),
+        refusals=(410,),
     ),
     Route(
         method="GET",
@@ -289,6 +288,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.RUN,
         handler=_run_code,
-        refusals=(404, 409, 410),
+        refusals=(409, 410),
     ),
 )

@@ -315,7 +315,6 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_show_project,
-        refusals=(404,),
     ),
     Route(
         method="PUT",
@@ -345,7 +344,6 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_list_plugins,
-        refusals=(404,),
     ),
     Route(
         method="POST",
@@ -365,7 +363,6 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_list_project_jobs,
-        refusals=(404,),
     ),
     Route(
         method="GET",
@@ -375,7 +372,6 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.JOB,
         handler=_show_job,
-        refusals=(404,),
     ),
     Route(
         method="GET",
@@ -385,7 +381,6 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.NAMESPACE,
         handler=_list_jobs,
-        refusals=(404,),
     ),
     Route(
         method="POST",
@@ -449,7 +444,6 @@ ROUTES = (
         role=Role.USER,
         scope=Within.JOB,
         handler=_delete_job,
-        refusals=(404,),
     ),
     Route(
         method="GET",
@@ -459,7 +453,6 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_list_secrets,
-        refusals=(404,),
     ),
     Route(
         method="PUT",
@@ -469,7 +462,7 @@ ROUTES = (
         role=Role.USER,
         scope=Within.NAMESPACE,
         handler=_put_secret,
-        refusals=(404, 422),
+        refusals=(422,),
     ),
     Route(
         method="DELETE",
@@ -479,6 +472,5 @@ ROUTES = (
         role=Role.USER,
         scope=Within.NAMESPACE,
         handler=_delete_secret,
-        refusals=(404,),
     ),
 )

@@ -307,7 +307,6 @@ ROUTES = (
         scope=Within.CLUSTER,
         handler=_drain,
         body_optional=True,
-        refusals=(404,),
     ),
     Route(
         method="POST",
@@ -317,7 +316,7 @@ ROUTES = (
         role=Role.ADMIN,
         scope=Within.CLUSTER,
         handler=_declare_lost,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="GET",
@@ -327,7 +326,7 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.CLUSTER,
         handler=_archived,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",
@@ -337,7 +336,6 @@ ROUTES = (
         role=Role.ADMIN,
         scope=Within.CLUSTER,
         handler=_hand_over,
-        refusals=(404,),
     ),
     Route(
         method="DELETE",
@@ -347,7 +345,7 @@ ROUTES = (
         role=Role.ADMIN,
         scope=Within.CLUSTER,
         handler=_remove,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",
@@ -357,7 +355,7 @@ ROUTES = (
         role=Role.ADMIN,
         scope=Within.CLUSTER,
         handler=_move_keep,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",
@@ -367,7 +365,7 @@ ROUTES = (
         role=Role.ADMIN,
         scope=Within.CLUSTER,
         handler=_transfer,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",

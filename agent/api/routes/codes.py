@@ -74,7 +74,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_of_project,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="GET",
@@ -84,7 +84,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.JOB,
         handler=_of_job,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="GET",
@@ -94,6 +94,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.JOB,
         handler=_diff,
-        refusals=(403, 404, 409, 410),
+        refusals=(409, 410),
     ),
 )

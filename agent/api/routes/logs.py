@@ -412,7 +412,7 @@ ROUTES = (
         handler=_logs,
         media="text/plain",
         events=(("line", LogLineEvent), ("gap", LogGapEvent), ("end", LogEndEvent)),
-        refusals=(404, 409, 410, 503),
+        refusals=(409, 410),
     ),
     Route(
         method="GET",
@@ -422,6 +422,6 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.RUN,
         handler=_search,
-        refusals=(404, 409, 410, 503),
+        refusals=(409, 410),
     ),
 )

@@ -63,7 +63,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",
@@ -73,6 +73,6 @@ ROUTES: Final = (
         role=Role.OPERATOR,
         scope=Within.FILTERED,
         handler=_retry,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
 )

@@ -172,7 +172,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_list,
-        refusals=(404,),
     ),
     Route(
         method="GET",
@@ -182,7 +181,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.NAMESPACE,
         handler=_show,
-        refusals=(404,),
     ),
     Route(
         method="POST",
@@ -192,6 +190,6 @@ ROUTES: Final = (
         role=Role.OPERATOR,
         scope=Within.NAMESPACE,
         handler=_change,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
 )

@@ -167,7 +167,7 @@ ROUTES = (
         handler=_submit,
         body_optional=True,
         status=202,
-        refusals=(404, 409, 413, 422),
+        refusals=(409, 413, 422),
     ),
     Route(
         method="GET",
@@ -177,7 +177,7 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_show,
-        refusals=(404, 409, 504),
+        refusals=(409, 504),
     ),
     Route(
         method="GET",
@@ -187,7 +187,7 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_wait,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",
@@ -198,7 +198,7 @@ ROUTES = (
         scope=Within.FILTERED,
         handler=_cancel,
         body_optional=True,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",
@@ -209,7 +209,7 @@ ROUTES = (
         scope=Within.FILTERED,
         handler=_retry,
         body_optional=True,
-        refusals=(404, 409, 410, 413, 422),
+        refusals=(409, 410, 413, 422),
     ),
     Route(
         method="GET",
@@ -219,6 +219,5 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_graph,
-        refusals=(404,),
     ),
 )

@@ -56,7 +56,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_list,
-        refusals=(404,),
     ),
     Route(
         method="PUT",
@@ -66,7 +65,7 @@ ROUTES: Final = (
         role=Role.USER,
         scope=Within.PROJECT,
         handler=_set,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="DELETE",
@@ -76,6 +75,6 @@ ROUTES: Final = (
         role=Role.USER,
         scope=Within.PROJECT,
         handler=_reset,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
 )

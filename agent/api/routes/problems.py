@@ -175,7 +175,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",
@@ -185,6 +185,6 @@ ROUTES: Final = (
         role=Role.OPERATOR,
         scope=Within.FILTERED,
         handler=_dismiss,
-        refusals=(404, 409, 413, 422),
+        refusals=(409, 413, 422),
     ),
 )

@@ -304,7 +304,7 @@ ROUTES: Final = (
         handler=_start,
         body_optional=True,
         status=202,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="POST",
@@ -315,7 +315,7 @@ ROUTES: Final = (
         scope=Within.FILTERED,
         handler=_plan,
         body_optional=True,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="GET",
@@ -325,7 +325,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_show,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="GET",
@@ -335,6 +335,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_wait,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
 )

@@ -255,7 +255,7 @@ ROUTES = (
         idempotency_key=True,
         handler=_create,
         status=202,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="POST",
@@ -265,7 +265,7 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_plan,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="GET",
@@ -284,7 +284,7 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_show,
-        refusals=(404, 409, 504),
+        refusals=(409, 504),
     ),
     Route(
         method="GET",
@@ -294,7 +294,7 @@ ROUTES = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_wait,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",
@@ -305,7 +305,7 @@ ROUTES = (
         scope=Within.FILTERED,
         handler=_cancel,
         body_optional=True,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="POST",
@@ -316,6 +316,6 @@ ROUTES = (
         scope=Within.FILTERED,
         handler=_resume,
         body_optional=True,
-        refusals=(404, 409, 410, 413, 422),
+        refusals=(409, 410, 413, 422),
     ),
 )

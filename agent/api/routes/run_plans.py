@@ -95,6 +95,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.RUN,
         handler=_plan,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
 )

@@ -112,7 +112,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
-        refusals=(404,),
     ),
     Route(
         method="GET",
@@ -122,7 +121,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.JOB,
         handler=_ticks,
-        refusals=(404,),
     ),
     Route(
         method="POST",
@@ -132,7 +130,7 @@ ROUTES: Final = (
         role=Role.OPERATOR,
         scope=Within.JOBS,
         handler=_enable,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="POST",
@@ -142,7 +140,7 @@ ROUTES: Final = (
         role=Role.OPERATOR,
         scope=Within.JOBS,
         handler=_disable,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="POST",
@@ -152,6 +150,6 @@ ROUTES: Final = (
         role=Role.USER,
         scope=Within.JOB,
         handler=_rename,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
 )

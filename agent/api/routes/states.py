@@ -53,7 +53,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.JOB,
         handler=_show,
-        refusals=(404,),
     ),
     Route(
         method="PUT",
@@ -63,6 +62,6 @@ ROUTES: Final = (
         role=Role.USER,
         scope=Within.JOB,
         handler=_set,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
 )

@@ -142,7 +142,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="GET",
@@ -152,7 +152,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_show,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="GET",
@@ -162,7 +162,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_sql,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
     Route(
         method="GET",
@@ -172,7 +172,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.RUN,
         handler=_run_sql,
-        refusals=(404,),
     ),
     Route(
         method="GET",
@@ -182,6 +181,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_model_graph,
-        refusals=(404, 409),
+        refusals=(409,),
     ),
 )

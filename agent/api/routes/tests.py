@@ -50,7 +50,7 @@ ROUTES = (
         scope=Within.IN_PROJECT,
         handler=_create,
         status=201,
-        refusals=(403, 422),
+        refusals=(422,),
     ),
     Route(
         method="DELETE",
@@ -60,6 +60,6 @@ ROUTES = (
         role=Role.USER,
         scope=Within.PROJECT,
         handler=_delete,
-        refusals=(404, 422),
+        refusals=(422,),
     ),
 )

@@ -113,7 +113,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.JOB,
         handler=_record,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="GET",
@@ -123,7 +123,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_days,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
     Route(
         method="GET",
@@ -133,6 +133,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_replay_days,
-        refusals=(404, 409, 422),
+        refusals=(409, 422),
     ),
 )

@@ -209,7 +209,7 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.RUN,
         handler=_outputs,
-        refusals=(404, 409, 410, 413),
+        refusals=(409, 410, 413),
     ),
     Route(
         method="GET",
@@ -220,7 +220,7 @@ ROUTES: Final = (
         scope=Within.RUN,
         handler=_value,
         media=BYTES_TYPE,
-        refusals=(404, 409, 410),
+        refusals=(409, 410),
     ),
     Route(
         method="GET",
@@ -230,6 +230,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.RUN,
         handler=_inputs,
-        refusals=(404, 409, 410),
+        refusals=(409, 410),
     ),
 )

@@ -87,7 +87,7 @@ ROUTES: Final = (
         scope=Within.PUBLIC,
         handler=_deliver,
         status=202,
-        refusals=(401, 408, 409, 413, 422),
+        refusals=(408, 409, 413, 422),
         idempotency_key=True,
         any_body=True,
     ),
