@@ -55,8 +55,8 @@ from agent.api.server.routing import (
     LATE_BODY,
     READS,
     ROLES,
+    PublicRoute,
     Route,
-    Within,
     catch_up,
     context_of,
     read_query,
@@ -209,13 +209,11 @@ ROUTES: Final[tuple[Route, ...]] = (
     *support.ROUTES,
     *auth.ROUTES,
     *sessions.ROUTES,
-    Route(
+    PublicRoute(
         method="GET",
         path="/openapi.json",
         name="openapi",
         summary="Get the OpenAPI document",
-        role=None,
-        scope=Within.PUBLIC,
         handler=_serve_openapi,
     ),
 )

@@ -25,6 +25,7 @@ from agent.api.server.routing import (
     LATE_BODY,
     READS,
     ROLES,
+    ReadRoute,
     Route,
     Within,
     catch_up,
@@ -477,12 +478,10 @@ ROUTES: Final = (
     replace(_PUBLIC["waitForRun"], handler=_wait),
     replace(_PUBLIC["listRuns"], handler=_list),
     replace(_PUBLIC["submitRun"], handler=_start, body_bytes_max=BODY_BYTES_MAX),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/variables/{name}",
         name="readVariable",
         summary="Read an Airflow Variable from a DAG task",
-        role=Role.VIEWER,
         scope=Within.ANY,
         handler=_read_variable,
     ),
@@ -495,21 +494,17 @@ ROUTES: Final = (
         scope=Within.ANY,
         handler=_write_variable,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/airflow-names",
         name="listAirflowNames",
         summary="List Variable, Connection and pool names for a DAG task",
-        role=Role.VIEWER,
         scope=Within.ANY,
         handler=_list_names,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/asset-state",
         name="readAssetState",
         summary="Get an asset's state in the DAG's namespace",
-        role=Role.VIEWER,
         scope=Within.ANY,
         handler=_read_asset,
     ),
@@ -522,12 +517,10 @@ ROUTES: Final = (
         scope=Within.ANY,
         handler=_write_asset,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/projects/{project}/jobs/{job}/states",
         name="listStates",
         summary="List run states for any job in the project, newest first",
-        role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_states,
     ),

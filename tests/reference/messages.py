@@ -22,7 +22,10 @@ HEAD: Final = """\
 
 REFERENCE: Final = frozenset(  # their texts are in docs/
     {
+        "AdminRoute",
         "Metric",
+        "PublicRoute",
+        "ReadRoute",
         "Route",
         "SharedOption",
         "_setting",

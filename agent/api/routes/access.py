@@ -10,8 +10,7 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import BODY_BYTES_MAX, Route, Within, catch_up, context_of
-from agent.runtable.rows.catalog_rows import Role
+from agent.api.server.routing import BODY_BYTES_MAX, AdminRoute, ReadRoute, Within, catch_up, context_of
 from agent.service.access.access_files import AccessPlan, NamespacePolicyView
 from agent.service.access.changes import AccessChangeView
 from agent.service.access.impact import AffectedJobView
@@ -111,42 +110,34 @@ async def _remove(request: web.Request, sent: AccessRemovalQuery) -> AccessAppli
 
 _FILE: Final = "/api/v1/access/file"
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/access",
         name="showAccess",
         summary="Get the caller's grants and namespace policies",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_show,
     ),
-    Route(
+    AdminRoute(
         method="GET",
         path=_FILE,
         name="showAccessFile",
         summary="Get the applied access file",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_read,
     ),
-    Route(
+    AdminRoute(
         method="PUT",
         path=_FILE,
         name="applyAccessFile",
         summary="Replace the access file, or preview the changes",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_apply,
         refusals=(409, 422),
         body_bytes_max=2 * BODY_BYTES_MAX,
     ),
-    Route(
+    AdminRoute(
         method="DELETE",
         path=_FILE,
         name="deleteAccessFile",
         summary="Remove the access file, including SSO and all policies",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_remove,
         refusals=(409,),
     ),

@@ -11,7 +11,7 @@ from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.schemas.run_schema import AcceptedAnswer
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.approvals.approvals import ApprovalView
 from prime._contract import CHOICES_MAX
@@ -65,12 +65,10 @@ async def _decide(request: web.Request, sent: DecisionBody) -> AcceptedAnswer:
 
 
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/approvals",
         name="listApprovals",
         summary="List pending approval requests",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
         refusals=(409,),

@@ -10,14 +10,13 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import board_schema as b
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Within, context_of
 from agent.days.board.job_board import JobRow, JobState, seconds_of
 from agent.days.board.job_code import JobCode, code_of
 from agent.days.board.job_search import JobFilter, RecentRunView, Traits
 from agent.days.board.overview import FailedJob, Step
 from agent.days.board.troubles import Trouble
 from agent.jobspec.data_windows import DataDays
-from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Run
 from agent.service.data_days import JobWindows
 from agent.util.timestamps import moment
@@ -241,51 +240,41 @@ async def _run_code(request: web.Request, sent: b.CodeQuery) -> JobCode:
 
 
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/overview",
         name="overview",
         summary="Get an overview of problems, today's activity and upcoming runs",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_overview,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/jobs",
         name="listJobStates",
         summary="List jobs with their state, schedule and latest runs",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
         refusals=(422,),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/projects/{project}/jobs/{job}/grid",
         name="jobGrid",
         summary="List a job's runs with their instance states",
-        role=Role.VIEWER,
         scope=Within.JOB,
         handler=_grid,
         refusals=(409,),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/projects/{project}/jobs/{job}/code",
         name="jobCode",
         summary="List a job's files and scripts, and read one",
-        role=Role.VIEWER,
         scope=Within.JOB,
         handler=_job_code,
         refusals=(410,),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/runs/{run}/code",
         name="runCode",
         summary="List the files and scripts a run was submitted with, and read one",
-        role=Role.VIEWER,
         scope=Within.RUN,
         handler=_run_code,
         refusals=(409, 410),

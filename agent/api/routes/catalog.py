@@ -12,7 +12,7 @@ from agent.api import views
 from agent.api.schemas import catalog_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Route, Within, catch_up, context_of
+from agent.api.server.routing import JOBS_BODY_BYTES_MAX, ReadRoute, Route, Within, catch_up, context_of
 from agent.days.problems.revision_plans import plan_revisions
 from agent.jobspec.files.job import dump_job
 from agent.jobspec.files.plugin import BUILTIN, Plugin, PluginKind
@@ -298,21 +298,17 @@ async def _delete_secret(request: web.Request, parameters: c.SecretQuery) -> s.A
 
 _P = "/api/v1/projects/{project}"
 ROUTES = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/projects",
         name="listProjects",
         summary="List the projects the caller can access",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list_projects,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=_P,
         name="showProject",
         summary="Get a project",
-        role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_show_project,
     ),
@@ -336,12 +332,10 @@ ROUTES = (
         handler=_put_namespace,
         refusals=(409, 422),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=f"{_P}/plugins",
         name="listPlugins",
         summary="List the plugins available to a project",
-        role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_list_plugins,
     ),
@@ -355,30 +349,24 @@ ROUTES = (
         handler=_put_plugins,
         refusals=(422,),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=f"{_P}/jobs",
         name="listProjectJobs",
         summary="List a project's jobs",
-        role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_list_project_jobs,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=f"{_P}/jobs/{{job}}",
         name="showJob",
         summary="Get an applied job and its spec",
-        role=Role.VIEWER,
         scope=Within.JOB,
         handler=_show_job,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=f"{_P}/namespaces/{{namespace}}/jobs",
         name="listJobs",
         summary="List a namespace's jobs",
-        role=Role.VIEWER,
         scope=Within.NAMESPACE,
         handler=_list_jobs,
     ),
@@ -445,12 +433,10 @@ ROUTES = (
         scope=Within.JOB,
         handler=_delete_job,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=f"{_P}/secrets",
         name="listSecrets",
         summary="List a project's secret names",
-        role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_list_secrets,
     ),

@@ -12,9 +12,8 @@ from aiohttp import web
 from agent.api.schemas import board_schema as b
 from agent.api.server import sse
 from agent.api.server.auth import reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Within, context_of
 from agent.replication.replica import Replica
-from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
 from agent.util.ids import REPLAY
@@ -122,12 +121,10 @@ async def _either(*futures: asyncio.Future[None]) -> None:
 
 
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/changes",
         name="followChanges",
         summary="Stream changes as server-sent events, at most one per second",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_follow,
         media="",

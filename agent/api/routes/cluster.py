@@ -15,14 +15,21 @@ from agent.api.schemas import cluster_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server import sse
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, Within, catch_up, context_of, json_response
+from agent.api.server.routing import (
+    AdminRoute,
+    PublicRoute,
+    ReadRoute,
+    Within,
+    catch_up,
+    context_of,
+    json_response,
+)
 from agent.backup import snapshot
 from agent.cluster.membership import Contact
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.runtable.rows.agent_rows import Agent, LeaseTerms
 from agent.runtable.rows.audit import Action
-from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.runs.workspaces import count_by_agent
 from agent.runtable.views import statistics
 from agent.util.timestamps import moment, timestamp
@@ -289,176 +296,140 @@ async def _metrics(request: web.Request) -> web.Response:
 
 
 ROUTES = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/cluster",
         name="cluster",
         summary="Get this agent's view of the cluster",
-        role=Role.VIEWER,
         scope=Within.ANY,
         handler=_cluster,
     ),
-    Route(
+    AdminRoute(
         method="POST",
         path="/api/v1/cluster/agents/{agent}/drain",
         name="drainAgent",
         summary="Drain an agent, or return it to service",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_drain,
         body_optional=True,
     ),
-    Route(
+    AdminRoute(
         method="POST",
         path="/api/v1/cluster/agents/{agent}/lost",
         name="declareLost",
         summary="Declare an unresponsive agent lost before its lease expires, reassigning its work immediately",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_declare_lost,
         refusals=(409,),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/cluster/agents/{agent}/archive",
         name="agentArchive",
         summary="Get an agent's log archiving progress",
-        role=Role.VIEWER,
         scope=Within.CLUSTER,
         handler=_archived,
         refusals=(409,),
     ),
-    Route(
+    AdminRoute(
         method="POST",
         path="/api/v1/cluster/agents/{agent}/hand-over",
         name="handOver",
         summary="Hand over an agent's vote and data before removing it",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_hand_over,
     ),
-    Route(
+    AdminRoute(
         method="DELETE",
         path="/api/v1/cluster/agents/{agent}",
         name="removeAgent",
         summary="Remove an agent from the cluster permanently",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_remove,
         refusals=(409,),
     ),
-    Route(
+    AdminRoute(
         method="POST",
         path="/api/v1/cluster/move-keep",
         name="moveKeep",
         summary="Switch a namespace's kept folders to another agent or a new volume",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_move_keep,
         refusals=(409,),
     ),
-    Route(
+    AdminRoute(
         method="POST",
         path="/api/v1/cluster/transfer",
         name="transfer",
         summary="Make another agent the leader",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_transfer,
         refusals=(409,),
     ),
-    Route(
+    AdminRoute(
         method="POST",
         path="/api/v1/cluster/resume",
         name="resumeCluster",
         summary="Resume a cluster restored with `--paused`",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_resume,
         body_optional=True,
         refusals=(409,),
     ),
-    Route(
+    AdminRoute(
         method="PUT",
         path="/api/v1/cluster/leases",
         name="setLeases",
         summary="Set how long agents may run work without reaching a leader",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_set_leases,
         refusals=(409,),
     ),
-    Route(
+    AdminRoute(
         method="POST",
         path="/api/v1/cluster/clock/accept",
         name="acceptClock",
         summary="Accept the voters' clocks, and rewind the run table's clock if it is ahead",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_accept_clock,
         refusals=(409,),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/cluster/limits",
         name="limits",
         summary="Get run table limits and usage",
-        role=Role.VIEWER,
         scope=Within.ANY,
         handler=_limits,
     ),
-    Route(
+    AdminRoute(
         method="PUT",
         path="/api/v1/cluster/limits",
         name="setLimits",
         summary="Change run table limits",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_set_limits,
     ),
-    Route(
+    AdminRoute(
         method="GET",
         path="/api/v1/cluster/audit",
         name="audit",
         summary="Get the audit log, oldest entry first",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_audit,
     ),
-    Route(
+    AdminRoute(
         method="GET",
         path="/api/v1/cluster/snapshot",
         name="clusterSnapshot",
         summary="Download a snapshot for `prime cluster snapshot restore`",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_snapshot,
         media=SNAPSHOT_TYPE,
     ),
-    Route(
+    PublicRoute(
         method="GET",
         path="/healthz",
         name="health",
         summary="Check agent liveness",
-        role=None,
-        scope=Within.PUBLIC,
         handler=_health,
     ),
-    Route(
+    PublicRoute(
         method="GET",
         path="/readyz",
         name="ready",
         summary="Check agent readiness; returns 503 with a reason if not ready",
-        role=None,
-        scope=Within.PUBLIC,
         handler=_ready,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/metrics",
         name="metrics",
         summary="Get Prometheus metrics",
-        role=Role.VIEWER,
         scope=Within.CLUSTER,
         handler=_metrics,
         media="text/plain",

@@ -10,8 +10,7 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import reach
-from agent.api.server.routing import Route, Within, context_of
-from agent.runtable.rows.catalog_rows import Role
+from agent.api.server.routing import ReadRoute, Within, context_of
 from agent.service.code_records import CodeDiffView, JobCodesView
 from agent.service.replays.overridden_days import OverriddenDaysView
 
@@ -66,32 +65,26 @@ async def _diff(request: web.Request, sent: CodeDiffQuery) -> CodeDiffAnswer:
 
 
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/projects/{project}/old-code",
         name="listOldCode",
         summary="List jobs with days or dbt models built by older code",
-        role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_of_project,
         refusals=(409, 422),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/projects/{project}/jobs/{job}/codes",
         name="listJobCodes",
         summary="List a job's code versions and the days each one wrote",
-        role=Role.VIEWER,
         scope=Within.JOB,
         handler=_of_job,
         refusals=(409, 422),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/projects/{project}/jobs/{job}/code-diff",
         name="diffJobCode",
         summary="Compare an earlier code version with the applied job",
-        role=Role.VIEWER,
         scope=Within.JOB,
         handler=_diff,
         refusals=(409, 410),

@@ -34,10 +34,9 @@ from agent.api.schemas.log_schema import (
     LogsQuery,
 )
 from agent.api.server import sse
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Within, context_of
 from agent.errors import Refusal
 from agent.replication.replica import Replica
-from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Instance, Run
 from agent.worker.worker import Worker
 from executors.base import LogLine, Stream
@@ -402,24 +401,20 @@ def timestamp(time_ns: int) -> str:
 
 
 ROUTES = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/runs/{run}/instances/{instance}/logs",
         name="instanceLogs",
         summary="Get an attempt's logs as text or server-sent events",
-        role=Role.VIEWER,
         scope=Within.RUN,
         handler=_logs,
         media="text/plain",
         events=(("line", LogLineEvent), ("gap", LogGapEvent), ("end", LogEndEvent)),
         refusals=(409, 410),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/runs/{run}/instances/{instance}/logs/search",
         name="searchLogs",
         summary="Search an attempt's full log",
-        role=Role.VIEWER,
         scope=Within.RUN,
         handler=_search,
         refusals=(409, 410),

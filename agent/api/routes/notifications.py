@@ -10,7 +10,7 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.util import ids
 
@@ -55,12 +55,10 @@ async def _retry(request: web.Request) -> s.AppliedView:
 
 
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/events",
         name="listEvents",
         summary="List undelivered notifications and their errors",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
         refusals=(409,),

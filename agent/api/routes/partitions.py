@@ -11,7 +11,7 @@ from aiohttp import web
 
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import Route, Within, catch_up, context_of
+from agent.api.server.routing import ReadRoute, Route, Within, catch_up, context_of
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import TableImage
@@ -164,21 +164,17 @@ async def change_as(who: Caller, request: web.Request, sent: PartitionsBody) -> 
 
 _SET: Final = "/api/v1/projects/{project}/namespaces/{namespace}/partitions/{set}"
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/projects/{project}/partitions",
         name="listPartitions",
         summary="List a project's partition sets and partitioned jobs",
-        role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_list,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=_SET,
         name="showPartitions",
         summary="List the keys of a partition set",
-        role=Role.VIEWER,
         scope=Within.NAMESPACE,
         handler=_show,
     ),

@@ -15,7 +15,7 @@ from agent.api.schemas import schema as s
 from agent.api.schemas.run_schema import RetryBody
 from agent.api.server import sse
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Route, Within, context_of
 from agent.days.board.family_rows import grouped_rows
 from agent.days.board.job_board import URGENCY, Board, JobKey, JobState, RecentRun
 from agent.lineage.partitions import family_key
@@ -169,22 +169,18 @@ ROUTES = (
         status=202,
         refusals=(409, 413, 422),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=_P,
         name="showPipeline",
         summary="Get a pipeline by ID or ID prefix",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_show,
         refusals=(409, 504),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=f"{_P}/wait",
         name="waitForPipeline",
         summary="Wait for a pipeline to finish, with a timeout",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_wait,
         refusals=(409,),
@@ -211,12 +207,10 @@ ROUTES = (
         body_optional=True,
         refusals=(409, 410, 413, 422),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/projects/{project}/graph",
         name="jobGraph",
         summary="Get the job dependency graph across projects",
-        role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_graph,
     ),

@@ -10,7 +10,7 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.pools import PoolView
 
@@ -48,12 +48,10 @@ async def _reset(request: web.Request) -> s.AppliedView:
 
 _POOLS: Final = "/api/v1/projects/{project}/pools"
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path=_POOLS,
         name="listPools",
         summary="List a project's pools and their usage",
-        role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_list,
     ),

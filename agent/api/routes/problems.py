@@ -16,7 +16,7 @@ from agent.api.routes.cluster import silent_ms
 from agent.api.routes.logs import last_lines
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Route, Within, context_of
 from agent.days.findings import Question
 from agent.days.problems.dismissing import DismissalView, DismissRequest
 from agent.days.problems.problem_views import ProblemReport
@@ -167,12 +167,10 @@ async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
 
 
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/problems",
         name="listProblems",
         summary="List missing and stale ticks by cause, with what they block and a repair command",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
         refusals=(409,),

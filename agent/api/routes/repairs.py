@@ -18,7 +18,7 @@ from agent.api.schemas import repair_schema as r
 from agent.api.schemas import schema as s
 from agent.api.server import sse
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Route, Within, context_of
 from agent.days.repair.planning.model_work import ModelWork
 from agent.days.repair.planning.plan import INCLUDED_BY, Hold, Including, PlannedTick, PlanRisk, RepairPlan
 from agent.days.repair.selection.request import Backfill, RepairRequest, TickRange
@@ -317,22 +317,18 @@ ROUTES: Final = (
         body_optional=True,
         refusals=(409, 422),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=f"{_R}/{{repair}}",
         name="showRepair",
         summary="Get a repair's progress by the ID or ID prefix of any of its replays",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_show,
         refusals=(409,),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=f"{_R}/{{repair}}/wait",
         name="waitForRepair",
         summary="Wait for a repair to finish, with a timeout",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_wait,
         refusals=(409,),

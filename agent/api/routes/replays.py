@@ -16,7 +16,7 @@ from agent.api.schemas import replay_schema as r
 from agent.api.schemas import schema as s
 from agent.api.server import sse
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Route, Within, context_of
 from agent.errors import Refusal
 from agent.runtable.indexes import families
 from agent.runtable.notify.notifications import is_forgotten
@@ -267,31 +267,25 @@ ROUTES = (
         handler=_plan,
         refusals=(409, 422),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=_R,
         name="listReplays",
         summary="List replays, newest first",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=_REPLAY,
         name="showReplay",
         summary="Get a replay and what it is waiting for, by ID or ID prefix",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_show,
         refusals=(409, 504),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=f"{_REPLAY}/wait",
         name="waitForReplay",
         summary="Wait for a replay to finish, with a timeout",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_wait,
         refusals=(409,),

@@ -12,7 +12,7 @@ from agent.api import views
 from agent.api.schemas import schedule_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.ticks.tick_data import last_run
 from agent.runtable.ticks.tick_record import state_of
@@ -104,21 +104,17 @@ async def _rename(request: web.Request, sent: c.RenameBody) -> s.AppliedView:
 
 _P: Final = "/api/v1/projects/{project}"
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/schedules",
         name="listSchedules",
         summary="List schedules with their state, last tick and next tick",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path=f"{_P}/jobs/{{job}}/ticks",
         name="listTicks",
         summary="List a job's upcoming and recent ticks, with each run or the reason it is missing",
-        role=Role.VIEWER,
         scope=Within.JOB,
         handler=_ticks,
     ),

@@ -12,9 +12,8 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server import auth
-from agent.api.server.routing import Route, Within, catch_up, context_of
+from agent.api.server.routing import AdminRoute, PublicRoute, catch_up, context_of
 from agent.errors import Refusal
-from agent.runtable.rows.catalog_rows import Role
 from agent.security.provider import Challenge, Code
 from agent.service.auth.sessions import NewSession, SessionView
 
@@ -152,79 +151,65 @@ async def _revoke(request: web.Request, parameters: RevokeQuery) -> s.AppliedVie
 
 
 ROUTES: Final = (
-    Route(
+    PublicRoute(
         method="GET",
         path="/api/v1/login",
         name="listIssuers",
         summary="List SSO providers",
-        role=None,
-        scope=Within.PUBLIC,
         handler=_issuers,
     ),
-    Route(
+    PublicRoute(
         method="POST",
         path="/api/v1/login/challenge",
         name="beginLogin",
         summary="Start an interactive sign-in",
-        role=None,
-        scope=Within.PUBLIC,
         handler=_begin,
         headers=NO_STORE,
         refusals=(422,),
         body_bytes_max=BODY_BYTES_MAX,
     ),
-    Route(
+    PublicRoute(
         method="POST",
         path="/api/v1/login/code",
         name="loginWithCode",
         summary="Exchange an authorization code for a twelve-hour token",
-        role=None,
-        scope=Within.PUBLIC,
         handler=_with_code,
         status=201,
         headers=NO_STORE,
         refusals=(409, 422),
         body_bytes_max=BODY_BYTES_MAX,
     ),
-    Route(
+    PublicRoute(
         method="POST",
         path="/api/v1/login/jwt",
         name="loginWithJwt",
         summary="Exchange a CI job's JWT for a one-hour token",
-        role=None,
-        scope=Within.PUBLIC,
         handler=_with_jwt,
         status=201,
         headers=NO_STORE,
         refusals=(409,),
         body_bytes_max=BODY_BYTES_MAX,
     ),
-    Route(
+    PublicRoute(
         method="POST",
         path="/api/v1/logout",
         name="logout",
         summary="End the current session",
-        role=None,
-        scope=Within.PUBLIC,
         handler=_logout,
         body_bytes_max=BODY_BYTES_MAX,
     ),
-    Route(
+    AdminRoute(
         method="GET",
         path="/api/v1/sessions",
         name="listSessions",
         summary="List active sessions",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_list,
     ),
-    Route(
+    AdminRoute(
         method="DELETE",
         path="/api/v1/sessions",
         name="deleteSessions",
         summary="Revoke one session, or all of a user's sessions",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_revoke,
     ),
 )

@@ -10,7 +10,7 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.states import StateValueView
 
@@ -45,12 +45,10 @@ async def _set(request: web.Request, sent: StateValueBody) -> StateValueAnswer:
 
 _STATE: Final = "/api/v1/projects/{project}/jobs/{job}/state"
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path=_STATE,
         name="showJobState",
         summary="Get a job's persistent state",
-        role=Role.VIEWER,
         scope=Within.JOB,
         handler=_show,
     ),

@@ -7,8 +7,7 @@ import platform
 from aiohttp import web
 
 from agent.api.schemas.schema import View
-from agent.api.server.routing import Route, Within, context_of
-from agent.runtable.rows.catalog_rows import Role
+from agent.api.server.routing import AdminRoute, context_of
 
 
 class AgentSettingsAnswer(View, frozen=True):
@@ -37,13 +36,11 @@ async def _settings(request: web.Request) -> AgentSettingsAnswer:
 
 
 ROUTES = (
-    Route(
+    AdminRoute(
         method="GET",
         path="/api/v1/cluster/settings",
         name="agentSettings",
         summary="Get this agent's platform and main settings",
-        role=Role.ADMIN,
-        scope=Within.CLUSTER,
         handler=_settings,
     ),
 )

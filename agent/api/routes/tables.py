@@ -10,11 +10,10 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Within, context_of
 from agent.days.tables.model_graph import JobModelsView
 from agent.days.tables.table_search import TableFilter
 from agent.days.tables.views import TableDetails, TableSqlView, TableView
-from agent.runtable.rows.catalog_rows import Role
 
 
 class TablesQuery(s.ReadQuery, frozen=True):
@@ -134,51 +133,41 @@ async def _model_graph(request: web.Request, sent: ModelGraphQuery) -> ModelGrap
 
 
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/tables",
         name="listTables",
         summary="List the tables that jobs write and read, and how complete each is",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
         refusals=(409,),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/table",
         name="showTable",
         summary="Get a table's lineage and latest ticks",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_show,
         refusals=(409,),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/table/sql",
         name="showTableSql",
         summary="Get the latest compiled SQL for a table's dbt model or test",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_sql,
         refusals=(409,),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/runs/{run}/sql",
         name="showRunSql",
         summary="Get a run's compiled SQL for a dbt model or failed test",
-        role=Role.VIEWER,
         scope=Within.RUN,
         handler=_run_sql,
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/model-graph",
         name="showModelGraph",
         summary="Get a project's dbt model graph, with states",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_model_graph,
         refusals=(409,),

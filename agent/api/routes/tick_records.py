@@ -10,12 +10,11 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import record_schema as c
 from agent.api.server.auth import reach
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Within, context_of
 from agent.days.board.day_grid import JobFilter
 from agent.days.board.replay_grid import ReplayGrid
 from agent.jobspec.data_windows import DataDays
 from agent.jobspec.timing import time_lists
-from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.views.run_progress import ASKING, asking_ticks
 from agent.service.schedules.recorded_ticks import MEANING, TickRange
@@ -105,32 +104,26 @@ async def _replay_days(request: web.Request, asked: c.ReplayDaysQuery) -> Replay
 
 
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/projects/{project}/jobs/{job}/record",
         name="getTickRecord",
         summary="Get a job's past tick states, as ranges, and its schedule history",
-        role=Role.VIEWER,
         scope=Within.JOB,
         handler=_record,
         refusals=(409, 422),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/days",
         name="listDays",
         summary="List complete, missing and stale data by job and day",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_days,
         refusals=(409, 422),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/replays/{replay}/days",
         name="listReplayDays",
         summary="List the runs in a backfill, repair or replay by job and day",
-        role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_replay_days,
         refusals=(409, 422),

@@ -10,10 +10,9 @@ from aiohttp import web
 
 from agent.api.schemas import run_schema as r
 from agent.api.schemas import schema as s
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import ReadRoute, Within, context_of
 from agent.errors import Refusal
 from agent.jobspec.task_outputs import decode_outputs
-from agent.runtable.rows.catalog_rows import Role
 from agent.store.errors import BlobError, ValueGone
 from agent.util.value_file import Header, header_of, size_of, span_of
 from agent.worker.start.inputs import HistoryBehind, Inputs
@@ -201,33 +200,27 @@ async def _inputs(request: web.Request, asked: InputsQuery) -> InputsAnswer:
 
 
 ROUTES: Final = (
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/runs/{run}/outputs",
         name="runOutputs",
         summary="Get the outputs that a run's attempts pass to later instances",
-        role=Role.VIEWER,
         scope=Within.RUN,
         handler=_outputs,
         refusals=(409, 410, 413),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/runs/{run}/value",
         name="runValue",
         summary="Get a Python function's encoded return value, or another task's outputs as JSON",
-        role=Role.VIEWER,
         scope=Within.RUN,
         handler=_value,
         media=BYTES_TYPE,
         refusals=(409, 410),
     ),
-    Route(
-        method="GET",
+    ReadRoute(
         path="/api/v1/runs/{run}/inputs",
         name="runInputs",
         summary="Get an instance's inputs from upstream jobs and earlier steps",
-        role=Role.VIEWER,
         scope=Within.RUN,
         handler=_inputs,
         refusals=(409, 410),

@@ -11,7 +11,7 @@ from aiohttp import web
 from agent.api.access_policy import RateLimiter, host_of
 from agent.api.routes.runs import idempotency_key
 from agent.api.server.auth import WEBHOOK
-from agent.api.server.routing import Route, Within, catch_up, context_of, json_response, receive
+from agent.api.server.routing import PublicRoute, catch_up, context_of, json_response, receive
 from agent.errors import Refusal
 from agent.service.submit.senders import Delivery, Sender
 from agent.service.submit.webhooks import SECRET_CHARACTERS_MIN, DeliveryView, HandshakeView
@@ -78,13 +78,11 @@ def _pace(request: web.Request, limiter: RateLimiter, client: str, what: str) ->
 
 
 ROUTES: Final = (
-    Route(
+    PublicRoute(
         method="POST",
         path=WEBHOOK,
         name="submitEvent",
         summary="Trigger a job with any JSON body, using the webhook secret instead of a token; pings return 200",
-        role=None,
-        scope=Within.PUBLIC,
         handler=_deliver,
         status=202,
         refusals=(408, 409, 413, 422),

@@ -148,6 +148,30 @@ class Route:
         return result if isinstance(result, web.StreamResponse) else json_response(result, self.status, self.headers)
 
 
+@dataclass(frozen=True, kw_only=True)
+class ReadRoute(Route):
+    """A GET route for any viewer in its scope."""
+
+    method: str = "GET"
+    role: Role = Role.VIEWER
+
+
+@dataclass(frozen=True, kw_only=True)
+class AdminRoute(Route):
+    """A route for cluster admins only."""
+
+    role: Role = Role.ADMIN
+    scope: Within = Within.CLUSTER
+
+
+@dataclass(frozen=True, kw_only=True)
+class PublicRoute(Route):
+    """A route that needs no token."""
+
+    role: None = None
+    scope: Within = Within.PUBLIC
+
+
 def context_of(request: web.Request) -> ApiContext:
     """Return the parts of the agent that handlers use."""
     return request.app[CONTEXT]
