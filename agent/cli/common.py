@@ -72,6 +72,13 @@ def _format_option(forms: Sequence[str], text: str) -> Callable[[F], F]:
     )
 
 
+def limit_option(*aliases: str, default: int, maximum: int | None = None) -> Callable[[F], F]:
+    """Return the `--limit` option of a list command."""
+    text = "Maximum number of results."
+    allowed = click.IntRange(1, maximum)
+    return click.option(*aliases, "--limit", default=default, show_default=True, type=allowed, help=text)
+
+
 def reason_option(command: F) -> F:
     """Add `--reason TEXT`."""
     return click.option("--reason", default="", help="Reason, for the audit log.", metavar="TEXT")(command)

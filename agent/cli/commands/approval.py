@@ -13,6 +13,7 @@ from agent.cli.common import (
     USAGE,
     fail,
     format_option,
+    limit_option,
     list_format_option,
     listed,
     online,
@@ -43,14 +44,7 @@ def approval() -> None:
 
 @approval.command("list")
 @click.option("-p", "--project", help="Filter by project.")
-@click.option(
-    "-L",
-    "--limit",
-    default=1000,
-    show_default=True,
-    type=click.IntRange(1, LIMIT_MAX),
-    help="Maximum number of results.",
-)
+@limit_option("-L", default=1000, maximum=LIMIT_MAX)
 @list_format_option
 @online
 def list_approvals(client: api.Client, project: str | None, limit: int) -> None:

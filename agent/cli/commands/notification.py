@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from agent.cli.common import list_format_option, online
+from agent.cli.common import limit_option, list_format_option, online
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 
@@ -21,9 +21,7 @@ def event() -> None:
 
 @event.command("list")
 @click.option("--run", metavar="ID", help="Filter by run or replay.")
-@click.option(
-    "--limit", default=100, show_default=True, type=click.IntRange(1, 1000), help="Maximum number of results."
-)
+@limit_option(default=100, maximum=1000)
 @list_format_option
 @online
 def list_events(client: api.Client, run: str | None, limit: int) -> None:

@@ -22,6 +22,7 @@ from agent.cli.common import (
     fail,
     format_option,
     job_of,
+    limit_option,
     online,
     project_name,
     show_applied,
@@ -81,9 +82,7 @@ _HAPPENED: Final = {
 @period_options
 @one_day_option
 @click.option("--problem", help="Show one problem with all its jobs.", metavar="ID")
-@click.option(
-    "-L", "--limit", default=10, show_default=True, type=click.IntRange(1, 200), help="Maximum number of results."
-)
+@limit_option("-L", default=10, maximum=200)
 @click.option(
     "--check",
     is_flag=True,

@@ -14,6 +14,7 @@ from agent.cli.common import (
     RUN_FAILED,
     F,
     format_option,
+    limit_option,
     list_format_option,
     listed,
     online,
@@ -158,13 +159,7 @@ def list_options(command: F) -> F:
         click.option("-p", "--project", help="Filter by project."),
         click.option("--job", shell_complete=applied_jobs, help="Filter by job."),
         click.option("--state", type=click.Choice(REPLAY_STATES), help="Filter by state."),
-        click.option(
-            "--limit",
-            default=20,
-            show_default=True,
-            type=click.IntRange(1, LISTED_MAX),
-            help="Maximum number of results.",
-        ),
+        limit_option(default=20, maximum=LISTED_MAX),
     )
     for option in reversed(options):
         command = option(command)

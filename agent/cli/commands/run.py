@@ -30,6 +30,7 @@ from agent.cli.common import (
     fail,
     format_option,
     job_of,
+    limit_option,
     list_format_option,
     online,
     project_name,
@@ -83,9 +84,7 @@ run.add_command(reject)
 @option_of_a_day("--day", text="Filter by data date.")
 @click.option("--since", help="Created at or after this time: RFC 3339, or an age (90m, 2d).", type=TIME)
 @click.option("--until", help="Created before this time.", type=TIME)
-@click.option(
-    "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Maximum number of results."
-)
+@limit_option("-L", default=20, maximum=1000)
 @click.option("--cursor", help="Continue from the cursor printed with the previous page.")
 @click.option("--last", is_flag=True, help="Only the newest run.")
 @click.option("--last-failure", is_flag=True, help="Only the newest failed run.")

@@ -14,6 +14,7 @@ from agent.cli.common import (
     count,
     fail,
     format_option,
+    limit_option,
     list_format_option,
     listed,
     online,
@@ -46,9 +47,7 @@ def schedule() -> None:
 @click.option(
     "--due", type=duration_type(), help="Only schedules due now or within this duration (2h), sorted by time."
 )
-@click.option(
-    "--limit", default=1000, show_default=True, type=click.IntRange(1, 1_000_000), help="Maximum number of results."
-)
+@limit_option(default=1000, maximum=1_000_000)
 @list_format_option
 @online
 def list_schedules(client: api.Client, due: float | None, limit: int, **selection: Any) -> None:

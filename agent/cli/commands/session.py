@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from agent.cli.common import count, list_format_option, online
+from agent.cli.common import count, limit_option, list_format_option, online
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 
@@ -21,9 +21,7 @@ def session() -> None:
 
 @session.command("list")
 @click.option("--name", metavar="TEXT", help="Only sessions whose name contains this.")
-@click.option(
-    "--limit", type=click.IntRange(1, 10_000), default=200, show_default=True, help="Maximum number of results."
-)
+@limit_option(default=200, maximum=10_000)
 @list_format_option
 @online
 def list_sessions(client: api.Client, name: str | None, limit: int) -> None:

@@ -7,7 +7,16 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from agent.cli.common import USAGE, fail, folder_here, format_option, list_format_option, online, project_name
+from agent.cli.common import (
+    USAGE,
+    fail,
+    folder_here,
+    format_option,
+    limit_option,
+    list_format_option,
+    online,
+    project_name,
+)
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting, job_groups
 from agent.util.table_names import short_name
@@ -33,9 +42,7 @@ def table() -> None:
 @click.option("-p", "--project", help=f"Only tables that this project writes or reads. {_PROJECT}")
 @click.option("--namespace", help="Only tables that this namespace writes or reads.")
 @click.option("--problems", is_flag=True, help="Only tables with missing or stale data.")
-@click.option(
-    "-L", "--limit", default=100, show_default=True, type=click.IntRange(1), help="Maximum number of results."
-)
+@limit_option("-L", default=100)
 @list_format_option
 @online
 def list_tables(
