@@ -91,7 +91,7 @@ class Project:
 
     def timed(self, *command):
         began_s = time.monotonic()
-        environment = os.environ | {"DAGSTER_HOME": str(self.folder), "SQLMESH_HOME": str(self.folder)}
+        environment = os.environ | {"DAGSTER_HOME": str(self.folder), "SQLMESH_HOME": f"{self.folder}/home"}
         done = subprocess.run(command, cwd=self.folder, env=environment, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
         return time.monotonic() - began_s

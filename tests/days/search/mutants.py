@@ -27,6 +27,7 @@ from agent.runtable.ticks.tick_data import Reading
 from agent.service.actions import retry_selection
 from agent.service.schedules import mixed_zones
 from tests.chaos.mutants import Patch, patched
+from tests.days.search.batches.mutants import BATCH_PATCHES
 from tests.days.search.keys.mutants import KEY_PATCHES
 from tests.days.search.seeds import Outcome, outcome_of
 
@@ -165,4 +166,5 @@ MUTANTS: Final = {
     "an unrelated backfill repeats the alert": Mutant([(PendingWork, "repaired_ms", _repair_of_any_day_ms)], "wide"),
 }
 KEY_MUTANTS: Final = {name: Mutant(patches, "keys") for name, patches in KEY_PATCHES.items()}
-ALL_MUTANTS: Final = MUTANTS | KEY_MUTANTS
+BATCH_MUTANTS: Final = {name: Mutant(patches, "batches") for name, patches in BATCH_PATCHES.items()}
+ALL_MUTANTS: Final = MUTANTS | KEY_MUTANTS | BATCH_MUTANTS

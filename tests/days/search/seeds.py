@@ -8,6 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
+from tests.days.search.batches.play import BatchPlayer
+from tests.days.search.batches.stories import BatchStory, batch_story_of
 from tests.days.search.draw import story_of
 from tests.days.search.gap_play import GapPlayer
 from tests.days.search.gap_stories import GapStory, gap_story_of
@@ -18,8 +20,8 @@ from tests.days.search.play import Player
 from tests.days.search.stories import FALSE_ALARM, NO_NEWS, RESOLUTION, Broken, Story
 from tests.days.search.wide_draw import wide_story_of
 
-AnyStory = Story | GapStory | KeyStory
-PLAYERS: Final = {Story: Player, GapStory: GapPlayer, KeyStory: KeyPlayer}
+AnyStory = Story | GapStory | KeyStory | BatchStory
+PLAYERS: Final = {Story: Player, GapStory: GapPlayer, KeyStory: KeyPlayer, BatchStory: BatchPlayer}
 ERROR: Final = "error"  # the check of an outcome in which prime or the simulation has raised an exception
 
 
@@ -39,6 +41,7 @@ DRAWS: Final[dict[str, Callable[[int], AnyStory]]] = {
     "wide": wide_story_of,
     "on-call": _on_call_story_of,
     "keys": key_story_of,
+    "batches": batch_story_of,
 }
 
 

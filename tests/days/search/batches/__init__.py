@@ -1,0 +1,1 @@
+"""Stories in which backfills and repairs run in batches."""
