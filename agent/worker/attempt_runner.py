@@ -42,7 +42,6 @@ from agent.worker.questions import Questions
 from agent.worker.recovery.attempt_finder import AttemptFinder
 from agent.worker.reporter import Reporter
 from agent.worker.results.dbt_reports import store_report
-from agent.worker.results.deleted_files import facts_about_deleted_files
 from agent.worker.results.output_collector import VALUE, CollectedOutputs, fetch_closed
 from agent.worker.results.value_collector import LargeValue
 from agent.worker.run_ledger import RunLedgers
@@ -134,7 +133,6 @@ class AttemptRunner:
                 note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
         note = await self._with_workspace(attempt, await self._with_fencing(attempt, note))
         note = await self._with_outputs(attempt, note)
-        note = await self._with_deleted_files(attempt, note)
         note = await self.hashes.with_hash(attempt, note)
         await self._ledgers.end(attempt, note)
         return await self._with_question(attempt, note)
@@ -527,14 +525,8 @@ class AttemptRunner:
         message = "; ".join(text for text in (note.message, collected.note) if text)
         fact = {OUTPUTS_FACT: DROPPED if dropped else COMPLETE} if message and note.reason is None else {}
         return msgspec.structs.replace(
-            note, outputs=collected.data, message=message[:MESSAGE_MAX], facts=note.facts | fact
+            note, outputs=collected.data, message=message[:MESSAGE_MAX], facts=note.facts | fact | attempt.log_facts
         )
-
-    async def _with_deleted_files(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
-        """Return the end with the task's warning about the files that it leaves behind."""
-        logs = self._logs.directory(attempt.run_id, attempt.instance, attempt.number)
-        facts = await asyncio.to_thread(facts_about_deleted_files, logs)
-        return msgspec.structs.replace(note, facts=note.facts | facts)
 
     async def _with_question(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
         """Return the end with what the task asks a person. It has failed if that cannot be asked."""

@@ -243,8 +243,8 @@ def _existing(words: Iterable[str], *folders: Path) -> Iterator[Path]:
 
     A path below `in/` is relative. Outside of it, folders and archives are like an index, and are left out.
     """
-    inputs = Path.cwd()
     for word in dict.fromkeys(words):
+        inputs = Path.cwd()
         name = re.sub("^file:(/*(?=/))?", "", word).replace(_INPUTS, str(inputs))
         if name and "://" not in name:
             for folder in folders:

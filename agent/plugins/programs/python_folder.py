@@ -6,6 +6,7 @@ import importlib
 import os
 import sys
 from collections.abc import Collection
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -45,14 +46,24 @@ def enter(inputs: Path, python: Path, *, for_server: bool) -> Path:
     return Path.cwd()
 
 
+def warm_up() -> None:
+    """Find a fork server's package folders once, so that its copies need not compile and match the pattern."""
+    _package_folders(Path(sys.executable))
+
+
 def _reader_of_dotenv(python: Path) -> str:
     """Return one of `_READERS` that an interpreter has, or ""."""
     if environment.flag("INSTALL", default=True):
-        places = [*python.parents[1].glob("lib/*/site-packages")]
+        places = _package_folders(python)
     else:
         places = [one for one in _search_path(python) if not one.is_relative_to(Path.cwd().parent)]  # not the job's
     files = ((f"{place}/{one}{end}", one) for place in places for one in _READERS for end in ("/__init__.py", ".py"))
     return next((_READERS[module] for file, module in files if os.access(file, os.F_OK)), "")
+
+
+@cache
+def _package_folders(python: Path) -> list[Path]:
+    return [*python.parents[1].glob("lib/*/site-packages")]
 
 
 def _search_path(python: Path) -> list[Path]:

@@ -33,6 +33,7 @@ def warm_up() -> list[str]:
 
     sys.path[:2] = [str(Path.cwd())]  # in place of these programs and their library
     _logs.set_default(f"{Path.cwd()}{os.sep}")
+    python_folder.warm_up()
     return ["prime._encoding", "prime._tables", "prime._transfer"]
 
 

@@ -59,9 +59,9 @@ def settings_files(settings: Mapping[str, str], folder: Path) -> Iterator[str]:
 
     They include the root of a workspace, with its lock file.
     """
-    start = Path.cwd() / folder
-    for above in (start, *start.parents):
-        prefix = os.path.normpath(above).removesuffix("/")
+    names = (Path.cwd() / folder).parts[1:]  # every attempt runs this, and `parents` is slow
+    for depth in range(len(names), -1, -1):
+        prefix = os.path.normpath("/" + "/".join(names[:depth])).removesuffix("/")
         yield from (f"{prefix}/{name}" for name in ("uv.toml", "pyproject.toml", "uv.lock"))
     user = settings.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")  # noqa: PTH111  never raises
     for place in (user, *(settings.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":"), "/etc"):
