@@ -43,6 +43,30 @@ def test_a_story_passes_only_without_its_bug(bug):
     assert outcome.check not in ("", ERROR), str(outcome)
 
 
+FOUND = {
+    "repairing everything says how to get past a skipped day": BatchStory((3, 1, 1), absent=(1,), repairs_all=True),
+    "one command reruns a cancelled batch": BatchStory((30, 1, 1), (BatchAction(BEGIN + 0.01, "cancel"),)),
+    "a waiting batch wakes when its first input turns stale": BatchStory(
+        (1, 1, 3),
+        (
+            BatchAction(180, "fail", day=1),
+            BatchAction(193.975, "repair"),
+            BatchAction(226, "slow", "clean", number=30),
+            BatchAction(226.5, "reload", day=3),
+        ),
+        begin=7,
+        nights=2,
+        lookback=3,
+    ),
+}
+
+
+@pytest.mark.parametrize("name", FOUND)
+def test_a_story_that_the_search_has_found_passes(name):
+    outcome = played(FOUND[name])
+    assert not outcome.check, outcome
+
+
 @pytest.mark.parametrize("seed", range(effort(short=4, long=200)))
 def test_the_data_stays_correct_in_batches_p13(seed):
     outcome = outcome_of(seed, "batches")

@@ -210,10 +210,10 @@ class Reconciler:
             self._wake_held(self._headway.producers_of(key))  # the runs of a reader count for their lead
 
     def _wake_judged_readers(self, key: JobKey) -> None:
-        """Wake the readers of a job that have a tick which was blocked, or needed no run."""
+        """Wake the readers of a job that have a tick which was blocked, needed no run, or waits for its batch."""
         for reader in self._agenda.readers.get(key, ()):
             goal = self._goals.get(reader)
-            if goal is not None and goal.verdicts:
+            if goal is not None and (goal.verdicts or reader in self._filling):
                 self._agenda.wake([reader])
 
     def _wake_held(self, producers: Iterable[JobKey]) -> None:

@@ -208,7 +208,7 @@ def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks]
     """Add `--tick` for the ticks that a repair runs only by name, such as cancelled ones, and advise on the risk.
 
     Beyond NAMED_MAX ticks, the command stays as it is. If the longest range has had no runs, as after a restore from a
-    backup, the advice then has a backfill of that range.
+    backup, or ran as a batch, the advice then has a backfill of that range.
     """
     if not to_name:
         return
@@ -217,9 +217,12 @@ def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks]
     if total(to_name) > NAMED_MAX:
         remedy.advise_on_command("a repair runs these days only if you name them; its plan shows how")
         longest = max(to_name, key=lambda ticks: ticks.count)
+        period = _first_batch(finder.table, to_name)
         if longest.count > 1 and longest.state in WITHOUT_RUN:
-            options = ["again", *needed_options(finder, longest)]
-            command = backfill_command(longest.path, longest.first_ms, longest.last_ms, windows, options)
+            period = [longest]
+        if period:
+            options = ["again", *needed_options(finder, period[0])]
+            command = backfill_command(period[0].path, period[0].first_ms, period[-1].last_ms, windows, options)
             remedy.advice.append(f"to run the whole period, even after newer days: `{command}`")
         return
 
@@ -233,6 +236,16 @@ def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks]
         instead = f"use `{import_command(first, first.first_ms, windows)}`"
     risk = "it may have run already, or was stopped on purpose"
     remedy.advise_on_command(f"{risk}. If its data is there, {instead} instead")
+
+
+def _first_batch(table: Table, ranges: Sequence[Ticks]) -> list[Ticks]:
+    """Return the ranges whose last runs belong to the oldest batch among them, in order."""
+    batches: dict[str, list[Ticks]] = {}
+    for ticks in sorted(ranges, key=lambda ticks: ticks.first_ms):
+        _run_id, row = last_run(table, *ticks.key, ticks.last_ms)
+        if row and row.batch:
+            batches.setdefault(row.batch, []).append(ticks)
+    return next(iter(batches.values()), [])
 
 
 def _about_obstacles(work: _Work, starts: Sequence[Ticks]) -> Iterator[str]:

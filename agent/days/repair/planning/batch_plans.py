@@ -19,6 +19,7 @@ from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.partitions import family_of
+from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.repair_ticks import doubtful_ticks
 from agent.runtable.table import Table
 from agent.service.context import Context
@@ -29,6 +30,7 @@ from agent.util.pacing import in_slices
 
 HINT_ABOVE: Final = 60  # executions of one job
 HINT_TRIALS_MAX: Final = 10  # jobs that one plan checks for the hint
+_FAILED_BEFORE: Final = "some of these days already failed in a batch; to run each day separately, add --batch-size 1"
 
 
 async def plan_batches(context: Context, catalog: Catalog, plan: RepairPlan, rules: Rules) -> None:
@@ -44,6 +46,8 @@ async def plan_batches(context: Context, catalog: Catalog, plan: RepairPlan, rul
             _refuse_old_plugin(catalog, bundle)
             job.batch_size = min(bundle.job.behavior.batch_size, rules.batch_size)
             job.executions = await _executions(catalog.table, job, DataWindows.of(bundle))
+            if _FAILED_BEFORE not in plan.notes and _repeats_failed_batch(catalog.table, job):
+                plan.notes.append(_FAILED_BEFORE)
         elif len(job.ticks_to_run) > HINT_ABOVE and all(runs_sql(bundle, one) for one in tasks_of(bundle.job).values()):
             candidates.append(bundle)
     for bundle in candidates[:HINT_TRIALS_MAX]:
@@ -52,6 +56,11 @@ async def plan_batches(context: Context, catalog: Catalog, plan: RepairPlan, rul
                 advice = "if each day's result depends only on that day, `behavior.batch_size` can load many at once"
                 plan.notes.append(f"{family_of(bundle.job)} runs its query separately for each tick; {advice}")
                 return
+
+
+def _repeats_failed_batch(table: Table, job: PlannedJob) -> bool:
+    rows = (table.rows.finished.get(tick.run_id) for tick in job.ticks_to_run if tick.state is TickState.FAILED)
+    return job.batch_size > 1 and any(row and row.batch for row in rows)
 
 
 def _refuse_old_plugin(catalog: Catalog, bundle: Bundle) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from math import ceil
 
 from tests.days.data import DAY
@@ -49,10 +50,20 @@ class BatchPlayer:
         for _ in range(simulation.rounds):
             if self.look():
                 return
-            simulation.follow_advice(repairs_all=self._story.repairs_all)
+            self._follow_advice()
         if not self.look():
             simulation.printed_commands()
             raise Broken(ADVICE, f"problems or unfinished runs are left after {simulation.rounds} rounds of commands")
+
+    def _follow_advice(self) -> None:
+        """Run the suggested commands, and then those that their notes give for failed or cancelled batches."""
+        simulation = self.simulation
+        first_line = len(simulation.transcript)
+        simulation.follow_advice(repairs_all=self._story.repairs_all)
+        if self._story.repairs_all and "add --batch-size 1" in "".join(simulation.transcript[first_line:]):
+            simulation.follow("prime repair --all --batch-size 1")
+        for command in re.findall(r"to run the whole period.*`(.+)`", simulation.type("prime problems")[1]):
+            simulation.follow(command)
 
     @property
     def _today(self) -> int:
