@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from agent.runtable.rows.catalog_rows import DependencyKind, Job
-from agent.util.graphs import circle as circle
+from agent.util.graphs import circle as circle  # the archived rules import it from here
 
 JobKey = tuple[str, str]  # project, job
 Jobs = Mapping[str, Mapping[str, Job]]  # like `TableImage.jobs`
