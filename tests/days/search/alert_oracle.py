@@ -170,7 +170,9 @@ class AlertOracle:
         alert.named = set(alert.days)
         alert.blockers = set()
         days = set().union(*(self._days_of(root, message) for root in message.roots))
-        self._named[message] = {day for day in days if not self._is_blocked(day)}
+        if alert.is_stale:
+            days -= self._missing
+        self._named[message] = {day for day in days if not self._blockers([day]) - days}
 
     # No news, no message
 
@@ -222,6 +224,9 @@ class AlertOracle:
         days = self._days
         if alert.named - alert.days or alert.named & days.closed or alert.blockers - self._missing:
             return True
+        builds = {one for day in alert.days for one in days.upstream(day) if days.jobs[one.job].kind == "build"}
+        if not alert.is_stale and any(days[one].ran_at > alert.last.at for one in builds):
+            return True  # a repair leaves out the readers of a stale rebuild
         rerun = (day for day in alert.days if days[day].ran_at > alert.last.at and not days.has_failed(day))
         return any(days.upstream(day).isdisjoint(alert.named) for day in rerun)
 

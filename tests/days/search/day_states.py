@@ -217,6 +217,9 @@ class DayStates:
         """A task, step or item fails or is lost."""
         for day in self._days(name, tick):
             self._end(day, role)
+            if role == "store" and self[day].marked_at == -inf:  # its first step has loaded data
+                self._look_back(day)
+                self._looked_back.add(day)
             is_stopped = self.missing.get(day) == MARKED and self[day].read_at[role] < self[day].marked_at
             if name not in self._pruned and not is_stopped:
                 self.closed.discard(day)
@@ -232,8 +235,7 @@ class DayStates:
             self._end(day, role)
             state.unfinished.discard(role)
             self._look_back(day)
-            is_step_of_unmarked_tick = role not in ITEMS and state.marked_at == -inf
-            if is_step_of_unmarked_tick or not state.unfinished:
+            if not state.unfinished:
                 self._looked_back.add(day)
             written = [one for one in self.changes if one.job == name] if job.kind == "build" else []
             for one in {day, *written}:
@@ -325,10 +327,11 @@ class DayStates:
         self._worked_at = self.now
         self.promised.update(self._days(name, tick))
 
-    def requested(self, name: str, numbers: Iterable[int]) -> None:
+    def requested(self, name: str, numbers: Iterable[int], options: str = "") -> None:
         """The user asks for some days to run again."""
-        for number in numbers:
-            self[Day(name, number)].is_requested = True
+        for day in (Day(name, number) for number in numbers):
+            for one in (day, *self.downstream(day)) if "--downstream" in options else (day,):
+                self[one].is_requested = True
 
     def revised(self, name: str, since: int) -> None:
         """A job gets a new revision, for the ticks from a day onwards."""
