@@ -171,6 +171,44 @@ OF_MUTANTS = {
     ),
 }
 FOUND = {
+    "a failed reload of a revised day does not repeat the stale alert": Story(
+        (Job("load", "load", 2, shape="steps", lookback=2), DAILY),
+        (Action(72, "fail", "load", hours=32, how="old store"), Action(74.042, "revise", "load", day=2)),
+        nights=3,
+        on_call=True,
+    ),
+    "failed reloads do not hide a revision of the load's other days": Story(
+        (Job("load", "load", 2, shape="steps", lookback=2),),
+        (Action(72, "fail", "load", hours=32, how="old store"), Action(74.042, "revise", "load", day=2)),
+        on_call=True,
+    ),
+    "a failed day does not hide a revision of a report that repairs itself": Story(
+        (LOAD, BUILD, Job("report", "report", 3, ("build",), after=True, shape="steps", values=True, on_stale="run")),
+        (Action(72, "fail", "report", hours=32, how="new store"), Action(113, "revise", "report")),
+        nights=2,
+        on_call=True,
+    ),
+    "the command for stale days names a later rebuild that was dismissed": Story(
+        (
+            Job("load", "load", 2, lookback=2),
+            Job("build", "build", 2, ("load",), after=True),
+            Job("report", "report", 4, ("build",), on_stale="run"),
+        ),
+        (Action(72, "fail", "build", hours=20, how="new"), Action(94, "dismiss", "build", how="oldest")),
+        on_call=True,
+    ),
+    "a repair sends no alert about the dismissed rebuilds that it will supersede": Story(
+        (LOAD, BUILD, Job("report", "report", 4, ("build", "load"))),
+        (Action(72, "fail", "load", hours=96, how="new"), Action(118, "dismiss", "build")),
+        nights=3,
+        on_call=True,
+    ),
+    "a job that was dismissed from a shared alert gets a new one when it fails again": Story(
+        SIBLINGS,
+        (Action(72, "fail", "load", hours=32), Action(72, "fail", "other", hours=96), Action(88, "dismiss", "load")),
+        nights=2,
+        on_call=True,
+    ),
     "a failed tick that is then marked still gets its lookback": Story(
         (Job("load", "load", 2, shape="items", lookback=2),),
         (

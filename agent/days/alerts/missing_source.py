@@ -71,8 +71,9 @@ class MissingSource(Source[_Missing]):
             days = {root: day_sets.of_ticks(self._finder.timelines, graph.ticks_of(nodes))}
             finding = _Missing(cause=cause, root=root, jobs=jobs, wrong=days, idle=days, group=group.id, nodes=nodes)
             never_ran = group.kind in (OpenKind.UPSTREAM_FAILED, OpenKind.MISSED)
-            if never_ran and reads_any(self._finder, days, repaired_ticks):
-                finding.patience_ms = PATIENCE_MS  # they cannot run until their input has been loaded
+            awaits_input = never_ran and reads_any(self._finder, days, repaired_ticks)
+            if awaits_input or all(map(self._finder.superseding_repair, graph.ticks_of(nodes))):
+                finding.patience_ms = PATIENCE_MS
             found.append(finding)
             yield
         self.findings = found

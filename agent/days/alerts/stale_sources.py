@@ -20,7 +20,6 @@ from agent.days.problems.report.lost_inputs import dismissed_inputs
 from agent.days.problems.report.repair_options import stale_options
 from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.tick_ranges import Ticks
-from agent.lineage.job_keys import job_of, record_of
 from agent.runtable.rows.notification_rows import Announcement, ProblemFacts, Told
 from agent.runtable.ticks import job_names
 from agent.service.data_days import JobWindows
@@ -92,11 +91,11 @@ class _StaleTicks(StaleSource):
         return self._work.days_of(job, self._work.ticks_in_progress(job, days))
 
     def unfixed(self, job: str, _days: Periods) -> Periods:
-        """Count the marks of all roots, because a tick record merges its roots when it has too many."""
+        """Ignore the roots, which a tick record merges when it has too many, and can drop after a failed rerun."""
         if self._work.is_rebuild(job):  # other roots may outdate each of its runs
             return ()
-        marks = record_of(self._finder.table, job_of(job)).stale
-        return self._work.days_of(job, [*self._finder.stale_ticks(job), *self._work.reruns(job, marks)])
+        finder = self._finder
+        return self._work.days_of(job, [*finder.stale_ticks(job), *finder.ended(job), *finder.unfinished_ticks(job)])
 
     def is_blocked(self, days_by_job: Mapping[str, Periods]) -> bool:
         """Return whether an input of the days is missing."""

@@ -86,9 +86,10 @@ def test_keys_that_fail_together_share_an_alert_and_a_later_one_opens_another():
         assert states(team.obey([second, first])) == {"gone": 2}
 
 
-def test_a_failed_reload_of_one_key_sends_no_alert_about_the_other_keys():
+@pytest.mark.parametrize("key_count", [3, 25])
+def test_a_failed_reload_of_one_key_sends_no_alert_about_the_other_keys(key_count):
     with team_of("webhook") as team:
-        pipeline(team, 3, on_stale="run")
+        pipeline(team, key_count, on_stale="run")
         team.specs["load"]["behavior"]["lookback"] = "1d"
         team.deploy()
         team.backfill(2, 2)

@@ -36,6 +36,7 @@ class Alert:
         days: those that it stands for, and that may still be wrong.
         named: its days at the time of its last message.
         blockers: the missing days that have held up its command since then.
+        stale_builds: the same for the rebuilds in open `stale` alerts.
         fixed_at: since when it has had no days.
         may_pass: it is news even if prime then fixes its days without help, as after a failure.
     """
@@ -46,6 +47,7 @@ class Alert:
     days: set[Day] = field(default_factory=set)
     named: set[Day] = field(default_factory=set)
     blockers: set[Day] = field(default_factory=set)
+    stale_builds: set[Day] = field(default_factory=set)
     fixed_at: float = inf
     may_pass: bool = False
 
@@ -115,8 +117,10 @@ class AlertOracle:
             else:
                 causes = {(day.job, self._cause(day)) for day in alert.days & self._missing}
                 if (announced := _failure_in(alert.last.why)) and "--include" not in alert.last.command:
-                    causes |= {(job, announced) for job, _cause in causes}  # its command also repairs these
+                    jobs = {job for job, cause in causes if cause != "closed" or job in alert.last.roots}
+                    causes |= {(job, announced) for job in jobs}  # its command also repairs these
                 alert.days = {day for day in self._missing if (day.job, self._cause(day)) in causes}
+                alert.stale_builds |= self._stale_builds_above(alert.days)
             alert.blockers |= self._blockers(alert.days)
             may_stay_open = alert.days or (alert.is_stale and self._has_merged_roots())
             alert.fixed_at = inf if may_stay_open else min(alert.fixed_at, self._now)
@@ -129,6 +133,11 @@ class AlertOracle:
         if not self._missing:
             return set()
         return self._missing & set().union(*map(self._days.prerequisites, days))
+
+    def _stale_builds_above(self, days: Iterable[Day]) -> set[Day]:
+        reported = (day for alert in self._alerts.values() if alert.is_stale for day in alert.days)
+        builds = {day for day in reported if self._days.jobs[day.job].kind == "build"}
+        return builds and builds & set().union(*map(self._days.prerequisites, days))
 
     def _is_blocked(self, day: Day) -> bool:
         """Return whether a day has not run because an input is missing, which makes that input the root cause."""
@@ -169,10 +178,9 @@ class AlertOracle:
         alert.last = message
         alert.named = set(alert.days)
         alert.blockers = set()
+        alert.stale_builds = set()
         days = set().union(*(self._days_of(root, message) for root in message.roots))
-        if alert.is_stale:
-            days -= self._missing
-        self._named[message] = {day for day in days if not self._blockers([day]) - days}
+        self._named[message] = {day for day in days if not self._is_blocked(day)}
 
     # No news, no message
 
@@ -224,8 +232,7 @@ class AlertOracle:
         days = self._days
         if alert.named - alert.days or alert.named & days.closed or alert.blockers - self._missing:
             return True
-        builds = {one for day in alert.days for one in days.upstream(day) if days.jobs[one.job].kind == "build"}
-        if not alert.is_stale and any(days[one].ran_at > alert.last.at for one in builds):
+        if any(days[one].ran_at > alert.last.at for one in alert.stale_builds):
             return True  # a repair leaves out the readers of a stale rebuild
         rerun = (day for day in alert.days if days[day].ran_at > alert.last.at and not days.has_failed(day))
         return any(days.upstream(day).isdisjoint(alert.named) for day in rerun)
@@ -297,7 +304,7 @@ class AlertOracle:
         days = self._days
         named = self._named[message]
         if message.kind == STALE:
-            named = named - self._missing
+            named = named - self._missing - days.missing_at_command
         else:  # no follow-up replaces a command whose days have moved to another alert
             others = (one for one in self._alerts_in(message.namespace) if one.first.key != message.key)
             named = named.difference(*(other.days for other in others if not other.is_stale))
@@ -305,7 +312,8 @@ class AlertOracle:
         if message.kind == "failed_events" and untouched != named:  # the command retries one event
             return
         for day in sorted(untouched):
-            if not self._blockers([day]) and days.upstream(day).isdisjoint(self._stale):
+            was_blocked = days.prerequisites(day) & (days.missing_at_command - named)
+            if not (was_blocked or self._blockers([day])) and days.upstream(day).isdisjoint(self._stale):
                 raise Broken(ADVICE, f"the command of alert {message} leaves {day} wrong")
 
     # One resolution

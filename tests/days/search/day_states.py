@@ -61,6 +61,7 @@ class DayStates:
 
     Attributes:
         missing: why each missing day is missing.
+        missing_at_command: the days that were missing when the user ran the last command.
         closed: the days that were missing until they were dismissed, superseded or pruned.
         changes: by day and root job, when something changed that the day has not read yet.
         promised: the days that a confirmed plan has yet to run.
@@ -72,6 +73,7 @@ class DayStates:
         self.jobs = {job.name: job for job in jobs}
         self.now = 0.0
         self.missing: dict[Day, str] = {}
+        self.missing_at_command: set[Day] = set()
         self.closed: set[Day] = set()
         self.changes: dict[Day, dict[str, float]] = {}
         self.promised: set[Day] = set()
@@ -320,6 +322,7 @@ class DayStates:
 
     def typed(self) -> None:
         """The user runs a command or deploys."""
+        self.missing_at_command = set(self.missing)
         self.disturbed_at = self.now
 
     def planned(self, name: str, tick: float) -> None:

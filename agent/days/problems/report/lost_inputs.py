@@ -33,13 +33,15 @@ def dismissed_inputs(graph: WaitGraph, readers: Ticks) -> Iterator[Ticks]:
     """Yield one by one the dismissed ticks that new runs of some ticks would wait for.
 
     The reload of 4 March fails, and the user dismisses it. That day's report is stale, and cannot run without it. A
-    report below a build needs that day only to become fresh, and only if its dismissed data is stale.
+    report below a build needs that day only to become fresh, and only if its dismissed data is stale. It also needs
+    the build's later ticks, which rewrite all days.
     """
     finder = graph.finder
     after_ms = finder.timelines.span_start_ms(readers.path, readers.first_ms)
     direct = job_links.upstreams(finder.table, readers.key)
     for key in job_links.across_builds(finder.table, readers.key, job_links.upstreams):
-        for tick in _dismissed_within(graph, path_of(key), after_ms, readers.last_ms):
+        through_ms = finder.now_ms if job_links.is_written_build(finder.table, key) else readers.last_ms
+        for tick in _dismissed_within(graph, path_of(key), after_ms, through_ms):
             keeps_readers_stale = readers.state is TickState.STALE and is_stale(finder.table, *key, tick.last_ms)
             if key in direct or keeps_readers_stale:
                 yield tick
