@@ -54,7 +54,7 @@ def verdict(table: Table, gate: Gate) -> GateState:
     """Return the new state of a waiting gate, by the states of what it waits for."""
     plan = gate.plan
     decision = _decide(plan.rule, frozenset(awaited_states(table, gate)))
-    if decision is Decision.RUN:
+    if decision is Decision.RUN and not fan_in.lacks_first_rebuild(table, plan):
         return GateState.OPEN
     if fan_in.awaits_history(table, plan):
         return GateState.SKIPPED

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from agent.runtable.indexes import families
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Run, RunState
-from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states
@@ -21,8 +21,19 @@ def awaits_history(table: Table, plan: GatePlan) -> bool:
     record = table.rows.records.get(f"{plan.project}/{plan.job}")
     if record is None or record.key_history.is_empty or plan.fan_in or plan.disabled is None:
         return False
+    if lacks_first_rebuild(table, plan):
+        return True
     unloaded = (tick_ms for tick_ms in plan.ticks_ms if record.states.at(tick_ms) is TickState.NEW_PARTITION)
     return any(awaited_tick(table, plan, tick_ms)[1] is NoRun.MISSED for tick_ms in unloaded)
+
+
+def lacks_first_rebuild(table: Table, plan: GatePlan) -> bool:
+    """Return whether a gate's ticks precede a new key's first rebuild, which stands for them and is still missing."""
+    if not plan.on_build or plan.fan_in or plan.disabled is None:
+        return False
+    record = table.rows.records.get(f"{plan.project}/{plan.job}", TickRecord())
+    later = () if record.builds else record.states.within(max(plan.ticks_ms, default=FOR_EVER), FOR_EVER)
+    return any(span.state is TickState.NEW_PARTITION for span in later) and record.dismissed.is_empty
 
 
 def note_skip(table: Table, run: Run, plan: GatePlan) -> None:

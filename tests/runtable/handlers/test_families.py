@@ -127,6 +127,18 @@ def test_a_member_that_needs_unloaded_history_joins_it(shop):
     assert shop.finished[-1].run.partition == "c"
 
 
+def test_a_new_keys_older_reports_do_not_run_before_its_first_rebuild(shop):
+    shop.define("load", terms=replace(HOURLY, supersedes=True))
+    shop.define("report", needs=["load"])
+    shop.ran("load.a", 5)
+    shop.change(c=ACTIVE)
+    shop.accept("report.c", 1, scheduled("load.c", 1, on_build=True))
+    assert shop.unloaded("report.c") == [1]
+    assert shop.run(shop.total(1, "ac", on_build=True)).begun
+    shop.ran("load.c", 6)
+    assert shop.run(shop.accept("report.c", 2, scheduled("load.c", 2, on_build=True))).begun
+
+
 def test_removal_cancels_later_runs_and_releases_the_fan_in_until_the_key_returns(shop):
     shop.ran("load.a", 3)
     earlier, later = shop.accept("load.b", 2), shop.accept("load.b", 3)
