@@ -133,6 +133,7 @@ def test_an_earlier_first_day_makes_only_the_new_days_missing():
 def test_forgetting_a_key_makes_its_totals_stale_and_adding_it_again_starts_from_scratch():
     with shop_with() as shop:
         shop.change(forget=["globex"])
+        assert [(one["job"], one["forgotten_key"]) for one in shop.problems()["stale"]] == [("total", True)]
         assert shop.troubles() == (0, 3)
         shop.do("repair --all --yes")
         assert shop.written() == {1: 10, 2: 20, 3: 30}

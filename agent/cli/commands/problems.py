@@ -399,6 +399,8 @@ def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.Prob
         why = f"written before revision {stale['revision']} of {names.one(stale)}"
     elif stale.get("lookback"):
         why = f"{families or names.one(stale)} reloads these days (lookback)"
+    elif stale.get("forgotten_key"):
+        why = f"{families or names.one(stale)} read a partition key that was later forgotten"
     else:
         why = f"the input from {families or names.one(stale)} was rerun or marked as failed afterwards"
     alone = stale["stale_jobs"] == 1

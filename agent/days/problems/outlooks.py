@@ -180,6 +180,8 @@ def _stale_cause(census: Census, root: str, tick: JobTicksView) -> Steps[RootCau
     elif cause is StaleCause.REVISION:
         revision = census.finder.table.rows.schedules[root].terms.revision
         why = f"its data is from before revision {revision} of {name}"
+    elif cause is StaleCause.FORGOTTEN_KEY:
+        why = f"{name} read a partition key that was later forgotten"
     else:
         why = f"{name} has run again since, or was marked as failed"
     problem = stale_id(root)

@@ -161,6 +161,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
       a changed table count.
     - `data`: the first and the last stale day. A job that rebuilds all its data counts only if no other is stale.
     - `lookback`: the job's own ticks are stale because its `lookback` loads them again.
+    - `forgotten_key`: the job's own ticks are stale because they read a partition key that was later forgotten.
     - `counted_ticks`: its share of the report's `stale_ticks`. A tick with several causes counts for the first.
     - `first_command`, `command_project`: as in `ProblemGroupView`.
     - `remedy`: `command` in structured form.
@@ -183,6 +184,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     revision: int | None = None
     data: DataDays | None = None
     lookback: bool = False
+    forgotten_key: bool = False
     counted_ticks: int = 0
     tables: list[str] = []
     table_count: int = 0

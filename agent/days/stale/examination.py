@@ -144,7 +144,7 @@ class Examination:
     async def _outdate_fan_in(self, span: JobSpan) -> None:
         """Make some ticks and their readers stale. The job is its own root, because the member is gone."""
         if await self._links.job(span.key) is not None:
-            await self._outdate_with_readers([span], {span.key: StaleCause.INPUT})
+            await self._outdate_with_readers([span], {span.key: StaleCause.FORGOTTEN_KEY})
 
     async def _outdate_with_readers(self, spans: list[JobSpan], roots: Roots) -> None:
         """Give some ticks a final stale mark, and make their readers stale."""

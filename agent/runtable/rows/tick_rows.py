@@ -211,6 +211,7 @@ class StaleCause(IntEnum):
     REVISION = 2  # it has a new `revision`
     LOOKBACK = 3  # a new tick loads earlier ones again
     CORRECTION = 4  # it has corrected dbt models
+    FORGOTTEN_KEY = 5  # it read a partition key that was later forgotten
 
 
 class StaleBy(FrozenRow, frozen=True):

@@ -99,6 +99,7 @@ async def stale_entry(
         revised_jobs=[job_of(path)[1] for path in roots[:list_length] if is_revised],
         revised_job_count=len(roots) if is_revised else 0,
         lookback=cause is StaleCause.LOOKBACK,
+        forgotten_key=cause is StaleCause.FORGOTTEN_KEY,
         data=await _stale_days(census.finder, by_job, days),
     )
 

@@ -44,7 +44,7 @@ class Census:
     doubts: dict[str, list[Doubt]] = field(default_factory=dict)
 
     def cause_of(self, root: str) -> StaleCause:
-        """Return why a job has made ticks stale: its revision or lookback while its own ticks show that, else INPUT."""
+        """Return why a job has made ticks stale: the cause that its own stale ticks show, or else INPUT."""
         if root not in self.stale_by[root]:
             return StaleCause.INPUT
         finder = self.finder
@@ -53,9 +53,8 @@ class Census:
         for entry in finder.table.rows.records.get(root, TickRecord()).stale_by:
             for ticks in finder.stale_ticks(root, entry.ticks):
                 causes.add(causes_at(finder.table, ticks.key, timeline, ticks.first_ms).get(ticks.key))
-        if StaleCause.REVISION in causes:
-            return StaleCause.REVISION
-        return StaleCause.LOOKBACK if StaleCause.LOOKBACK in causes else StaleCause.INPUT
+        by_priority = (StaleCause.REVISION, StaleCause.LOOKBACK, StaleCause.FORGOTTEN_KEY)
+        return next((cause for cause in by_priority if cause in causes), StaleCause.INPUT)
 
     def marked_and_stale(self, root: str) -> Iterator[Ticks]:
         """Yield the ticks of a job that were marked as failed, and all ticks that are stale because of the job."""
