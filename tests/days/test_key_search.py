@@ -23,6 +23,7 @@ RELOADED = replace(LOAD, lookback=1)
 BUILD = KeyJob("build", "build", 3, ("load",))
 REPORT = KeyJob("report", "report", 4, ("load",))
 FOLLOWER = KeyJob("report", "report", 2, ("load",), after=True)
+REBUILT = (LOAD, BUILD, replace(REPORT, above=("build",)))
 
 
 def total(upstream="load", **keys):
@@ -55,6 +56,12 @@ FOUND = {
     ),
     "a new key misses its latest rebuild although all other keys have ended": KeyStory(
         (LOAD, BUILD), (KeyAction(40, "remove", "k0", day=0), KeyAction(87, "add", "new")), keys=1, nights=2
+    ),
+    "a new key catches up while its first rebuild is missing": KeyStory(
+        REBUILT, (KeyAction(77, "add", "new"),), keys=1, nights=2, catches_up=True, on_call=True
+    ),
+    "a key catches up before any key's rebuild has run": KeyStory(
+        REBUILT, (KeyAction(40, "forget", "k0"), KeyAction(53, "add", "new")), keys=1, catches_up=True, on_call=True
     ),
     "a later last day needs another rebuild": KeyStory(
         (LOAD, BUILD), (KeyAction(40, "remove", "k0", day=0), KeyAction(87, "remove", "k0", day=1)), nights=2

@@ -9,8 +9,8 @@ from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.census.queued_ticks import is_of_backfill
 from agent.days.problems.tick_ranges import Ticks
 from agent.lineage import job_links
-from agent.lineage.job_keys import job_of, path_of
-from agent.lineage.partitions import fans_in
+from agent.lineage.job_keys import job_of, path_of, record_of
+from agent.lineage.partitions import are_paired, fans_in
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.util.time_sets import Periods, overlaps
@@ -19,6 +19,13 @@ from agent.util.time_sets import Periods, overlaps
 def inputs_of(table: Table, job: str) -> Iterator[str]:
     """Return the jobs that a job reads, directly or through builds."""
     return map(path_of, job_links.across_builds(table, job_of(job), job_links.upstreams))
+
+
+def awaits_first_rebuild(table: Table, job: str) -> bool:
+    """Return whether a member reads its key's full rebuild, which has yet to run. For a first key, none is missing."""
+    key = job_of(job)
+    builds = (other for other in job_links.upstreams(table, key) if job_links.may_be_build(table, other))
+    return any(are_paired(table, key, build) and not record_of(table, build).builds for build in builds)
 
 
 def backfilled_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:

@@ -9,7 +9,7 @@ from itertools import chain
 from agent.days.alerts import day_sets, stale_messages
 from agent.days.alerts.alert_causes import reach_of_alerts
 from agent.days.alerts.announcements import announcement_key
-from agent.days.alerts.missing_inputs import missing_ticks, reads_any
+from agent.days.alerts.missing_inputs import awaits_first_rebuild, missing_ticks, reads_any
 from agent.days.alerts.open_alerts import told_of
 from agent.days.alerts.pending_work import PendingWork
 from agent.days.alerts.source import NAMED_MAX, TEXT_MAX, Draft, Source
@@ -99,7 +99,8 @@ class _StaleTicks(StaleSource):
 
     def is_blocked(self, days_by_job: Mapping[str, Periods]) -> bool:
         """Return whether an input of the days is missing."""
-        return reads_any(self._finder, days_by_job, missing_ticks)
+        lacks_rebuild = any(awaits_first_rebuild(self._finder.table, job) for job in days_by_job)
+        return lacks_rebuild or reads_any(self._finder, days_by_job, missing_ticks)
 
     async def needs(self, findings: Sequence[Cause]) -> set[str]:
         """Return the options of the repair, and the jobs whose dismissed ticks it must name."""
