@@ -2074,6 +2074,7 @@ class StaleGroupView(TypedDict, closed=True):
     revision: int | None
     data: DataDays | None
     lookback: bool
+    forgotten_key: bool
     counted_ticks: int
     tables: list[str]
     table_count: int
