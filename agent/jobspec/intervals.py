@@ -163,13 +163,6 @@ def span_before(bundle: Bundle, at: datetime, scheduled_at: datetime) -> Interva
     return parsed(WindowRule(rule.version, spec)).interval(at)
 
 
-def window_at(job: JobSpec, spec: WindowSpec | None, scheduled_at: datetime) -> Interval:
-    """Return the window of a job by its present timetable. spec: its own, or its preset's. Raises ValueError."""
-    if is_incremental(job, spec):
-        return _incremental(job, scheduled_at)
-    return parsed(WindowRule(job.version, spec or WindowSpec())).interval(scheduled_at)
-
-
 def _incremental(job: JobSpec, scheduled_at: datetime) -> Interval:
     if not job.schedule.interval:
         return Interval(scheduled_at, scheduled_at)

@@ -363,5 +363,5 @@ def test_the_incremental_window_of_a_function_has_the_zone_and_the_ticks_of_its_
     bundle = windows(DAILY, location=BERLIN, preset="incremental").bundle
     task = replace(bundle.job.task, config={VALUES: "true"})
     bundle = replace(bundle, job=replace(bundle.job, task=task))
-    window = intervals.window_at(bundle.job, bundle.job.task.window, moment(march(10, 1)))
+    window = intervals.interval_of(bundle, moment(march(10, 1)))
     assert (intervals.zone_of(bundle).key, window.start) == (BERLIN, moment(march(9, 1)))

@@ -7,14 +7,19 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from agent.jobspec.bundle import Bundle
 from agent.jobspec.files.job import parse_job
-from agent.jobspec.intervals import window_at
+from agent.jobspec.intervals import interval_of
 from agent.jobspec.ticks import next_ticks
 from agent.project.airflow import schedules
 from agent.project.airflow.facts import Listed, Timing
 from agent.project.jobs_files import as_yaml
 
 DATES = {"start": datetime(2026, 3, 1, 2, tzinfo=UTC), "end": datetime(2026, 3, 2, 2, tzinfo=UTC), "catchup": True}
+
+
+def window_at(job, at):
+    return interval_of(Bundle(job=job, project="p", namespace="n", plugins={}), at)
 
 
 @pytest.mark.parametrize(
@@ -40,7 +45,7 @@ def test_the_runs_between_the_dates_of_a_dag(name: str, fields: dict[str, object
     timing = Timing(timetable=f"{name}Timetable", **DATES | fields)
     keys = {"version": 3, "name": "dag", "owner": "me", "steps": {"a": {"task": "shell"}}, **schedules.keys_of(timing)}
     job = parse_job(as_yaml(keys), "job.yaml").job
-    windows = [window_at(job, job.task.window, tick) for tick in next_ticks(job, datetime(2026, 1, 1, tzinfo=UTC), 9)]
+    windows = [window_at(job, tick) for tick in next_ticks(job, datetime(2026, 1, 1, tzinfo=UTC), 9)]
     assert schedules.refusal(timing) == ""
     assert ["-".join(f"{at.day} {at:%H}" for at in (one.start, one.end)) for one in windows] == intervals
 
@@ -73,7 +78,7 @@ def test_listed_runs_get_their_data_intervals(runs: tuple[str, ...]) -> None:
     timing = listed(*runs)
     keys = {"version": 3, "name": "dag", "owner": "me", "steps": {"a": {"task": "shell"}}, **schedules.keys_of(timing)}
     job = parse_job(as_yaml(keys), "job.yaml").job
-    found = {at: window_at(job, job.task.window, at) for at in next_ticks(job, datetime(2026, 1, 1, tzinfo=UTC), 9)}
+    found = {at: window_at(job, at) for at in next_ticks(job, datetime(2026, 1, 1, tzinfo=UTC), 9)}
     seconds = tuple((at.timestamp(), one.start.timestamp(), one.end.timestamp()) for at, one in found.items())
     assert (schedules.refusal(timing), seconds) == ("", timing.listed.runs)
 
