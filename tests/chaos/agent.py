@@ -98,6 +98,10 @@ class Preparing:
         """See Preparer."""
         return NOWHERE / run_id / instance / str(number)
 
+    def directory_of(self, attempt: LocalAttempt) -> Path:
+        """See Preparer."""
+        return self.directory(*attempt.key)
+
     def secrets(self, table: object, run: Run) -> dict[str, Any]:
         """See Preparer: there are none."""
         return {}
