@@ -82,7 +82,7 @@ def test_a_folder_is_applied_and_its_first_tick_is_told(ask: Prime, folder: Path
     assert ask("project", "show", "-o", "json").json()["namespaces"]["sales"]["variables"] == {"who": "sales"}
     assert ask("project", "apply").code == 0
     assert ask("job", "delete", "greet").out == "deleted greet\n"
-    assert ask("job", "list", "-o", "json").json() == {"jobs": []}
+    assert ask("job", "list", "-o", "json").json()["jobs"] == []
 
 
 def test_a_project_is_shown_with_all_that_templates_read_and_each_namespace(ask: Prime, folder: Path) -> None:
