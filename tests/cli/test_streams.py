@@ -241,6 +241,9 @@ table show noise
 pool set nobody 1
 pool list
 pool reset nobody
+partition add nobody acme
+partition list
+partition remove nobody acme --forget
 cluster status
 cluster move-keep shop/nobody nobody
 cluster limits
@@ -273,6 +276,7 @@ BRIEF = {"project apply", "run clear", "run retry", "run import", "run outputs",
 BRIEF |= {"access delete", "cluster clock", "cluster report", "login --issuer", "logout", "session list"}
 BRIEF |= {"approval list", "run approve", "run reject"}  # tests/e2e/test_approval.py gives them a question
 BRIEF |= {"cluster limits", "cluster leases", "run note", "pool set", "pool reset", "problems", "repair --dry-run"}
+BRIEF |= {"partition add", "partition list", "partition remove"}
 # Of these there is a test below, or they show nothing of others but names of files.
 OFFLINE = {"job validate", "job compile", "job exec", "job next", "config show", "config check", "config sample", "dev"}
 OFFLINE |= {"agent start", "agent ready", "wal inspect", "wal verify", "completion", "version", "token bootstrap"}
