@@ -158,7 +158,9 @@ print("ready", flush=True)
 code = task.wait()
 end = {"name": name, "exit_code": 128 - code, "reason": "exit_code", "message": "", "refused": False,
     "started_at_ms": now, "finished_at_ms": now, "facts": {}, "stopped": True}
-open(state + "/exit.json", "w").write(json.dumps(end))
+with open(state + "/exit.tmp", "w") as file:
+    json.dump(end, file)
+os.replace(state + "/exit.tmp", state + "/exit.json")
 """
 
 
