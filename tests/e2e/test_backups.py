@@ -176,6 +176,7 @@ def test_a_cluster_that_has_lost_all_disks_comes_back_from_its_store_and_loads_t
         assert backup_of(other)["cause"] == "settings"
         _load_the_days_since(story, other, counted)
         second.transfer(other, through=founder)
+        until(lambda: backup_of(founder), "the founder hears the new leader's plan")
         until(lambda: "generation-2" in (backup_of(founder)["snapshot"] or ""), "a leader with the setting backs up")
     finally:
         second.stop()
