@@ -299,7 +299,8 @@ class Pipelines:
         if old and pipeline not in replica.table.pipelines and await self._is_ahead(min(old)):
             await self._queries.catch_up(f"complete pipeline {pipeline!r}")
         ids = {*replica.table.pipelines.get(pipeline, ()), *old}
-        runs = [run for run in await asyncio.gather(*map(self._run_or_none, sorted(ids))) if run is not None]
+        found = await asyncio.gather(*map(self._queries.run_or_none, sorted(ids)))
+        runs = [run for run in found if run is not None]
         ids |= {run_id for run in runs for run_id in _awaited(run)}
         return Pipeline(pipeline, tuple(_in_order(runs)), tuple(sorted(ids.difference(run.id for run in runs))))
 
@@ -312,14 +313,6 @@ class Pipelines:
         applied = replica.table.rows.index
         row = await asyncio.to_thread(replica.history.get, run_id)
         return row is not None and row.index > applied
-
-    async def _run_or_none(self, run_id: str) -> Run | None:
-        try:
-            return await self._queries.run(run_id)
-        except Refusal as refusal:
-            if refusal.code != "unknown_run":
-                raise
-            return None
 
     # -- operators -------------------------------------------------------------------------------------------------
 

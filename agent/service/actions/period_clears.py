@@ -111,11 +111,8 @@ class PeriodClears:
         return await run_again(self._context, self._queries, chosen, caller, "clear"), planned
 
     async def _of_tick(self, request: PeriodClear, found: TickClear, rights: Rights) -> TickClear:
-        try:
-            run = await self._queries.run(found.run_id)
-        except Refusal as refusal:
-            if refusal.code != "unknown_run":
-                raise
+        run = await self._queries.run_or_none(found.run_id)
+        if run is None:
             return replace(found, left="its record was deleted; a repair or a backfill creates a new run")
         if not rights.allows(Role.OPERATOR, run.project, run.namespace):
             return replace(found, left="it ran in another namespace; a repair or a backfill creates a new run")

@@ -20,7 +20,7 @@ from agent.jobspec.timing.window import Interval
 from agent.runtable.rows.model import Run
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.context import Accepted, Context, RunRequest, new_id
+from agent.service.context import Accepted, Context, RunRequest, new_id, suppress_refusal
 from agent.service.dags import identities
 from agent.service.dags.dags import Dag, Dags
 from agent.service.jobs.catalog import Catalog
@@ -182,12 +182,8 @@ class DagRuns:
     async def _time_of_key(self, dag: Dag, run_id: str) -> int | None:
         requests = self._context.replica.table.rows.requests
         *used, _free = self._keys(dag, run_id)
-        try:
-            return (await self._queries.run(requests[used[-1]].run_id)).scheduled_at_ms if used else None
-        except Refusal as refusal:
-            if refusal.code != "unknown_run":
-                raise
-            return None
+        run = await self._queries.run_or_none(requests[used[-1]].run_id) if used else None
+        return None if run is None else run.scheduled_at_ms
 
     async def _within(self, dag: Dag, timing: Bundle, reach: Reach, scheduled_ms: range) -> AsyncIterator[DagRun]:
         like = RunFilter(project=dag.project, job=dag.name, within=reach.within(dag.project), scheduled_ms=scheduled_ms)
@@ -199,11 +195,8 @@ class DagRuns:
         """Return the identity of a run; None if retention has just deleted it."""
         if (found := self._cached.get(summary.run_id)) is not None:
             return found
-        try:
-            run = await self._queries.run(summary.run_id)
-        except Refusal as refusal:
-            if refusal.code != "unknown_run":
-                raise
+        run = await self._queries.run_or_none(summary.run_id)
+        if run is None:
             return None
         inputs = await (self.inputs(run) if run.bundle else self._of_report(run))
         found = identities.of_run(inputs.bundle or timing, inputs.major or dag.major, run)
@@ -258,11 +251,8 @@ class DagRuns:
             if is_used and not repeated:
                 break
             shared = repeated or free, self._keep_ms(run_id, request, resets=resets)
-            try:
+            with suppress_refusal(EXISTS):
                 return await self._runs.submit(dag.project, dag.name, replace(request, shared_key=shared), caller)
-            except Refusal as refusal:
-                if refusal.code != EXISTS:
-                    raise
         raise _exists(dag, f"the id {run_id!r}")
 
     async def _is_used(self, dag: Dag, run_id: str, caller: Caller) -> bool:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.service.context import Context, one_line
+from agent.service.context import Context, one_line, suppress_refusal
 
 if TYPE_CHECKING:
     from agent.runtable.apply import Applied
@@ -23,15 +23,12 @@ async def store_settings(context: Context, command: c.PutProject) -> Applied:
     """Propose the settings of a project. Raises Refusal("other_environment") with the names of both environments."""
     if command.environment and one_line(command.environment, "environment") != command.environment:
         raise Refusal("invalid", f"environment: expected a name on one line, got {command.environment!r}", 422)
-    try:
+    with suppress_refusal(OTHER):
         return await context.propose(command)
-    except Refusal as error:
-        if error.code != OTHER:
-            raise
-        theirs = environment_of(context, command.project)
-        ours = f"for {command.environment!r}" if command.environment else "for no environment"
-        text = f"project {command.project} uses the environment {theirs!r}, but these settings are {ours}"
-        raise Refusal(OTHER, f"{text}; apply it with that environment, or switch the project to another", 409) from None
+    theirs = environment_of(context, command.project)
+    ours = f"for {command.environment!r}" if command.environment else "for no environment"
+    text = f"project {command.project} uses the environment {theirs!r}, but these settings are {ours}"
+    raise Refusal(OTHER, f"{text}; apply it with that environment, or switch the project to another", 409)
 
 
 def refuse_first(context: Context, project: str, environment: str) -> None:
