@@ -9,9 +9,10 @@ from typing import Final, NamedTuple
 from weakref import ref
 
 from agent.days.gaps import batches
-from agent.days.gaps.declarations import Declaration, Declarations
+from agent.days.gaps.declarations import Declaration, declaration_of
 from agent.days.gaps.entries import JudgedJob, entries_of
 from agent.days.gaps.recorded_cover import coverage_of, idle_ticks, judged_after_ms, judged_ticks, marked
+from agent.days.spec_facts import SpecFacts
 from agent.jobspec.coverage.gaps import Gaps
 from agent.jobspec.coverage.seams import DAY_MS, SEARCHED_MS
 from agent.leader.schedules.timelines import timeline_of
@@ -43,7 +44,7 @@ class GapFinder:
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
-        self.declarations = Declarations(catalog)
+        self.declarations = SpecFacts(catalog, declaration_of)
         self._known: dict[str, _Known] = {}
         self._known_for: object = None
         self._finding = asyncio.Lock()
