@@ -85,6 +85,12 @@ def find_preset(presets: Mapping[str, T], name: str) -> T | None:
     return presets.get(name) or folded.get(name.removeprefix("@").lower())
 
 
+def preset_of(job: JobSpec, presets: Mapping[str, Mapping[str, str]]) -> WindowSpec | None:
+    """Return the window of the preset that a job names, or None. presets: as the run table has them."""
+    preset = find_preset(presets, job.task.window.preset) if job.task.window is not None else None
+    return WindowSpec(**preset) if preset is not None else None
+
+
 def check_asset_names(existing: Collection[str], changed: Iterable[str]) -> None:
     """Raise ValueError if a request changes an asset that the job does not have."""
     for name in changed:
@@ -438,6 +444,5 @@ def _rule(job: JobSpec, spec: TaskSpec | HookSpec, place: Place) -> TriggerRule:
 
 def timing_bundle(job: JobSpec, project: str, namespace: str, presets: Mapping[str, Mapping[str, str]]) -> Bundle:
     """Return a bundle with only what decides about a job's ticks and windows. presets: as the run table has them."""
-    preset = find_preset(presets, job.task.window.preset) if job.task.window is not None else None
-    window = WindowSpec(**preset) if preset is not None else None
-    return Bundle(job=with_window_rules(job), project=project, namespace=namespace, plugins={}, preset=window)
+    preset = preset_of(job, presets)
+    return Bundle(job=with_window_rules(job), project=project, namespace=namespace, plugins={}, preset=preset)

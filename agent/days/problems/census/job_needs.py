@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from agent.days.spec_facts import SpecFacts
-from agent.jobspec.bundle import find_preset, with_window_rules
+from agent.jobspec.bundle import preset_of, with_window_rules
 from agent.jobspec.intervals import has_length, is_incremental
-from agent.jobspec.jobspec import JobSpec, WindowSpec
+from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.needed_ticks import PastKind, past_kind
 from agent.runtable.rows.tick_rows import UNDER_WAY, WROTE, TickRecord, TickState
 from agent.service.context import Context
@@ -86,12 +86,10 @@ def _needs(_project: str, job: JobSpec, presets: Presets) -> Needs:
     `takes_only_followed_value` is set for a job such as `clean(orders)`: it runs after `orders`, takes only the value
     that this job returns, and has no window of its own.
     """
-    window = job.task.window
-    preset = None if window is None else find_preset(presets, window.preset)
-    preset_window = None if preset is None else WindowSpec(**preset)
+    preset_window = preset_of(job, presets)
     with_rules = with_window_rules(job)
     _owner, _, followed_job = job.schedule.after.rpartition("/")
-    has_window = has_length(with_rules, preset_window or window)
+    has_window = has_length(with_rules, preset_window or job.task.window)
     return Needs(
         kind=past_kind(job, preset_window),
         incremental=is_incremental(with_rules, preset_window or with_rules.task.window),

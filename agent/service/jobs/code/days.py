@@ -7,10 +7,10 @@ from typing import Final
 
 import msgspec
 
-from agent.jobspec.bundle import find_preset
+from agent.jobspec.bundle import preset_of
 from agent.jobspec.data_windows import DataDays, DataWindows, data_of
 from agent.jobspec.instances import tasks_of
-from agent.jobspec.jobspec import JobSpec, WindowSpec
+from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.needed_ticks import PastKind, past_kind
 from agent.jobspec.timeline import Timeline
 from agent.lineage.times import Stretch, joined_ranges
@@ -48,9 +48,7 @@ def has_own_days(job: JobSpec, presets: Mapping[str, Mapping[str, str]]) -> bool
 
 def kind_of(job: JobSpec, presets: Mapping[str, Mapping[str, str]]) -> PastKind:
     """Return how a job treats its past. presets: those of its project."""
-    window = job.task.window
-    preset = find_preset(presets, window.preset) if window is not None else None
-    return past_kind(job, WindowSpec(**preset) if preset is not None else None)
+    return past_kind(job, preset_of(job, presets))
 
 
 def written_ticks(record: TickRecord, codes: Codes, timeline: Timeline) -> Iterator[tuple[int, Stretch]]:
