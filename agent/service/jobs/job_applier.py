@@ -43,8 +43,9 @@ from agent.service.jobs.models.changes import ModelChanges
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.newer_keys import refuse_newer_keys
 from agent.service.jobs.notes.batch_readers import BatchReaders
+from agent.service.jobs.notes.deployment import Deployment, Replaced
 from agent.service.jobs.notes.followed_jobs import follower_notes
-from agent.service.jobs.notes.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
+from agent.service.jobs.notes.job_warnings import cross_job_warnings, edit_warnings
 from agent.service.jobs.notes.memory_notes import memory_notes
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.notes.waiting_runs import still_waiting_notes, waiting_notes

@@ -5,14 +5,13 @@ The jobs at the end of too long a chain get runs, but have no timeline.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
 from agent.jobspec.checks.job_checks import without_schedule
 from agent.jobspec.errors import Problem
-from agent.jobspec.job_blob import JobBlob
 from agent.leader.schedules.timelines import FOLLOWED_MAX
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.base_row import FOR_EVER
@@ -23,6 +22,7 @@ from agent.runtable.ticks.schedules import key_of
 from agent.service.auth.reach import UNLIMITED, Reach, hidden_cause, namespace_of
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import warning_at
+from agent.service.jobs.notes.deployment import Deployment
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX
 from agent.service.schedules.status import INVALID, TickFinder
 from agent.service.schedules.terms import followed_key
@@ -36,14 +36,14 @@ _BEYOND_LIMIT: Final = (
 )
 
 
-def follower_warnings(
-    table: Table, project: str, blobs: Mapping[str, JobBlob], finder: TickFinder, reach: Reach = UNLIMITED
-) -> tuple[Problem, ...]:
-    """Return a warning for each of these jobs that runs after a job without ticks. blobs: just applied, by name.
+async def follower_warnings(deployment: Deployment) -> tuple[Problem, ...]:
+    """Return a warning for each of the deployed jobs that runs after a job without ticks.
 
     A job beyond the limit of its chain gets one too.
     Of a chain of these jobs, only the first gets one. `missing_jobs` reports an upstream that is not applied.
     """
+    table, project, blobs = deployment.table, deployment.project, deployment.blobs
+    finder = TickFinder()
     warnings: list[Problem] = []
     for blob in blobs.values():
         if not blob.job.schedule.after:
@@ -51,7 +51,7 @@ def follower_warnings(
         upstream = followed_key(project, blob.job.schedule.after)
         together = upstream[0] == project and upstream[1] in blobs
         is_first = not (together and blobs[upstream[1]].job.schedule.after)
-        if is_first and (cause := _first_cause(table, project, upstream, finder, reach)):
+        if is_first and (cause := _first_cause(table, project, upstream, finder, deployment.reach)):
             warnings.append(warning_at(blob, "schedule.after", f"will not trigger any runs: {cause}"))
         above = _count_above(table, (project, blob.job.name))
         if above == FOLLOWED_MAX or (is_first and above > FOLLOWED_MAX):

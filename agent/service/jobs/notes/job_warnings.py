@@ -7,88 +7,30 @@ commands, list it in `CROSS_JOB_CHECKS` or `EDIT_CHECKS`. Checks of a single fil
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.job_blob import JobBlob, member_blob
+from agent.jobspec.job_blob import JobBlob
 from agent.lineage.job_keys import record_of
 from agent.lineage.lost_writers import abandoned_tables, dropped_tables
-from agent.lineage.partitions import family_key
 from agent.runtable.indexes import families
-from agent.runtable.rows.catalog_rows import JobResources
-from agent.runtable.rows.window_rows import WindowUntil
-from agent.runtable.table import Table
-from agent.service.auth.reach import Reach
-from agent.service.context import Context
-from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import broken_circles, may_be_warned_of, missing_jobs
 from agent.service.jobs.dependency_plans import abandoned_warnings
 from agent.service.jobs.job_validation import warning_at
 from agent.service.jobs.late_rows import LateRows, follower_window_problems
 from agent.service.jobs.notes.batch_readers import BatchReaders
 from agent.service.jobs.notes.build_changes import former_build_warnings
+from agent.service.jobs.notes.deployment import Deployment
 from agent.service.jobs.notes.followed_jobs import follower_warnings
 from agent.service.jobs.notes.repeated_values import repeated_value_warnings
-from agent.service.jobs.notes.schedule_notes import Before, revision_warnings, schedules_before
+from agent.service.jobs.notes.schedule_notes import revision_warnings
 from agent.service.jobs.notes.shared_tables import shared_table_warnings
 from agent.service.jobs.notes.value_expiry import expiry_warnings
-from agent.service.schedules.status import TickFinder
 from agent.store.errors import BlobError
 from agent.util.pacing import paced
-
-
-@dataclass(frozen=True, slots=True)
-class Replaced:
-    """The schedules, resources and former windows that some jobs had before a deployment, by job name."""
-
-    schedules: Before
-    resources: Mapping[str, JobResources]
-    windows: Mapping[str, tuple[WindowUntil, ...]]
-
-    @classmethod
-    def of(cls, table: Table, project: str, names: Collection[str]) -> Replaced:
-        """Read the rows from a table that does not contain the new versions yet."""
-        names = [families.sample(table.rows, project, name) for name in names]
-        stored = table.rows.resources.get(project, {})
-        resources = {name: stored[name] for name in names if name in stored}
-        windows = {name: record_of(table, (project, name)).windows for name in names}
-        return cls(schedules_before(table, project, list(names)), resources, windows)
-
-
-@dataclass(frozen=True, slots=True)
-class Deployment:
-    """Jobs that were just applied, or that a plan assumes to be.
-
-    Attributes:
-        catalog: already contains the new versions.
-        blobs: the jobs to warn about, by name.
-        reach: the jobs that a warning may name.
-    """
-
-    context: Context
-    catalog: Catalog
-    project: str
-    blobs: Mapping[str, JobBlob]
-    replaced: Replaced
-    reach: Reach
-
-    @property
-    def table(self) -> Table:
-        """The run table after the deployment."""
-        return self.catalog.table
-
-    def with_samples(self) -> Deployment:
-        """Return the deployment with one member in place of each family, so that a family is checked once."""
-        blobs = {}
-        for name, blob in self.blobs.items():
-            sample = families.sample(self.table.rows, self.project, name)
-            if row := self.catalog.applied(self.project, sample):
-                blobs[sample] = blob if sample == name else member_blob(blob, row.partition)
-        return replace(self, blobs=blobs)
-
 
 Check = Callable[[Deployment], Awaitable[Iterable[Problem]]]
 
@@ -97,7 +39,7 @@ async def cross_job_warnings(deployment: Deployment, unchanged: Collection[str])
     """Check how the deployed jobs, and the unchanged jobs of the same command, fit in with all other jobs."""
     await asyncio.sleep(0)  # applying the command has used up this turn of the event loop
     await paced(deployment.table.graph_steps())
-    of_families = await _run([_shared_tables], deployment)  # including those without a member to sample
+    of_families = await _run([shared_table_warnings], deployment)  # including those without a member to sample
     deployment = deployment.with_samples()
     unchanged = [families.sample(deployment.table.rows, deployment.project, name) for name in unchanged]
     blobs = {**deployment.blobs, **await _worth_checking(deployment, unchanged)}
@@ -128,41 +70,12 @@ async def _worth_checking(deployment: Deployment, unchanged: Collection[str]) ->
     return await deployment.catalog.blobs_by_name(project, names)
 
 
-async def _shared_tables(deployment: Deployment) -> Iterable[Problem]:
-    blobs = deployment.blobs.values()
-    return await shared_table_warnings(
-        deployment.context, deployment.catalog, deployment.project, blobs, deployment.reach
-    )
-
-
 async def _missing_upstreams(deployment: Deployment) -> Iterable[Problem]:
     return missing_jobs(deployment.table, deployment.project, deployment.blobs, deployment.reach)
 
 
 async def _inferred_cycles(deployment: Deployment) -> Iterable[Problem]:
     return broken_circles(deployment.table, deployment.project, deployment.blobs, deployment.reach)
-
-
-async def _expiring_values(deployment: Deployment) -> Iterable[Problem]:
-    context = deployment.context
-    if context.values is None:
-        return ()
-    timing = partial(deployment.catalog.timing, deployment.project)
-    return await expiry_warnings(deployment.blobs, timing, context.values.local.limits.keep_s, context.now_ms())
-
-
-async def _repeated_values(deployment: Deployment) -> Iterable[Problem]:
-    """Check the deployed jobs, and the readers of those with an end date, which may not be part of the command."""
-    table = deployment.table
-    project = deployment.project
-    ending = [name for name, blob in deployment.blobs.items() if blob.job.schedule.end_date]
-    downstream = {key for name in ending for key in table.graph.downstreams((project, name)) if key[0] == project}
-    visible = {family_key(table, key) for key in downstream if deployment.reach.has_job(table, key)}
-    readers = {families.sample(table.rows, *key) for key in visible} - deployment.blobs.keys()
-    blobs = {**deployment.blobs, **await deployment.catalog.blobs_by_name(project, sorted(readers))}
-    return await repeated_value_warnings(
-        blobs, partial(deployment.catalog.timing, project), deployment.context.now_ms()
-    )
 
 
 async def _missed_batches(deployment: Deployment) -> Iterable[Problem]:
@@ -172,10 +85,6 @@ async def _missed_batches(deployment: Deployment) -> Iterable[Problem]:
 
 async def _missed_late_rows(deployment: Deployment) -> Iterable[Problem]:
     return await LateRows(deployment.catalog, deployment.project, deployment.blobs).warnings(deployment.reach)
-
-
-async def _followers_without_ticks(deployment: Deployment) -> Iterable[Problem]:
-    return follower_warnings(deployment.table, deployment.project, deployment.blobs, TickFinder(), deployment.reach)
 
 
 async def _follower_windows(deployment: Deployment) -> Iterable[Problem]:
@@ -210,10 +119,6 @@ async def _lost_writers(deployment: Deployment) -> Iterable[Problem]:
     return found
 
 
-async def _former_builds(deployment: Deployment) -> Iterable[Problem]:
-    return former_build_warnings(deployment.table, deployment.project, deployment.replaced.schedules, deployment.blobs)
-
-
 async def _revisions_without_effect(deployment: Deployment) -> Iterable[Problem]:
     return revision_warnings(deployment.table, deployment.project, deployment.replaced.schedules, deployment.blobs)
 
@@ -233,11 +138,16 @@ async def _changed_time_zones(deployment: Deployment) -> Iterable[Problem]:
 CROSS_JOB_CHECKS: Final[tuple[Check, ...]] = (
     _missing_upstreams,
     _inferred_cycles,
-    _expiring_values,
-    _repeated_values,
+    expiry_warnings,
+    repeated_value_warnings,
     _missed_batches,
     _missed_late_rows,
-    _followers_without_ticks,
+    follower_warnings,
     _follower_windows,
 )
-EDIT_CHECKS: Final[tuple[Check, ...]] = (_lost_writers, _former_builds, _revisions_without_effect, _changed_time_zones)
+EDIT_CHECKS: Final[tuple[Check, ...]] = (
+    _lost_writers,
+    former_build_warnings,
+    _revisions_without_effect,
+    _changed_time_zones,
+)

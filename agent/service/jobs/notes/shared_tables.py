@@ -2,32 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from contextlib import suppress
 
 from agent.jobspec.checks.partition_sql import partition_sql_warnings
 from agent.jobspec.errors import PluginError, Problem, SpecError
-from agent.jobspec.job_blob import JobBlob
 from agent.runtable.indexes import families
-from agent.service.auth.reach import Reach
-from agent.service.context import Context
-from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import placed, scope_of
+from agent.service.jobs.notes.deployment import Deployment
 from agent.store.errors import BlobError
 from agent.util.timestamps import moment
 
 
-async def shared_table_warnings(
-    context: Context, catalog: Catalog, project: str, blobs: Iterable[JobBlob], reach: Reach
-) -> list[Problem]:
+async def shared_table_warnings(deployment: Deployment) -> list[Problem]:
     """Check the families among some applied jobs against the tables that the project's families write."""
+    context, catalog, project = deployment.context, deployment.catalog, deployment.project
     rows = catalog.table.rows
     applied = families.of_project(rows.families, project)
-    written = [family.resources for family in applied.values() if reach.has(project, family.job.namespace)]
+    written = [family.resources for family in applied.values() if deployment.reach.has(project, family.job.namespace)]
     shared = {name.lower() for resources in written for name in (resources.destination, *resources.destinations)}
     now = moment(context.now_ms())
     warnings: list[Problem] = []
-    for blob in (blob for blob in blobs if blob.job.name in applied):
+    for blob in (blob for blob in deployment.blobs.values() if blob.job.name in applied):
         namespace = applied[blob.job.name].job.namespace
         scope = scope_of(context, project, namespace, catalog.plugins(project), rows.projects.get(project))
         with suppress(PluginError, SpecError, BlobError):  # these have their own messages

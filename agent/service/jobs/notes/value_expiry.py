@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from datetime import timedelta
+from functools import partial
 from typing import Final
 
 from agent.errors import Refusal
@@ -13,13 +13,13 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.errors import Problem
 from agent.jobspec.instances import task_called, tasks_of
-from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.reads import Link, Reader, direct_read, value_ticks
 from agent.jobspec.timeline import END_MS
 from agent.jobspec.timing import duration
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.service.jobs.job_validation import warning_at
+from agent.service.jobs.notes.deployment import Deployment
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 from prime._contract import STORE, VALUES
@@ -27,12 +27,15 @@ from prime._contract import STORE, VALUES
 SAMPLES: Final = 3  # of the ticks of each job, because months differ in length
 
 
-async def expiry_warnings(
-    blobs: Mapping[str, JobBlob], timing: Callable[[str], Awaitable[Bundle]], keep_s: float, now_ms: int
-) -> tuple[Problem, ...]:
+async def expiry_warnings(deployment: Deployment) -> tuple[Problem, ...]:
     """Return a warning for each input of these applied jobs that is older than `values-keep` when it is read."""
+    context = deployment.context
+    if context.values is None:
+        return ()
+    keep_s = context.values.local.limits.keep_s
+    timing = partial(deployment.catalog.timing, deployment.project)
     warnings: list[Problem] = []
-    async for name, blob in in_slices(blobs.items()):
+    async for name, blob in in_slices(deployment.blobs.items()):
         if not _has_config(blob.job, VALUES):
             continue
         for producer in blob.job.inputs or ():
@@ -40,7 +43,7 @@ async def expiry_warnings(
                 above = await timing(producer)
                 if not _has_config(above.job, VALUES) or _has_config(above.job, STORE):
                     continue
-                age_s = await asyncio.to_thread(_age_ms, await timing(name), above, now_ms) // 1000
+                age_s = await asyncio.to_thread(_age_ms, await timing(name), above, context.now_ms()) // 1000
                 if age_s >= keep_s:
                     age, keep = (duration.format(timedelta(seconds=one)) for one in (age_s, keep_s))
                     text = (

@@ -33,7 +33,8 @@ from agent.service.jobs.job_commands import JobRows, job_row, needs_expansion, p
 from agent.service.jobs.job_parser import parser_of
 from agent.service.jobs.job_validation import scope_of
 from agent.service.jobs.name_owners import refuse_foreign_names
-from agent.service.jobs.notes.job_warnings import Deployment, Replaced, cross_job_warnings, edit_warnings
+from agent.service.jobs.notes.deployment import Deployment, Replaced
+from agent.service.jobs.notes.job_warnings import cross_job_warnings, edit_warnings
 from agent.service.jobs.notes.memory_notes import memory_notes
 from agent.service.jobs.partitions.expansion import Expansion
 from agent.service.jobs.rehearsal import rehearse
