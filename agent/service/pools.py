@@ -14,6 +14,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.views.statistics import waiting_for_pools
 from agent.service.auth.caller import Caller
+from agent.service.auth.reach import UNLIMITED
 from agent.service.context import Accepted, Context, not_found, one_line
 from agent.util.timestamps import moment
 
@@ -53,10 +54,9 @@ class Pools:
         self._context = context
 
     def _project(self, name: str) -> Project:
-        projects = self._context.replica.table.rows.projects
-        if name not in projects:
-            raise not_found("unknown_project", "project", name, projects)
-        return projects[name]
+        table = self._context.replica.table
+        UNLIMITED.require_project(table, name)
+        return table.rows.projects[name]
 
     def list(self, project: str) -> Sequence[PoolView]:
         """Return the pools of a project, and those that its instances name in vain. Raises Refusal."""

@@ -71,5 +71,4 @@ def words_by_day(table: Table, windows: JobWindows) -> TickWords:
 
 
 def _needs_again(record: TickRecord, tick_ms: int) -> bool:
-    is_dismissed = record.dismissed.at(tick_ms) is not TickState.NONE
-    return is_dismissed or record.states.at(tick_ms) not in _NOT_LOADED
+    return record.dismissed.covers(tick_ms) or record.states.at(tick_ms) not in _NOT_LOADED

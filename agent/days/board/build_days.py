@@ -18,7 +18,7 @@ from agent.jobspec.data_windows import Bounds, DataWindows
 from agent.jobspec.timeline import Timeline
 from agent.lineage import job_links, periods
 from agent.lineage.compared_jobs import compares_data
-from agent.lineage.job_keys import record_of
+from agent.lineage.job_keys import applied_job, has_record, record_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER
 from agent.runtable.ticks.tick_data import Reading, changed_at
@@ -96,9 +96,7 @@ class BuildDays:
         return self._known[job]
 
     async def _read(self, job: JobKey) -> list[HeldDay]:
-        project, name = job
-        is_applied = name in self._table.rows.jobs.get(project, {})
-        if not is_applied or "/".join(job) not in self._table.rows.records:
+        if not applied_job(self._table, job) or not has_record(self._table, job):
             return []
         await asyncio.sleep(0)
         windows, own = await self._read_ticks(job)

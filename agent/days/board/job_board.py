@@ -22,9 +22,9 @@ import msgspec
 from agent.days.problems.census.open_kinds import OpenKind
 from agent.days.problems.problems import Problems
 from agent.days.problems.survey.survey import Census, total
-from agent.lineage.job_keys import job_of
+from agent.lineage.job_keys import applied_job, job_of, record_of
 from agent.runtable.rows.catalog_rows import Job
-from agent.runtable.rows.model import RUN_FAILED, Origin, Run, RunState
+from agent.runtable.rows.model import RUN_FAILED, RUN_UNSUCCESSFUL, Origin, Run, RunState
 from agent.runtable.rows.schedule_rows import Off, OffReason
 from agent.runtable.rows.tick_rows import Ranges, TickState
 from agent.runtable.table import Table
@@ -78,7 +78,6 @@ STATES: Final = {
 }
 """The state of a job with such an open tick."""
 _QUIET: Final = frozenset({JobState.SUCCESS, JobState.SKIPPED, JobState.DISABLED, JobState.NONE})
-_UNDONE: Final = RUN_FAILED | {RunState.CANCELLED}
 OFF: Final = frozenset({OffReason.OPERATOR.value, OffReason.NOT_TAKEN_OVER.value})
 
 
@@ -265,7 +264,7 @@ class JobBoard:
         else:
             now.position, ended = await self._read_ended(seen.position)
             changed = {*ended, *self._jobs_of(runs), *map(job_of, schedules)}
-            await self._load_jobs([key for key in changed if key not in self._ended and self._is_applied(key)])
+            await self._load_jobs([key for key in changed if key not in self._ended and applied_job(table, key)])
         for run in leaving:
             self._add(summary_of(run))
         self._seen = now
@@ -290,10 +289,6 @@ class JobBoard:
 
     def _applied(self) -> set[JobKey]:
         return {(project, name) for project, jobs in self._context.replica.table.rows.jobs.items() for name in jobs}
-
-    def _is_applied(self, key: JobKey) -> bool:
-        project, name = key
-        return name in self._context.replica.table.rows.jobs.get(project, {})
 
     def _jobs_of(self, run_ids: Iterable[str]) -> Iterator[JobKey]:
         rows = self._context.replica.table.rows
@@ -363,7 +358,9 @@ class JobBoard:
             if run.state == RunState.SUCCESS and run.finished_at_ms is not None and run.started_at_ms is not None
             if run.id not in table.rows.finished or not table.rows.finished[run.id].batch
         ]
-        counted = [run for run in ended if run.state not in _UNDONE or not _is_closed(table, project, name, run)]
+        counted = [
+            run for run in ended if run.state not in RUN_UNSUCCESSFUL or not _is_closed(table, project, name, run)
+        ]
         failed = _failed(counted)
         runs = _shown([*latest, *(_recent(run, progress) for run, progress in going)], failed)
         times = [late_from_ms(run) for run in open_runs]
@@ -432,14 +429,12 @@ def _is_closed(table: Table, project: str, name: str, run: RecentRun) -> bool:
     run_id, state = tick_run(table, project, name, run.scheduled_at_ms) or ("", None)
     if state is None or state is RunState.SUCCESS:
         return state is not None and run_id != run.id
-    record = table.rows.records.get(f"{project}/{name}")
-    return record is not None and record.dismissed.at(run.scheduled_at_ms) is not TickState.NONE
+    return record_of(table, (project, name)).dismissed.covers(run.scheduled_at_ms)
 
 
 def _has_data(table: Table, project: str, name: str) -> bool:
     """Return whether a tick of a job has succeeded, such as in a backfill."""
-    record = table.rows.records.get(f"{project}/{name}")
-    return record is not None and TickState.SUCCESS in record.states.states
+    return TickState.SUCCESS in record_of(table, (project, name)).states.states
 
 
 def _failed(ended: list[RecentRun]) -> tuple[RecentRun, ...]:

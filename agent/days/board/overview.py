@@ -20,10 +20,11 @@ from agent.days.problems.problems import Problems
 from agent.days.problems.survey.endings import Ending, RunEnd
 from agent.days.problems.survey.run_causes import cause
 from agent.jobspec.timing.schedules import schedule_of
+from agent.lineage.job_keys import record_of
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.schedule_rows import Timetable
-from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.rows.tick_rows import TickState
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
 from agent.service.queries import Queries, listing_scopes, unfinished_runs
@@ -291,10 +292,9 @@ class Overviews:
 
     def _is_dismissed(self, run: Run) -> bool:
         """Return whether the tick of a run was closed without its data."""
-        record = self._context.replica.table.rows.records.get(f"{run.project}/{run.job}", TickRecord())
+        record = record_of(self._context.replica.table, (run.project, run.job))
         has_data = record.states.at(run.scheduled_at_ms) is TickState.SUCCESS
-        is_dismissed = record.dismissed.at(run.scheduled_at_ms) is not TickState.NONE
-        return run.origin in TICK_ORIGINS and is_dismissed and not has_data
+        return run.origin in TICK_ORIGINS and record.dismissed.covers(run.scheduled_at_ms) and not has_data
 
 
 def _scheduled(rows: Sequence[JobRow]) -> list[JobRow]:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from agent.jobspec.coverage.gaps import GapCause, Gaps
 from agent.lineage import job_links
+from agent.lineage.job_keys import job_of
 from agent.runtable.table import Table
 from agent.service.day_options import period_arguments, period_option
 from agent.util.suggested_commands import SuggestedCommand, Verb, flags, positional
@@ -13,8 +14,7 @@ from agent.util.suggested_commands import SuggestedCommand, Verb, flags, positio
 
 def needs_upstream(table: Table, path: str) -> bool:
     """Return whether the backfill of a job's gaps must take its upstream jobs too."""
-    project, _, name = path.partition("/")
-    return bool(job_links.upstreams(table, (project, name)))
+    return bool(job_links.upstreams(table, job_of(path)))
 
 
 def load_command(table: Table, path: str, gaps: Gaps, names: Sequence[str] = ()) -> SuggestedCommand | None:

@@ -16,7 +16,7 @@ from agent.days.spec_facts import SpecFacts
 from agent.jobspec.coverage.gaps import Gaps
 from agent.jobspec.coverage.seams import DAY_MS, SEARCHED_MS
 from agent.leader.schedules.timelines import timeline_of
-from agent.lineage.job_keys import job_of
+from agent.lineage.job_keys import applied_job, job_of
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
@@ -117,8 +117,7 @@ class GapFinder:
     def _remember_deleted(self, table: Table, paths: Iterable[str]) -> None:
         """Note that deleted jobs have no gaps. A job whose spec cannot be read now is tried again instead."""
         for path in paths:
-            project, _, name = path.partition("/")
-            if name not in table.rows.jobs.get(project, ()) and path in table.rows.records:
+            if not applied_job(table, job_of(path)) and path in table.rows.records:
                 self._known[path] = _Known(table.rows.records[path], None, ())
 
 

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
+from agent.days.problems.family_groups import family_of
 from agent.days.problems.survey.groups import id_of
 from agent.days.problems.survey.survey import Census, stale_id
 from agent.days.problems.tick_ranges import ByJob, Ticks
 from agent.days.stale.tick_links import parts
-from agent.lineage.job_keys import job_of, path_of, record_of
-from agent.lineage.partitions import family_key
+from agent.lineage.job_keys import job_of, record_of
 from agent.runtable.rows.tick_rows import Ranges, Span, StaleCause, TickState
 from agent.util.pacing import Steps
 
@@ -22,21 +22,18 @@ def shared_id(census: Census, root: str) -> str:
     index = record_of(census.finder.table, job_of(root)).revised_index
     if index and census.cause_of(root) is StaleCause.REVISION:
         return id_of("deployment", str(index))
-    family = _family_of(census, root)
-    return "" if family == root else id_of("family", family, str(census.cause_of(root)))
-
-
-def _family_of(census: Census, root: str) -> str:
-    return path_of(family_key(census.finder.table, job_of(root)))
+    family = family_of(census.finder.table, root)
+    return id_of("family", family, str(census.cause_of(root))) if family else ""
 
 
 def stale_roots(census: Census, ids: Collection[str]) -> list[str]:
     """Return the roots of the stale ticks that some IDs select. A family's own ID selects all its members."""
     wanted = set(ids) - {""}
+    table = census.finder.table
     return [
         root
         for root in census.stale_by
-        if wanted and wanted & {stale_id(root), stale_id(_family_of(census, root)), shared_id(census, root)}
+        if wanted and wanted & {stale_id(root), stale_id(family_of(table, root) or root), shared_id(census, root)}
     ]
 
 

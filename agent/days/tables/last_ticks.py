@@ -176,7 +176,7 @@ def _past_ticks(finder: OpenTickFinder, path: str) -> Iterator[tuple[int, str]]:
 
 def _has(ranges: Sequence[Ticks], tick_ms: int) -> bool:
     """Return whether a tick is in one of some ranges."""
-    return any(ticks.first_ms <= tick_ms <= ticks.last_ms for ticks in ranges)
+    return any(ticks.has(tick_ms) for ticks in ranges)
 
 
 def _seconds(run: Run | None) -> float | None:

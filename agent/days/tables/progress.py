@@ -55,7 +55,7 @@ def progress_of(finder: OpenTickFinder, path: str, spared: Sequence[int] = ()) -
     if not _has_schedule(finder, path):
         return Progress(TableState.UNSCHEDULED)
     unfinished = finder.unfinished_ticks(path)
-    stale_and_running = [tick for tick in unfinished if _has_stale_data(finder, tick)]
+    stale_and_running = [tick for tick in unfinished if finder.table.rows.records[path].stale.covers(tick.last_ms)]
     first_runs = [tick for tick in unfinished if _is_in_first_run(finder, tick) and tick.last_ms not in spared]
     missing = still_lacking(finder, finder.open_ticks(path), spared)
     stale = still_lacking(finder, [*finder.stale_ticks(path), *stale_and_running], spared)
@@ -157,12 +157,6 @@ def complete_ticks(progress_by_job: Mapping[str, Progress]) -> dict[str, int]:
             return {}
         tick_by_job[path] = progress.through_ms
     return tick_by_job
-
-
-def _has_stale_data(finder: OpenTickFinder, tick: Ticks) -> bool:
-    """Return whether a tick that runs again has stale data meanwhile."""
-    record = finder.table.rows.records[tick.path]
-    return record.stale.at(tick.last_ms) is not TickState.NONE
 
 
 def _is_in_first_run(finder: OpenTickFinder, tick: Ticks) -> bool:

@@ -26,7 +26,7 @@ from agent.jobspec.timeline import BEGINNING_MS
 from agent.leader.schedules.timelines import FOLLOWED_MAX
 from agent.lineage import job_links
 from agent.lineage.compared_jobs import compares_data
-from agent.lineage.job_keys import job_of
+from agent.lineage.job_keys import applied_job, job_of, schedule_of
 from agent.lineage.listing import Listing, identity
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Project
@@ -129,8 +129,7 @@ class LateRows:
 
     async def _below_lookback(self, reader: JobKey, load: JobKey, changing: Mapping[JobKey, JobKey]) -> list[Problem]:
         """Return the warnings about a reader of a load with `lookback`. `changing` has all jobs with late rows."""
-        project, name = reader
-        row = self._table.rows.jobs.get(project, {}).get(name)
+        row = applied_job(self._table, reader)
         if row is None or reader == load:
             return []
         blob = self._applied.get(reader) or await self._catalog.job_blob(row)
@@ -263,9 +262,8 @@ class LateRows:
 
     def _terms(self, key: JobKey) -> ScheduleTerms | None:
         """Return the terms of an applied job's schedule, or None if it has none."""
-        project, name = key
-        schedule = self._table.rows.schedules.get(f"{project}/{name}")
-        if schedule is None or name not in self._table.rows.jobs.get(project, ()):
+        schedule = schedule_of(self._table, key)
+        if schedule is None or not applied_job(self._table, key):
             return None
         return schedule.terms if schedule.terms.scheduled else None
 

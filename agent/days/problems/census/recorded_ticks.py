@@ -76,10 +76,7 @@ class RecordedTicks:
 
     def is_dismissed(self, path: str, tick_ms: int) -> bool:
         """Return whether an operator has dismissed a tick."""
-        dismissed = self._table.rows.records.get(path, _EMPTY_RECORD).dismissed
-        if dismissed.is_empty:
-            return False
-        return dismissed.covers(tick_ms)
+        return self._table.rows.records.get(path, _EMPTY_RECORD).dismissed.covers(tick_ms)
 
     def is_superseded(self, path: str, tick_ms: int) -> bool:
         """Return whether a later success has closed a tick.

@@ -13,6 +13,7 @@ from typing import Final
 from agent.jobspec.checks.job_checks import without_schedule
 from agent.jobspec.errors import Problem
 from agent.leader.schedules.timelines import FOLLOWED_MAX
+from agent.lineage.job_keys import applied_job
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.base_row import FOR_EVER
 from agent.runtable.rows.schedule_rows import OffReason
@@ -97,7 +98,7 @@ def _followers(table: Table, job: JobKey, left_out: Collection[JobKey]) -> list[
         for key in job_names.all_followers(table, key_of(*pending.pop())):
             follower = followed_key("", key)
             is_new = follower not in found and follower not in left_out
-            if is_new and _is_applied(table, follower) and table.rows.schedules[key].runs:
+            if is_new and applied_job(table, follower) and table.rows.schedules[key].runs:
                 found.add(follower)
                 pending.append(follower)
     return sorted(found)
@@ -106,7 +107,7 @@ def _followers(table: Table, job: JobKey, left_out: Collection[JobKey]) -> list[
 def _first_cause(table: Table, project: str, job: JobKey, finder: TickFinder, reach: Reach) -> str:
     """Return the cause of `_stop`, unless its job is not applied: the same command may still apply it."""
     source, cause = _stop(table, project, job, finder, reach)
-    return cause.text if cause and _is_applied(table, source) else ""
+    return cause.text if cause and applied_job(table, source) else ""
 
 
 class Stop(Phrase):
@@ -137,7 +138,7 @@ class Stranded:
 def stranded(table: Table, job: JobKey, finder: TickFinder) -> Stranded | None:
     """Return why an applied job with `after` gets no runs, in words that its own team may read. None: it gets some."""
     row = table.rows.schedules.get(key_of(*job))
-    if row is None or not row.terms.after or not row.runs or not _is_applied(table, job):
+    if row is None or not row.terms.after or not row.runs or not applied_job(table, job):
         return None
     if row.terms.ticks.through_ms != FOR_EVER:  # its key was removed on purpose
         return None
@@ -164,7 +165,7 @@ def _stop(table: Table, project: str, job: JobKey, finder: TickFinder, reach: Re
         name = relative_name(project, job)
         row = table.rows.schedules.get(key_of(*job))
         elsewhere = row is None or (row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER)
-        if not _is_applied(table, job):
+        if not applied_job(table, job):
             return job, None if elsewhere else Stop.DELETED.fill(name=name)
         status = finder.status(table.rows, *job, table.rows.time_ms)
         if status is None:
@@ -180,7 +181,3 @@ def _stop(table: Table, project: str, job: JobKey, finder: TickFinder, reach: Re
             return job, Stop.ENDED.fill(name=name) if status.due_ms is status.next_ms is None else None
         job = followed_key("", row.terms.after)
     return job, None
-
-
-def _is_applied(table: Table, job: JobKey) -> bool:
-    return job[1] in table.rows.jobs.get(job[0], {})
