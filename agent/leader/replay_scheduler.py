@@ -29,6 +29,7 @@ from agent.runtable.runs.namespace_room import room_of_replayed
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import Tick, TickDecision, decide_tick, is_ahead
 from agent.store.errors import BlobError
+from agent.util.recent import Recent
 from agent.util.timestamps import milliseconds, moment
 
 log = logging.getLogger(__name__)
@@ -100,7 +101,7 @@ class ReplayPlanner:
     def __init__(self, gates_of: GatesOf = _none) -> None:
         """gates_of: see `run_replays`."""
         self._gates_of = gates_of
-        self._obstacles: dict[Cursor, Tick | GatePlan] = {}
+        self._obstacles = Recent[Cursor, Tick | GatePlan](OBSTACLES_MAX)
 
     async def proposal(self, table: Table, replay_id: str, now_ms: int) -> ReplayTicks | None:
         """Return what to propose now for a replay that can continue. Proposing it twice is harmless.
@@ -150,19 +151,14 @@ class ReplayPlanner:
                 break
             ticks[tick_ms] = gates
         if not (ticks or done):
-            self._remember(cursor_key, obstacle)
+            if obstacle is not None:
+                self._obstacles.put(cursor_key, obstacle)
             return None
         job = replay.plan.jobs[position]
         previous = tuple(previous_ms(table, job.project, job.job, tick_ms) for tick_ms in ticks if table.rows.records)
         return ReplayTicks(
             now_ms, replay.id, position, replay.round, cursor, tuple(ticks), done, tuple(ticks.values()), previous
         )
-
-    def _remember(self, cursor_key: Cursor, obstacle: Tick | GatePlan | None) -> None:
-        if len(self._obstacles) >= OBSTACLES_MAX:
-            self._obstacles.clear()
-        if obstacle is not None:
-            self._obstacles[cursor_key] = obstacle
 
 
 def _free(table: Table, replay: Replay, position: int, *, to_begin: bool) -> int:

@@ -22,10 +22,15 @@ class Recent(Generic[K, V]):
         self._known[key] = found
         return found[0]
 
+    def drop(self, key: K) -> None:
+        """Forget a value, if it is known."""
+        self._room += self._known.pop(key, (None, 0))[1]
+
     def put(self, key: K, value: V, weight: int = 1) -> V:
         """Keep a value, and return it."""
-        self._room += self._known.pop(key, (value, 0))[1] - weight
+        self.drop(key)
+        self._room -= weight
         self._known[key] = value, weight
         while self._room < 0:
-            self._room += self._known.pop(next(iter(self._known)))[1]
+            self.drop(next(iter(self._known)))
         return value

@@ -24,6 +24,7 @@ from agent.service.context import Context
 from agent.service.data_days import DataDayFinder, JobWindows
 from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import in_slices
+from agent.util.recent import Recent
 from agent.util.timestamps import moment
 
 LABELS_MAX: Final = 20_000  # jobs whose labels are kept in memory
@@ -120,7 +121,7 @@ class JobSearch:
         self._board = board
         self._catalog = catalog
         self._days = days
-        self._views: dict[str, tuple[object, object, list[RecentRunView]]] = {}  # with their row and its windows
+        self._views = Recent[str, tuple[object, object, list[RecentRunView]]](VIEWS_MAX)  # with their row and windows
         self._traits: dict[str, Traits] = {}  # by `Job.spec`
 
     async def find(self, wanted: JobFilter, order: Order, limit: int, cursor: str = "") -> JobPage:
@@ -175,10 +176,8 @@ class JobSearch:
             )
             for run in row.runs
         ]
-        if len(self._views) > VIEWS_MAX:
-            self._views.clear()
         if all(run.finished_at_ms or run.started_at_ms is None for run in row.runs):  # else a duration grows
-            self._views[key] = row, own, views
+            self._views.put(key, (row, own, views))
         return views
 
     async def _read_traits(self, rows: Collection[JobRow]) -> None:

@@ -16,7 +16,7 @@ from agent.days.board.family_rows import grouped_rows
 from agent.days.board.job_board import ATTENTION, URGENCY, Board, JobBoard, JobRow, JobState, rows_of
 from agent.days.board.troubles import Trouble
 from agent.days.problems.freshness import is_too_old
-from agent.days.problems.problems import Problems
+from agent.days.problems.problems import Basis, Kept, Problems
 from agent.days.problems.survey.endings import Ending, RunEnd
 from agent.days.problems.survey.run_causes import cause
 from agent.jobspec.timing.schedules import schedule_of
@@ -31,6 +31,7 @@ from agent.service.queries import Queries, listing_scopes, unfinished_runs
 from agent.store.history.history import RunFilter
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
+from agent.util.recent import Recent
 from agent.util.timestamps import moment
 
 ATTENTION_MAX: Final = 50  # jobs with their reasons (P12)
@@ -110,16 +111,6 @@ class _Part(NamedTuple):
         return RunFilter(self.project, state=None if state is None else state.value, since_ms=since_ms, within=within)
 
 
-@dataclass(frozen=True, slots=True)
-class _Kept:
-    """An overview to use again. index: of the table. took_s: processor time."""
-
-    overview: Overview
-    index: int
-    at_s: float
-    took_s: float
-
-
 class Overviews:
     """The use case."""
 
@@ -129,7 +120,7 @@ class Overviews:
         self._queries = queries
         self._problems = problems
         self._ended: dict[_Part, tuple[float, int, Counts]] = {}  # until when to use it, since, counts
-        self._kept: dict[_Part, _Kept] = {}
+        self._kept = Recent[_Part, Kept[Overview]](PARTS_MAX)
         self._making = asyncio.Lock()
         self._planned: dict[tuple[Timetable, int], tuple[int, ...]] = {}
 
@@ -152,16 +143,14 @@ class Overviews:
             board = await self._board.read(min_index)
             now_s = loop_time()
             known = self._kept.get(part)
-            if known is not None and known.index >= min_index and not is_too_old(known.at_s, known.index):
+            if known and known.basis.log_index >= min_index and not is_too_old(known.at_s, known.basis.log_index):
                 age_s = now_s - known.at_s
-                if age_s < SHARE * known.took_s or (known.overview.changes == self.changes and age_s < KEPT_S):
-                    return known.overview
+                if age_s < SHARE * known.took_s or (known.result.changes == self.changes and age_s < KEPT_S):
+                    return known.result
             began_s = time.thread_time()
             index = self._context.replica.applied_index
             overview = await self._make(part, board, min_index)
-            if len(self._kept) > PARTS_MAX:
-                self._kept.clear()
-            self._kept[part] = _Kept(overview, index, now_s, time.thread_time() - began_s)
+            self._kept.put(part, Kept(overview, Basis(index), now_s, time.thread_time() - began_s))
             return overview
 
     async def _make(self, part: _Part, board: Board, min_index: int) -> Overview:

@@ -23,6 +23,7 @@ from agent.service.job_groups import by_family
 from agent.service.replays.replays import Replays
 from agent.service.submit.gates import replayed_link
 from agent.util.pacing import in_slices
+from agent.util.recent import Recent
 from agent.util.timestamps import milliseconds, moment
 
 KEPT_TICKS_MAX: Final = 300_000  # whose days are kept between requests
@@ -73,8 +74,7 @@ class ReplayGrids:
     def __init__(self, context: Context, replays: Replays) -> None:
         self._context = context
         self._replays = replays
-        self._kept: dict[tuple[str, int], _Days] = {}  # by replay and position; a plan does not change
-        self._kept_ticks = 0
+        self._kept = Recent[tuple[str, int], _Days](KEPT_TICKS_MAX)  # by replay and position; a plan does not change
 
     async def page(
         self, replay_id: str, reach: Reach, jobs: slice, days: slice, *, grouped: bool = False
@@ -104,11 +104,7 @@ class ReplayGrids:
                 found = await self._by_day(job)
             except ValueError as error:
                 raise Refusal("invalid", f"the days of {job.job} cannot be computed: {error}", 422) from error
-            if self._kept_ticks > KEPT_TICKS_MAX:
-                self._kept = {}
-                self._kept_ticks = 0
-            self._kept[replay.id, position] = found
-            self._kept_ticks += job.total
+            self._kept.put((replay.id, position), found, weight=job.total)
         return found
 
     async def _by_day(self, job: ReplayJob) -> _Days:

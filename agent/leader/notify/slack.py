@@ -21,6 +21,7 @@ import msgspec
 from agent.leader.notify.notice import Notice, details_of, explanation, summary
 from agent.leader.notify.post import DeliveryResult, Message, WebhookClient
 from agent.runtable.rows.notification_rows import EventKind
+from agent.util.recent import Recent
 from agent.util.text import printable
 
 SLACK_CHARACTERS: Final = 4_000  # per text; Slack advises against more and truncates it at 40,000
@@ -57,7 +58,6 @@ LOOKUP_KEEP_S: Final = 300.0  # Slack allows about 20 lookups of groups in a min
 KEPT_MAX: Final = 1_000  # lookups, and events that only some members have received (P12)
 _CODE: Final = re.compile(r"[a-z0-9_]{1,60}")
 
-K = TypeVar("K")
 T = TypeVar("T")
 
 
@@ -145,22 +145,23 @@ class SlackClient:
     def __init__(self, webhooks: WebhookClient) -> None:
         """webhooks: sends the requests."""
         self._webhooks = webhooks
-        self._lookups: dict[tuple[bytes, str], tuple[float, Sequence[str]]] = {}  # (token's hash, to) -> (until, ids)
-        self._reached: dict[str, set[str]] = {}  # by event
+        # (token's hash, to) -> (until, ids)
+        self._lookups = Recent[tuple[bytes, str], tuple[float, Sequence[str]]](KEPT_MAX)
+        self._reached = Recent[str, set[str]](KEPT_MAX)  # by event
 
     async def send(self, post: SlackPost) -> DeliveryResult:
         """Try once. Raises only CancelledError."""
         key = (hashlib.sha256(post.token.encode()).digest(), post.to)
         now_s = asyncio.get_running_loop().time()
         try:
-            until_s, receivers = self._lookups.get(key, (now_s, ()))
+            until_s, receivers = self._lookups.get(key) or (now_s, ())
             if until_s <= now_s:
                 receivers = await self._look_up(post)
-                _keep(self._lookups, key, (now_s + LOOKUP_KEEP_S, receivers))
+                self._lookups.put(key, (now_s + LOOKUP_KEEP_S, receivers))
             await self._post_to_each(post, receivers)
         except _Failure as failure:
             if failure.result.final:  # the next try follows a repair, which may have changed the receivers
-                self._lookups.pop(key, None)
+                self._lookups.drop(key)
             return failure.result
         return DeliveryResult(wait_ms=SLACK_PAUSE_MS)
 
@@ -181,8 +182,7 @@ class SlackClient:
 
     async def _post_to_each(self, post: SlackPost, receivers: Sequence[str]) -> None:
         """Post to the receivers that lack the event, even if Slack refuses some of them. Raises _Failure."""
-        reached = self._reached.get(post.event_id, set())
-        _keep(self._reached, post.event_id, reached)
+        reached = self._reached.put(post.event_id, self._reached.get(post.event_id) or set())
         refused: list[_Failure] = []
         for receiver in (receiver for receiver in receivers if receiver not in reached):
             arguments = {"channel": receiver, "text": post.text, "as_user": "true", "unfurl_links": "false"}
@@ -197,7 +197,7 @@ class SlackClient:
                 reached.add(receiver)
         if refused:
             raise _Failure(f"{len(refused)} of {len(receivers)} members did not get it: {refused[0]}", final=True)
-        self._reached.pop(post.event_id, None)
+        self._reached.drop(post.event_id)
 
     async def _call(self, post: SlackPost, method: str, shape: type[T], **arguments: str) -> T:
         """Call a method of the API, and return its response. Raises _Failure."""
@@ -217,11 +217,3 @@ class SlackClient:
         remedy = f"give the Slack app the scope {SCOPES[method]}" if code == "missing_scope" else REMEDIES.get(code)
         error = f"Slack's {method}: {code}" + (f"; {remedy}" if remedy else "")
         raise _Failure(error, final=code not in TRANSIENT, wait_ms=result.wait_ms)
-
-
-def _keep(kept: dict[K, T], key: K, value: T) -> None:
-    """Store a value as the newest one, and forget the oldest beyond KEPT_MAX."""
-    kept.pop(key, None)
-    kept[key] = value
-    if len(kept) > KEPT_MAX:
-        del kept[next(iter(kept))]

@@ -14,6 +14,7 @@ from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import scope_of
 from agent.store.errors import BlobError
+from agent.util.recent import Recent
 
 KEPT_MAX: Final = 10_000  # results in memory (P12)
 
@@ -24,7 +25,7 @@ class ChangedJobs:
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
-        self._known: dict[tuple[str, str], bool] = {}  # by bundle and applied spec
+        self._known = Recent[tuple[str, str], bool](KEPT_MAX)  # by bundle and applied spec
 
     async def since(self, key: JobKey, ending: Ending) -> bool:
         """Return whether spec, assets or files of a job differ from those of an ended run. False if that is unknown."""
@@ -36,15 +37,12 @@ class ChangedJobs:
             return False
 
         versions = (ending.bundle, job.spec)
-        if versions not in self._known:
-            try:
-                differs = await self._compare(project, job, ending.bundle)
-            except (BlobError, Refusal):
-                return False
-            if len(self._known) >= KEPT_MAX:
-                self._known.clear()
-            self._known[versions] = differs
-        return self._known[versions]
+        if (differs := self._known.get(versions)) is not None:
+            return differs
+        try:
+            return self._known.put(versions, await self._compare(project, job, ending.bundle))
+        except (BlobError, Refusal):
+            return False
 
     async def _compare(self, project: str, job: Job, bundle_id: str) -> bool:
         """Return whether an applied job differs from the stored bundle of a run. Raises BlobError, Refusal."""
