@@ -124,7 +124,8 @@ class Pipelines:
             of_all = dict.fromkeys(key for one in requested for key in self.scope_of(one, scope, depth, caller.rights))
             keys = in_order(partial(job_links.upstreams, table), of_all)
         namespace_scope = cache(self._runs.scope)
-        requests = {key: _without_values(request) for key in keys} | dict.fromkeys(requested, request)
+        without_values = replace(request, config={}, params={})  # only the requested job gets them
+        requests = dict.fromkeys(keys, without_values) | dict.fromkeys(requested, request)
         prepared = [await self._prepare(key, requests[key], at, namespace_scope) for key in keys]
         prepared = [await self._runs.with_state_rules(run, at, keys) for run in prepared]
         _require_operator(caller, [(run.bundle.project, run.bundle.namespace) for run in prepared])  # if one has moved
@@ -391,11 +392,6 @@ class Pipelines:
 def _require_operator(caller: Caller, scopes: Sequence[tuple[str, str]]) -> None:
     for project, namespace in scopes:
         caller.rights.require(Role.OPERATOR, project, namespace)
-
-
-def _without_values(request: RunRequest) -> RunRequest:
-    """Return the request for the other jobs of a pipeline, without config and params."""
-    return replace(request, config={}, params={})
 
 
 def _in_order(runs: Sequence[Run]) -> list[Run]:

@@ -87,12 +87,12 @@ class Replays:
         if size > JOBS_BYTES_MAX:
             text = f"the replay's jobs have {size} bytes, and the limit is {JOBS_BYTES_MAX}; replay fewer jobs at once"
             raise Refusal("too_large", text, 413)
-        if self._earlier_request(request, caller) is None:
+        key, keep_ms = request_key(context, request.run, request.project, caller)
+        if key not in context.replica.table.rows.requests:  # a repeated request would conflict with its own replay
             self._refuse_obstacle(plan)
         assets = {digest for prepared in draft.prepared for digest in prepared.bundle.blobs}
         await context.store([bundles.encode(prepared.bundle) for prepared in draft.prepared], also=assets)
         replay_id = f"{ids.REPLAY}{new_id()}"
-        key, keep_ms = request_key(context, request.run, request.project, caller)
         own = draft.prepared[0].bundle
         require_user(caller, own.project, own.namespace, own.job, request.run)
         what = f"replay {replay_id} of {own.project}/{own.namespace}/{own.job.name}"
@@ -119,10 +119,6 @@ class Replays:
         dry_run = await self._plans.dry_run(request, rights)
         obstacle = find_conflict(self._context.replica.table, dry_run.plan)
         return dry_run, _conflict_text(*obstacle) if obstacle is not None else None
-
-    def _earlier_request(self, request: ReplayRequest, caller: Caller) -> object | None:
-        key, _keep_ms = request_key(self._context, request.run, request.project, caller)
-        return self._context.replica.table.rows.requests.get(key)
 
     def _refuse_obstacle(self, plan: ReplayPlan, of: str = "") -> None:
         """Refuse a replay with the name of what conflicts with it. `apply` makes the final decision."""
