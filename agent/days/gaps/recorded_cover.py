@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from agent.days.stale.tick_links import parts
 from agent.jobspec.coverage.gaps import Coverage, GapCause
 from agent.jobspec.timeline import Timeline, WindowRule
 from agent.leader.schedules.timelines import replaced_eras
@@ -100,7 +101,4 @@ def _in_replays(table: Table, path: str) -> Iterable[Period]:
 
 def marked(ranges: Ranges, after_ms: int = NEVER, through_ms: int = FOR_EVER) -> Periods:
     """Return the times at which some ranges have any state."""
-    if ranges.is_empty:
-        return ()
-    spans = ranges.within(after_ms, through_ms)
-    return union((span.after_ms, span.through_ms) for span in spans if span.state is not TickState.NONE)
+    return union(parts(ranges, after_ms, through_ms))

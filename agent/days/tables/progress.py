@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from agent.days.problems.census.open_ticks import OpenTickFinder, had_no_success
 from agent.days.problems.census.queued_ticks import is_of_backfill
 from agent.days.problems.tick_ranges import Ticks
+from agent.days.stale.tick_links import parts
 from agent.lineage.job_keys import applied_job, job_of
 from agent.runtable.rows.model import NEVER, Origin
 from agent.runtable.rows.tick_rows import FOR_EVER, TickState
@@ -99,12 +100,9 @@ def _last_fresh_success(finder: OpenTickFinder, path: str, before_ms: int) -> in
     for span in record.states.back_from(before_ms - 1):
         if span.state is not TickState.SUCCESS:
             continue
-        parts = list(record.stale.within(span.after_ms, span.through_ms))
-        for part in reversed(parts):
-            is_fresh = part.state is TickState.NONE  # in `record.stale`, any other state marks stale ticks
-            if not is_fresh:
-                continue
-            ticks = finder.timelines.within(path, part.after_ms, part.through_ms, part.state)
+        fresh = list(parts(record.stale, span.after_ms, span.through_ms, inside=False))
+        for part in reversed(fresh):
+            ticks = finder.timelines.within(path, *part, TickState.NONE)
             if ticks is not None:
                 return ticks.last_ms
     return None

@@ -12,6 +12,7 @@ from typing import Final
 from agent.days.problems.census.job_needs import ON_PURPOSE, Needs
 from agent.days.problems.census.open_kinds import KIND_BY_ENDED_STATE, OpenTicks, as_open
 from agent.days.problems.tick_ranges import UNFINISHED, Ticks, Timelines, one_tick
+from agent.days.stale.tick_links import parts
 from agent.lineage.changes import repeats_skips
 from agent.lineage.job_keys import job_of
 from agent.lineage.times import TimeSpan
@@ -143,11 +144,11 @@ class RecordedTicks:
             state = self.effective_state(path, recorded)
             if record.repeated and needs.kind.closes_earlier:  # a success still closes them when it runs again
                 after_ms = max(after_ms, record.repeated[-1] - 1)
-            parts = _unclosed_parts(record, needs, after_ms, through_ms) if after_ms < through_ms else []
+            needed = _unclosed_parts(record, needs, after_ms, through_ms) if after_ms < through_ms else []
             # A job that only processes another job's value misses nothing at a tick that never had a value.
             if needs.takes_only_followed_value and recorded in _NEVER_STARTED:
-                parts = self._without_fetched_later(path, parts)
-            for part in parts:
+                needed = self._without_fetched_later(path, needed)
+            for part in needed:
                 ticks = self._timelines.within(path, *part, state)
                 if ticks is None:  # no tick falls into this time
                     continue
@@ -157,7 +158,7 @@ class RecordedTicks:
                     ended.append(as_open(ticks, KIND_BY_ENDED_STATE[state]))
         return ended, unfinished
 
-    def _without_fetched_later(self, path: str, parts: list[TimeSpan]) -> list[TimeSpan]:
+    def _without_fetched_later(self, path: str, needed: list[TimeSpan]) -> list[TimeSpan]:
         """Return some periods of a job that runs after a job with state, without the ticks that never get rows.
 
         If the job with state fails on 4 March, its success on 5 March fetches those rows too. The jobs after it then
@@ -167,9 +168,9 @@ class RecordedTicks:
         chain = [job for job in job_names.followed_jobs(self._table, path) if job in rows.records]
         with_state = next((job for job in chain if rows.schedules[job].terms.has_state), None)
         if with_state is None:
-            return parts
+            return needed
         found = []
-        for part in parts:
+        for part in needed:
             for span in rows.records[with_state].states.within(*part):
                 # A tick that may have saved the state has rows of its own, which no later run fetches.
                 may_have_own_rows = span.state in _MAY_HAVE_SAVED
@@ -211,9 +212,7 @@ class RecordedTicks:
         In a job that runs its stale ticks by itself, a skip counts as a success without rows.
         """
         found = []
-        for marked in marks.within():
-            if marked.state is TickState.NONE:
-                continue
+        for marked in parts(marks):
             for span in record.states.within(marked.after_ms, marked.through_ms):
                 is_empty_day = span.state is TickState.SKIPPED and repeats_skips(self._table, job_of(path))
                 if span.state is not TickState.SUCCESS and not is_empty_day:
@@ -245,27 +244,16 @@ class RecordedTicks:
         return [one_tick(ticks.path, tick_ms, ticks.state) for tick_ms in times]
 
 
-def uncovered_parts(ranges: Ranges, after_ms: int, through_ms: int) -> list[TimeSpan]:
-    """Return the parts of a period in which some ranges have no state."""
-    if ranges.is_empty:
-        return [TimeSpan(after_ms, through_ms)]
-    spans = ranges.within(after_ms, through_ms)
-    return [TimeSpan(span.after_ms, span.through_ms) for span in spans if span.state is TickState.NONE]
-
-
 def _unclosed_parts(record: TickRecord, needs: Needs, after_ms: int, through_ms: int) -> list[TimeSpan]:
     """Return the parts of a period whose ticks are not dismissed.
 
     A DAG whose logical dates count like windows needed only its latest tick before feature level 20. Its
     ticks that a later success had closed by that upgrade are left out too.
     """
-    undismissed = uncovered_parts(record.dismissed, after_ms, through_ms)
+    undismissed = list(parts(record.dismissed, after_ms, through_ms, inside=False))
     if not needs.kind.is_dated:
         return undismissed
-    parts = []
-    for part in undismissed:
-        parts += uncovered_parts(record.closed, *part)
-    return parts
+    return [part for span in undismissed for part in parts(record.closed, *span, inside=False)]
 
 
 def _index_of_last_success(states: tuple[TickState, ...]) -> int:

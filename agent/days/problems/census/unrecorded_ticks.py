@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from agent.days.problems.census.open_kinds import KIND_BY_ENDED_STATE, OpenKind, OpenTicks, as_open
-from agent.days.problems.census.recorded_ticks import RecordedTicks, uncovered_parts
+from agent.days.problems.census.recorded_ticks import RecordedTicks
 from agent.days.problems.tick_ranges import Timelines
+from agent.days.stale.tick_links import parts
 from agent.leader.schedules.due_ticks import Upcoming
 from agent.lineage.job_keys import job_of
 from agent.runtable.rows.model import NEVER
@@ -83,7 +84,7 @@ class UnrecordedTicks:
         for after_ms, through_ms, recorded in record.states.within(span.after_ms, span.through_ms):
             if recorded is not TickState.NONE:
                 continue
-            for part in uncovered_parts(record.dismissed, after_ms, through_ms):
+            for part in parts(record.dismissed, after_ms, through_ms, inside=False):
                 ticks = self._timelines.within(path, *part, span.state)
                 if ticks is None or self._records.is_superseded(path, ticks.last_ms):
                     continue

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import chain
 
-from agent.days.problems.census.recorded_ticks import uncovered_parts
 from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.tick_ranges import ByJob, Ticks, Timelines
+from agent.days.stale.tick_links import parts
 from agent.runtable.rows.tick_rows import Ranges, Span
 from agent.util.pacing import Steps
 
@@ -42,7 +42,7 @@ class Tally:
         count = 0
         for ticks in chain.from_iterable(by_job.values()):
             counted = self._counted_times.get(ticks.path, Ranges())
-            for after_ms, through_ms in uncovered_parts(counted, ticks.first_ms - 1, ticks.last_ms):
+            for after_ms, through_ms in parts(counted, ticks.first_ms - 1, ticks.last_ms, inside=False):
                 part = self._timelines.cut(ticks, after_ms + 1, through_ms)
                 if part is not None:
                     count += self._count_selected(part)
