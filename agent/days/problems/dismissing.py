@@ -10,6 +10,7 @@ from itertools import chain, product
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from agent.days.gaps.dismissed_gaps import DismissedGapsView, view_of, within_days
 from agent.days.problems import deployments
@@ -107,6 +108,11 @@ class DismissalView(msgspec.Struct, frozen=True, kw_only=True):
     models: list[str] = []
     uncovered: list[DismissedGapsView] = []
     grouped_jobs: list[JobGroup] = []
+
+    @staticmethod
+    def without_ticks(jobs: int, index: int) -> DismissalView:
+        """Return the view of a dismissal of something other than ticks, such as gaps or failed events."""
+        return DismissalView(dismissed=[], jobs=jobs, ticks=0, unfinished=0, still_blocked=0, index=index)
 
 
 class Dismissing:
@@ -298,10 +304,7 @@ class Dismissing:
                     views.append(view_of(path, gaps, chosen, request.days))
         if periods and not request.dry_run:
             index = await self._dismissals.dismiss_gaps(periods, caller)
-        listed = views[:LISTED_MAX]
-        return DismissalView(
-            dismissed=[], jobs=len(periods), ticks=0, unfinished=0, still_blocked=0, index=index, uncovered=listed
-        )
+        return replace(DismissalView.without_ticks(len(periods), index), uncovered=views[:LISTED_MAX])
 
     async def _dismiss_callbacks(
         self, request: DismissRequest, scopes: Sequence[Scope], caller: Caller
@@ -311,10 +314,7 @@ class Dismissing:
         callbacks = await self._callbacks.of(scopes, caller)
         index = await self._callbacks.dismiss(callbacks, caller, dry_run=request.dry_run)
         jobs = {(one.project, one.job) for one in callbacks}
-        runs = [one.run_id for one in callbacks]
-        return DismissalView(
-            dismissed=[], jobs=len(jobs), ticks=0, unfinished=0, still_blocked=0, index=index, runs=runs
-        )
+        return replace(DismissalView.without_ticks(len(jobs), index), runs=[one.run_id for one in callbacks])
 
     async def _dismiss_events(self, request: DismissRequest, scopes: Sequence[Scope], caller: Caller) -> DismissalView:
         """Dismiss the failed runs of events that a request names, or else all of those in some scopes."""
@@ -323,15 +323,8 @@ class Dismissing:
         else:
             events, _index = await self._events.of(scopes, caller, await self._problems.newest_index())
         index = await self._events.dismiss(events, caller, dry_run=request.dry_run)
-        return DismissalView(
-            dismissed=[],
-            jobs=len({(event.project, event.job) for event in events}),
-            ticks=0,
-            unfinished=0,
-            still_blocked=0,
-            index=index,
-            runs=[event.run_id for event in events],
-        )
+        jobs = {(event.project, event.job) for event in events}
+        return replace(DismissalView.without_ticks(len(jobs), index), runs=[event.run_id for event in events])
 
 
 def _check(request: DismissRequest, caller: Caller) -> None:

@@ -317,7 +317,7 @@ class OutdatedModels:
             by = caller.by(context.agent)
             command = c.PutLedger(context.now_ms(), job, version_of(reading.data), ledger, by=by, what=what)
             index = (await context.propose(command)).index
-        return DismissalView(dismissed=[], jobs=0, ticks=0, unfinished=0, still_blocked=0, index=index, models=ids)
+        return replace(DismissalView.without_ticks(0, index), models=ids)
 
     def _job_of(self, request: DismissRequest, caller: Caller) -> JobKey:
         """Return the job of a request for models. Raises Refusal unless the request is complete and allowed."""
