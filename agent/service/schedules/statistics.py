@@ -6,8 +6,8 @@ import asyncio
 from collections import Counter
 from enum import StrEnum
 from typing import Final
-from weakref import ref
 
+from agent.runtable.indexes.change_list import Follower
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.table import Table
@@ -37,8 +37,7 @@ class ScheduleStatistics:
     def __init__(self) -> None:
         """Create them for no schedules."""
         self.counts: Counter[str] = Counter(dict.fromkeys(Group, 0))
-        self._table: ref[Table] | None = None  # weak, so that a replaced table can be freed
-        self._seen = 0  # changes of the table's schedules that were read
+        self._changes = Follower()
         self._groups: dict[str, Group] = {}
         self._ticks: dict[str, int] = {}  # of enabled schedules, the oldest tick without a run or a reason
         self._finder = TickFinder()
@@ -47,16 +46,13 @@ class ScheduleStatistics:
     async def read(self, table: Table, now_ms: int) -> None:
         """Read what has changed since the last call."""
         async with self._reading:
-            changes = table.schedule_changes
-            keys = changes.since(self._seen) if self._table is not None and self._table() is table else None
+            keys = self._changes.take(table.schedule_changes)
             if keys is None:
                 self._groups.clear()
                 self._ticks.clear()
                 self.counts = Counter(dict.fromkeys(Group, 0))
-                keys = [f"{project}/{name}" for project, jobs in table.rows.jobs.items() for name in jobs]
-            self._table = ref(table)
-            self._seen = changes.count
-            for number, key in enumerate(dict.fromkeys(keys), 1):
+                keys = {f"{project}/{name}" for project, jobs in table.rows.jobs.items() for name in jobs}
+            for number, key in enumerate(keys, 1):
                 self._place(table.rows, key, now_ms)
                 if number % AT_ONCE == 0:
                     await asyncio.sleep(0)

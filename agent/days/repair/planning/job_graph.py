@@ -9,6 +9,7 @@ from agent.days.repair.planning.planning import Planning
 from agent.lineage import job_links
 from agent.runtable.indexes.dependencies import JobKey, in_order
 from agent.service.auth.reach import stopped_at
+from agent.util.graphs import breadth_first
 from agent.util.pacing import in_slices
 
 
@@ -28,11 +29,9 @@ class JobGraph:
         """Walk downstream from the selected jobs. Return the jobs to plan, each after those that it depends on."""
         table = self._table
         changes_before = table.job_changes
-        queue = sorted(self._planning.selection.jobs | self._planning.plan.jobs.keys())
-        async for key in in_slices(queue):  # grows in the loop
-            if key not in self.upstreams:
-                self.upstreams[key] = job_links.upstreams(table, key)
-                queue += job_links.downstreams(table, key)
+        starts = sorted(self._planning.selection.jobs | self._planning.plan.jobs.keys())
+        async for key in in_slices(breadth_first(starts, partial(job_links.downstreams, table))):
+            self.upstreams[key] = job_links.upstreams(table, key)
         if table.job_changes == changes_before:
             ordered = in_order(self.upstreams.__getitem__, self.upstreams)
         else:  # a job was applied during the walk, and its old and new dependencies could form a circle
