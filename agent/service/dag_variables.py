@@ -13,7 +13,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import secret_key
 from agent.runtable.rows.model import Run
 from agent.security.keyring import SecretError
-from agent.service.context import Context, suppress_refusal
+from agent.service.context import Context, SuppressRefusal
 from agent.service.jobs.catalog import sealed_secret
 from prime._dag_contract import CONNECTION, VARIABLE
 
@@ -63,7 +63,7 @@ async def write(context: Context, run: Run, name: str, value: str | None, key: s
         if value is None:  # as in Airflow, which has no such Variable
             return
         raise _collision(context, run, name)
-    with suppress_refusal("exists"):  # another task was faster
+    with SuppressRefusal("exists"):  # another task was faster
         await _write(context, run, name, value, key)
         return
     raise _collision(context, run, name)
@@ -90,7 +90,7 @@ async def _write(context: Context, run: Run, name: str, value: str | None, key: 
     if name in context.renderer.secrets(table, run.project, ""):
         cure = f"delete it there, and set it with `prime secret set --namespace {run.namespace}`"
         raise Refusal("not_allowed", f"{name} belongs to the whole project, so a task cannot delete it; {cure}", 403)
-    with suppress_refusal("unknown_secret"):  # as in Airflow; the request may also be a repetition
+    with SuppressRefusal("unknown_secret"):  # as in Airflow; the request may also be a repetition
         await context.propose(c.DeleteSecret(context.now_ms(), run.project, run.namespace, name))
 
 

@@ -8,7 +8,7 @@ from agent.errors import Refusal
 from agent.runtable.assignment.lent_slots import lenders_max
 from agent.runtable.commands import SetSlot
 from agent.runtable.rows.model import Attempt, Slot
-from agent.service.context import Context, suppress_refusal
+from agent.service.context import Context, SuppressRefusal
 from agent.util.clock import loop_time
 from agent.util.ids import AttemptKey
 
@@ -24,7 +24,7 @@ async def lend(context: Context, key: AttemptKey, *, deferred: bool) -> None:
         raise Refusal("draining", f"the agent {agent.id} is being drained", 409)
     if attempt.slot is Slot.LENT:
         return
-    with suppress_refusal("too_many_waiting"):
+    with SuppressRefusal("too_many_waiting"):
         await context.propose(SetSlot(context.now_ms(), *key, Slot.LENT, lends_pool=deferred))
         return
     limit = f"{lenders_max(agent)} tasks already wait on the agent {agent.id}, which is its limit"

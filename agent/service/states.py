@@ -14,7 +14,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.state_rows import NO_STATE, StoredState, asset_key
 from agent.service.auth.caller import Caller
-from agent.service.context import Context, one_line, suppress_refusal
+from agent.service.context import Context, SuppressRefusal, one_line
 from agent.service.jobs.catalog import Catalog
 from agent.util.ids import AttemptKey
 from agent.util.timestamps import moment
@@ -72,7 +72,7 @@ class States:
             merged = {} if changes is None else state.decoded(row.value) | changes
             value = {key: one for key, one in merged.items() if one is not None}
             _check(value, value)
-            with suppress_refusal("state_moved"):
+            with SuppressRefusal("state_moved"):
                 command = c.PutState(self._context.now_ms(), asset, row.version, state.encoded(value), writer)
                 await self._context.propose(command)
                 return

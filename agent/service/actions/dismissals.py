@@ -10,7 +10,7 @@ from agent.runtable.handlers.tick_commands import SPANS_MAX
 from agent.runtable.rows.tick_rows import DISMISSED_MAX, TickRecord
 from agent.runtable.table import Table
 from agent.service.auth.caller import Caller
-from agent.service.context import Accepted, Context, one_line, refuse_large, suppress_refusal
+from agent.service.context import Accepted, Context, SuppressRefusal, one_line, refuse_large
 from agent.util.time_sets import Periods
 
 
@@ -72,7 +72,7 @@ class Dismissals:
             raise Refusal("too_large", f"expected at most {SPANS_MAX} gaps, got {count}; {remedy}", 413)
         command = c.DismissGaps(context.now_ms(), periods, one_line(caller.why), caller.by(context.agent))
         refuse_large(command, remedy)
-        with suppress_refusal("too_many_dismissals"):
+        with SuppressRefusal("too_many_dismissals"):
             return (await context.propose(command)).index
         limit = f"a job can have at most {DISMISSED_MAX // 2} dismissed gaps"
         raise Refusal("too_many_dismissals", f"{limit}; write `behavior.expect_gaps: true` for gaps that recur", 409)

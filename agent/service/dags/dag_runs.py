@@ -20,7 +20,7 @@ from agent.jobspec.timing.window import Interval
 from agent.runtable.rows.model import Run
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.context import Accepted, Context, RunRequest, new_id, suppress_refusal
+from agent.service.context import Accepted, Context, RunRequest, SuppressRefusal, new_id
 from agent.service.dags import identities
 from agent.service.dags.dags import Dag, Dags
 from agent.service.jobs.catalog import Catalog
@@ -251,7 +251,7 @@ class DagRuns:
             if is_used and not repeated:
                 break
             shared = repeated or free, self._keep_ms(run_id, request, resets=resets)
-            with suppress_refusal(EXISTS):
+            with SuppressRefusal(EXISTS):
                 return await self._runs.submit(dag.project, dag.name, replace(request, shared_key=shared), caller)
         raise _exists(dag, f"the id {run_id!r}")
 

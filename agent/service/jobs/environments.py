@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.service.context import Context, one_line, suppress_refusal
+from agent.service.context import Context, SuppressRefusal, one_line
 
 if TYPE_CHECKING:
     from agent.runtable.apply import Applied
@@ -23,7 +23,7 @@ async def store_settings(context: Context, command: c.PutProject) -> Applied:
     """Propose the settings of a project. Raises Refusal("other_environment") with the names of both environments."""
     if command.environment and one_line(command.environment, "environment") != command.environment:
         raise Refusal("invalid", f"environment: expected a name on one line, got {command.environment!r}", 422)
-    with suppress_refusal(OTHER):
+    with SuppressRefusal(OTHER):
         return await context.propose(command)
     theirs = environment_of(context, command.project)
     ours = f"for {command.environment!r}" if command.environment else "for no environment"
