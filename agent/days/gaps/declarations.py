@@ -1,4 +1,4 @@
-"""What the spec of each job declares about its gaps. It is read once for each spec."""
+"""What the spec of each job declares about its gaps."""
 
 from __future__ import annotations
 
