@@ -9,8 +9,8 @@ from agent.jobspec.bundle import Bundle, Precedence
 from agent.jobspec.errors import Code, Problem, SpecError
 from agent.jobspec.instances import task_called, task_path
 from agent.jobspec.render.compile import spec_file
-from agent.jobspec.render.open_context import open_context, reads_open_params
-from agent.jobspec.render.template_context import partition_context
+from agent.jobspec.render.open_context import open_context
+from agent.jobspec.render.template_context import partition_context, reads_params
 from agent.jobspec.template import Budget, TemplateError, render
 from agent.jobspec.template.literals import printable
 from agent.jobspec.template.reads import paths_read
@@ -47,7 +47,7 @@ def question_text(
         text = printable(render(text, {**context, "secret": Masked()}, name=key, budget=budget))
     except TemplateError as error:
         needs_outputs = tasks.reads.guessed and tasks.reads.instance is None
-        if not (needs_outputs or reads_open_params(bundle, paths_read(text))):
+        if not (needs_outputs or reads_params(paths_read(text), bundle.open_params)):
             raise refused(f"{error}{error.hint}{tasks.why(error.key)}", tasks.code(error.key)) from error
     if (size := len(text.encode())) > QUESTION_BYTES_MAX:
         raise refused(f"has {size} bytes, and the limit is {QUESTION_BYTES_MAX}; give a link to the details")

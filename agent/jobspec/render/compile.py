@@ -27,7 +27,7 @@ from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, ar
 from agent.jobspec.partitions import secret_suffix
 from agent.jobspec.python_calls import call_file, step_kind
 from agent.jobspec.render.launch import LABELS, OWN_VARIABLES, job_labels, script_file
-from agent.jobspec.render.template_context import fixed_context, system_variables
+from agent.jobspec.render.template_context import fixed_context, reads_params, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
 from agent.jobspec.template import Budget, Template, TemplateError, join, parse
 from agent.jobspec.template.literals import WHITE_SPACE, go_quote
@@ -623,7 +623,7 @@ class _Compiler:
         That cannot be judged before the run.
         """
         paths = (*paths_read(text), *self.read_by_partials()) if self.open_params else ()
-        return any(path[0] == "params" and (len(path) < 2 or path[1] in self.open_params) for path in paths)
+        return reads_params(paths, self.open_params)
 
     def _files(self, assets: Mapping[str, bytes], task_config: Mapping[str, str]) -> dict[str, bytes]:
         plugin = self.task.name

@@ -16,7 +16,7 @@ from agent.jobspec.intervals import interval_of
 from agent.jobspec.jobspec import JobSpec, StepSpec, TaskSpec
 from agent.jobspec.render.compile import ITEM, STEPS_MAX, spec_file
 from agent.jobspec.render.for_each import items_of
-from agent.jobspec.render.template_context import fixed_context, system_variables
+from agent.jobspec.render.template_context import fixed_context, reads_params, system_variables
 from agent.jobspec.template import Budget, TemplateError, parse
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_lookups import SECRET_ROOTS
@@ -101,7 +101,7 @@ class _Names:
             return
         by_item = task.for_each is not None and any(path[0] == ITEM for path in paths)
         items = self._items_of(task) if by_item else ("",)
-        if items is None or any(map(self._is_of_run, paths)):
+        if items is None or any(path[0] == "tasks" for path in paths) or reads_params(paths, self._bundle.open_params):
             message = "the name is not known before a run, so it connects no jobs; use `dependencies` for that"
             self.report(key, message, Severity.WARNING)
             return
@@ -112,11 +112,6 @@ class _Names:
             if name:  # a condition in the template can leave a table out
                 is_written = key.rpartition("[")[0].endswith("writes")
                 self.tables[key, number] = Named(whole_name(name, self._bundle.project), "://" not in name, is_written)
-
-    def _is_of_run(self, path: Sequence[str]) -> bool:
-        """Return whether a template reads an output, or a param that has no value yet."""
-        open_params = self._bundle.open_params
-        return path[0] == "tasks" or (path[0] == "params" and not open_params.isdisjoint(path[1:2] or open_params))
 
     def _items_of(self, task: TaskSpec) -> Sequence[str] | None:
         name = task.instance if isinstance(task, StepSpec) else task.name

@@ -14,7 +14,8 @@ from agent.jobspec.instances import task_called, task_path
 from agent.jobspec.jobspec import TaskSpec
 from agent.jobspec.python_calls import has_sources
 from agent.jobspec.render.compile import STEPS_MAX, spec_file
-from agent.jobspec.render.open_context import open_context, reads_open_params
+from agent.jobspec.render.open_context import open_context
+from agent.jobspec.render.template_context import reads_params
 from agent.jobspec.template import Budget, TemplateError, evaluate
 from agent.jobspec.template.literals import printable
 from agent.jobspec.template.reads import paths_read
@@ -62,7 +63,7 @@ def items_of(
         paths = paths_read(text)
         if any(path[0] in SECRET_ROOTS for path in paths):
             raise _refused(bundle, key, "it reads a secret, and everybody who can see the run sees its values")
-        if reads_open_params(bundle, paths):
+        if reads_params(paths, bundle.open_params):
             return None
         try:
             value = evaluate(text, context, name=key, budget=budget)

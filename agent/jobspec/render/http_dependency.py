@@ -11,7 +11,7 @@ from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.jobspec import HttpDependencySpec
 from agent.jobspec.render.compile import STEPS_MAX, missing_secret, spec_file
-from agent.jobspec.render.template_context import fixed_context, partition_context, system_variables
+from agent.jobspec.render.template_context import fixed_context, partition_context, reads_params, system_variables
 from agent.jobspec.template import Budget, TemplateError, render
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_lookups import Masked, Secrets
@@ -74,8 +74,7 @@ def http_problems(
         for key, name in absent.items():
             place = Problem(spec_file(bundle.job), 1, 1, key, "")
             missing.append(missing_secret(place, name, bundle.namespace))
-        params = [path[1:2] for _key, path in reads if path[0] == "params"]
-        if open_params and any(not name or name[0] in open_params for name in params):
+        if reads_params((path for _key, path in reads), open_params):
             continue
         known.assumed.update(absent.values())
         problems += _rendered(bundle, number, http, context, budget)[1]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import partial
 
@@ -33,9 +33,3 @@ def open_context(
     system = system_variables(job.version, interval, scheduled_at=at, started_at=started_at.astimezone(UTC))
     context = {**fixed_context(bundle, {}), **system, "inst": system, "tasks": tasks}
     return {**context, **state.for_templates(job, outputs)}, tasks
-
-
-def reads_open_params(bundle: Bundle, paths: Iterable[tuple[str, ...]]) -> bool:
-    """Return whether a text that reads these paths needs a param which has a value only in a run."""
-    open_params = bundle.open_params
-    return any(path[0] == "params" and open_params.intersection(path[1:2] or open_params) for path in paths)

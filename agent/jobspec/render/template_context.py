@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 
 from agent.jobspec.bundle import Bundle
@@ -30,6 +30,11 @@ def partition_context(job: JobSpec, secrets: Mapping[str, str]) -> dict[str, obj
         return {}
     own = PartitionSecrets(secrets, secret_suffix(job.partition)) if job.partition else Masked()
     return {"partition": rendered_key(job), "partition_secret": own}
+
+
+def reads_params(paths: Iterable[tuple[str, ...]], names: set[str]) -> bool:
+    """Return whether a text that reads these paths needs one of these params."""
+    return any(path[0] == "params" and not names.isdisjoint(path[1:2] or names) for path in paths)
 
 
 def system_variables(
