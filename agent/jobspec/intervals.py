@@ -44,7 +44,7 @@ def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
         return _incremental(bundle.job, scheduled_at)
     rule = rule_at(bundle, milliseconds(scheduled_at))
     if not rule.is_incremental:
-        return parsed(rule).interval(scheduled_at)
+        return rule.spec.parsed(rule.version).interval(scheduled_at)
     found = _since_previous_tick(bundle, scheduled_at, scheduled_at)
     return _on_clock(found, load_location(bundle.job.schedule.location)) if has_sources(bundle.job) else found
 
@@ -69,19 +69,6 @@ def rule_at(bundle: Bundle, at_ms: int) -> WindowRule:
                 return rule
             break
     return rule_of(bundle)
-
-
-def parsed(rule: WindowRule) -> window.Window:
-    """Return what computes a window that is not incremental. Raises ValueError."""
-    spec = rule.spec
-    return window.parse(
-        rule.version,
-        size=spec.size,
-        offset=spec.offset,
-        shift_by=spec.shift_by,
-        truncate_to=spec.truncate_to,
-        location=spec.location or "UTC",
-    )
 
 
 def _is_off_timetable(bundle: Bundle, at: datetime) -> bool:
@@ -160,7 +147,7 @@ def span_before(bundle: Bundle, at: datetime, scheduled_at: datetime) -> Interva
         return Interval(_since_previous_tick(bundle, at, scheduled_at).start, at)
     unaligned = window.NO_TRUNCATION if rule.version >= 3 else ""
     spec = replace(rule.spec, truncate_to=unaligned, offset="", shift_by="")
-    return parsed(WindowRule(rule.version, spec)).interval(at)
+    return spec.parsed(rule.version).interval(at)
 
 
 def _incremental(job: JobSpec, scheduled_at: datetime) -> Interval:
@@ -188,5 +175,5 @@ def has_length(job: JobSpec, spec: WindowSpec | None) -> bool:
 @lru_cache(maxsize=4096)
 def fixed_window(rule: WindowRule, tick_ms: int) -> tuple[int, int]:
     """Return the start and end of a tick's window, which must not be incremental. Raises ValueError."""
-    interval = parsed(rule).interval(moment(tick_ms))
+    interval = rule.spec.parsed(rule.version).interval(moment(tick_ms))
     return milliseconds(interval.start), milliseconds(interval.end)

@@ -18,7 +18,7 @@ from agent.enums import OnFailure as OnFailure
 from agent.enums import Overlap as Overlap
 from agent.enums import TriggerRule as TriggerRule
 from agent.enums import WhenDisabled as WhenDisabled
-from agent.jobspec.timing import time_lists
+from agent.jobspec.timing import time_lists, window
 
 RUN_TIMEOUT_S: Final = 72 * 3600.0
 QUEUE_TIMEOUT_S: Final = 24 * 3600.0
@@ -246,6 +246,17 @@ class WindowSpec:
     truncate_to: str = ""
     location: str = ""
     preset: str = ""
+
+    def parsed(self, version: int) -> window.Window:
+        """Return what computes a window that is not incremental. Raises ValueError."""
+        return window.parse(
+            version,
+            size=self.size,
+            offset=self.offset,
+            shift_by=self.shift_by,
+            truncate_to=self.truncate_to,
+            location=self.location,
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,7 +23,7 @@ from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.jobspec import ScheduleSpec, WindowSpec
 from agent.jobspec.ticks import next_tick
 from agent.jobspec.timeline import Timeline, WindowRule
-from agent.jobspec.timing import cron, cron_sets, schedules, time_lists, window
+from agent.jobspec.timing import cron, cron_sets, schedules, time_lists
 from agent.jobspec.timing.window import Interval
 from agent.util.timestamps import milliseconds, timestamp
 
@@ -120,7 +120,7 @@ class _Windows:
     @classmethod
     def of(cls, schedule: ScheduleSpec, version: int, spec: WindowSpec) -> _Windows:
         ticks = schedules.schedule_of(schedule.interval, schedule.location, schedule.start_date)
-        return cls(ticks, schedule.location, cache(_parsed(version, spec).interval))
+        return cls(ticks, schedule.location, cache(spec.parsed(version).interval))
 
     def seam_after(self, tick: datetime) -> _Seam:
         after = self.schedule.next(tick)
@@ -153,10 +153,6 @@ class _Windows:
         return any(self.seam_after(tick).kind == seam.kind for tick in (earlier, later))
 
 
-def _parsed(version: int, spec: WindowSpec) -> window.Window:
-    return intervals.parsed(WindowRule(version, spec))
-
-
 def _other_zone(schedule: ScheduleSpec, version: int, spec: WindowSpec, tick: datetime) -> str:
     """Return a warning if a window counts in UTC only by default, and the zone of its schedule would move it."""
     zone = schedule.location
@@ -167,8 +163,8 @@ def _other_zone(schedule: ScheduleSpec, version: int, spec: WindowSpec, tick: da
     if version < 3:  # only the truncation depends on a zone
         probe = WindowSpec(truncate_to=spec.truncate_to)
         remedy = f"with `version: 3`, a window can have `location: {zone}`"
-    in_utc = _parsed(3, probe)
-    local = _parsed(3, replace(probe, location=zone))
+    in_utc = probe.parsed(3)
+    local = replace(probe, location=zone).parsed(3)
     if all(in_utc.interval(at) == local.interval(at) for at in (tick, tick + 26 * _WEEK)):
         return ""
     return f"uses UTC, but the schedule uses {zone}; {remedy}"

@@ -208,14 +208,7 @@ def _check_window(reader: Reader, spec: WindowSpec, version: int) -> None:
     if spec.preset or not version:
         return
     try:
-        window.parse(
-            version,
-            size=spec.size,
-            offset=spec.offset,
-            shift_by=spec.shift_by,
-            truncate_to=spec.truncate_to,
-            location=spec.location,
-        )
+        spec.parsed(version)
     except ValueError as error:
         message = str(error)
         named = re.match("window ([a-z_]+) ", message)
