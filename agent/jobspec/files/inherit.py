@@ -215,21 +215,10 @@ def _without_rivals(own: MappingNode, inherited: MappingNode, path: str) -> Mapp
         return _without(inherited, {rival for key in given for rival in _RIVALS[path][key]})
     if path == "metadata":
         # `airflow` is another name for `scheduler`.
-        kept = dict(inherited.entries)
         for name, alias in (("airflow", "scheduler"), ("scheduler", "airflow")):
-            own_alias = own.entries.get(alias)
-            inherited_alias = kept.get(name)
-            if (
-                own_alias
-                and inherited_alias
-                and isinstance(own_alias.value, MappingNode)
-                and isinstance(inherited_alias.value, MappingNode)
-            ):
-                remaining = {
-                    key: v for key, v in inherited_alias.value.entries.items() if key not in own_alias.value.entries
-                }
-                kept[name] = Entry(inherited_alias.position, MappingNode(remaining, inherited_alias.value.position))
-        return MappingNode(kept, inherited.position)
+            mine, theirs = own.entries.get(alias), inherited.entries.get(name)
+            if mine and theirs and isinstance(mine.value, MappingNode) and isinstance(theirs.value, MappingNode):
+                inherited = _with(inherited, name, _without(theirs.value, mine.value.entries))
     return inherited
 
 
