@@ -32,7 +32,6 @@ from agent.rendering import task_outputs
 from agent.rendering.decisions import decision_files
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets
 from agent.rendering.task_outputs import InstanceOutputs
-from agent.runtable.rows.catalog_rows import Secret
 from agent.runtable.rows.model import Instance, InstanceKind, Run
 from agent.runtable.runs.approvals import step_of
 from agent.runtable.table import Table
@@ -112,15 +111,12 @@ def encrypted_secrets(
     encrypted: SealedSecrets = {}
     for scope in ("", namespace):
         prefix = f"{project}/{scope}/"
-        for key, secret in _with_prefix(table.rows.secrets, prefix):
-            encrypted[key.removeprefix(prefix)] = (key, secret.ciphertext)
+        for key, secret in table.rows.secrets.items():
+            if key.startswith(prefix):
+                encrypted[key.removeprefix(prefix)] = (key, secret.ciphertext)
         if external is not None:
             encrypted.update(external.of(project, scope))
     return bundles.with_upper_case(encrypted)
-
-
-def _with_prefix(secrets: dict[str, Secret], prefix: str) -> Iterator[tuple[str, Secret]]:
-    return ((key, secret) for key, secret in secrets.items() if key.startswith(prefix))
 
 
 class Renderer:

@@ -229,7 +229,7 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
         if name in namespaces:
             reader.problem("name", f"the namespace {name} is defined twice")
         job = reader.child("job")
-        airflow = _airflow(reader)
+        airflow = read_airflow(reader.child("airflow")) if reader.has("airflow") else None
         only_dags = airflow is not None and not reader.has("job")
         path = "" if only_dags else job.required("path", "the folder of the namespace's jobs")
         job.close()
@@ -246,13 +246,6 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
         reader.find("datastore")
         reader.close()
     return tuple(namespaces.values())
-
-
-def _airflow(namespace: Reader) -> AirflowConfig | None:
-    if not namespace.has("airflow"):
-        namespace.find("airflow")
-        return None
-    return read_airflow(namespace.child("airflow"))
 
 
 def parse_presets(text: str, file: str) -> tuple[dict[str, WindowPreset] | None, tuple[Problem, ...]]:
