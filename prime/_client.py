@@ -26,7 +26,8 @@ from prime._basics import Fail
 from prime._contract import IDLE, lacks_outputs
 
 TEMPORARY: Final = (429, 502, 503, 504)
-WAIT_S: Final = 20  # of one request that waits for a run
+WAIT_S: Final = 10  # of one request that waits for a run; Envoy ends a request after 15 seconds by default
+READ_S: Final = 40  # of silence, before a request fails
 QUICK_S: Final = 0.5  # a task keeps its slot for a wait that ends so soon
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 _Json = dict[str, Any]
@@ -284,7 +285,7 @@ class Client:
         if self._token:
             request.add_unredirected_header("Authorization", f"Bearer {self._token}")
         proxies = ProxyHandler({} if self._in_task or urlsplit(url).hostname in _LOOPBACK else None)
-        with build_opener(proxies, HTTPSHandler(context=self._tls)).open(request, timeout=2 * WAIT_S) as response:
+        with build_opener(proxies, HTTPSHandler(context=self._tls)).open(request, timeout=READ_S) as response:
             if into is None:
                 return json.loads(response.read() or "null")
             into.truncate(into.seek(0))

@@ -55,7 +55,7 @@ from agent.worker.worker import Worker
 from prime._dag_runs import DATES
 
 NO_ATTEMPT: Final = "no running attempt has this capability"
-SLOT_WAIT_S: Final = 20.0  # of one request for a slot
+SLOT_WAIT_S: Final = 10.0  # of one request for a slot, which may pass through a load balancer
 _OF_RUN_IDS: Final = ("run-id:", "reset:")  # before keys with which a DAG claims the param `run_id`
 _EVER: Final = 2**62  # milliseconds
 _OWN: Final[ContextVar[Run]] = ContextVar("own run")

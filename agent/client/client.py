@@ -27,6 +27,7 @@ READ_S: Final = 60.0
 SLOW_S: Final = 5.0  # without a response, before the user is notified
 STREAM_SILENCE_S: Final = 45.0  # three heartbeats
 RESUME_S: Final = (0.1, 0.2, 0.5, 1.0, 2.0, 4.0, 8.0, 8.0, 8.0)  # waits before a stream is resumed, without progress
+LASTED_S: Final = 1.0  # a stream that was open for this long counts as progress, even without an event
 PASS_OVER_S: Final = 15.0  # of silence, before another host is tried
 PATIENCE_S: Final = 15.0  # for how long hosts that are not ready are retried
 AGAIN_S: Final = 0.5  # between retries, if a host does not set the time
@@ -168,28 +169,34 @@ class Client:
     def events(self, path: ApiPath, **parameters: object) -> Iterator[Event]:
         """Yield server-sent events until one is called `end`. A broken stream is resumed after its last event.
 
+        Some load balancers cut every response after a fixed time, so a quiet stream may break any number of times.
         Raises Refused, or Unreachable if no agent has responded for half a minute.
         """
         last = ""
-        has_events = False
+        has_opened = False
         waits = iter(RESUME_S)
         while True:
+            opened_s = None
             headers = {"Accept": "text/event-stream", **({"Last-Event-ID": last} if last else {})}
             try:
-                for event in self._events(_with(path, parameters), headers):
-                    last = event.id or last
-                    has_events = True
-                    waits = iter(RESUME_S)
-                    yield event
-                    if event.name == "end":
-                        return
+                with self._stream(_with(path, parameters), headers) as events:
+                    has_opened = True
+                    opened_s = time.monotonic()
+                    for event in events:
+                        last = event.id or last
+                        waits = iter(RESUME_S)
+                        yield event
+                        if event.name == "end":
+                            return
                 failure = Unreachable(f"{self._current} keeps closing the stream; it may be stopping")
             except (Unreachable, Refused) as error:
-                if not has_events or not _is_passing(error):
+                if not has_opened or not _is_passing(error):
                     raise
                 failure = Unreachable(f"the connection broke and could not be resumed: {error}")
             except (urllib3.exceptions.HTTPError, OSError) as error:
                 failure = Unreachable(f"the connection broke and could not be resumed: {short(error)}")
+            if opened_s is not None and time.monotonic() - opened_s >= LASTED_S:
+                waits = iter(RESUME_S)
             wait_s = next(waits, None)
             if wait_s is None:
                 raise failure
@@ -212,11 +219,12 @@ class Client:
         """The host that has responded last, as messages show it."""
         return self._connections.shown(self.hosts[0])
 
-    def _events(self, path: str, headers: Mapping[str, str]) -> Iterator[Event]:
+    @contextmanager
+    def _stream(self, path: str, headers: Mapping[str, str]) -> Iterator[Iterator[Event]]:
         response = self._send("GET", path, None, headers, repeatable=True, read_s=STREAM_SILENCE_S, stream=True)
         try:
             _raise_problem(response, self._current)
-            yield from parse_events(pieces(response))
+            yield parse_events(pieces(response))
         finally:
             response.close()
 

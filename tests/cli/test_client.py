@@ -297,7 +297,20 @@ def test_a_stream_that_was_never_there_is_refused_at_once() -> None:
         list(Client([UNUSED_URL]).events("/x"))
 
 
+@pytest.mark.parametrize("whole", [False, True])
+def test_a_quiet_stream_survives_a_balancer_that_cuts_every_response(
+    monkeypatch: pytest.MonkeyPatch, *, whole: bool
+) -> None:
+    monkeypatch.setattr("agent.client.client.RESUME_S", (0.001, 0.001))
+    monkeypatch.setattr("agent.client.client.LASTED_S", 0.0)
+    monkeypatch.setattr("agent.client.client.PATIENCE_S", 0.0)
+    cuts = [stream(whole=whole)] * 5
+    with serving(*cuts, problem(503, "agent_stopped"), *cuts, stream("event: end\ndata: {}")) as server:
+        assert [event.name for event in Client([server.url]).events("/logs")] == ["end"]
+
+
 def test_a_stream_that_never_comes_back_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agent.client.client.LASTED_S", 3600.0)
     monkeypatch.setattr("agent.client.client.RESUME_S", (0.001, 0.001))
     monkeypatch.setattr("agent.client.client.AGAIN_S", 0.001)
     with serving(*[stream("event: run\ndata: 1", whole=False), *[drops] * 9]) as server:

@@ -311,6 +311,14 @@ def test_the_package_loads_nothing_else_and_a_users_modules_stop_no_command(tmp_
         subprocess.run(command, env={**os.environ, "PYTHONPATH": str(tmp_path)}, capture_output=True, check=True)
 
 
+def test_the_client_waits_in_requests_that_a_balancer_with_a_limit_of_15_seconds_lets_through() -> None:
+    running = says({"run": {"id": "r", "state": "running", "finished_at": None}})
+    ended = says({"run": {"id": "r", "state": "skipped", "finished_at": "2026-03-01T00:00:00Z"}})
+    with serving(running, ended) as server:
+        assert package.Client("p", server.url).result("r") is None
+        assert [float(request.path.partition("timeout=")[2]) for request in server.asked] == [0.5, 10]
+
+
 def test_p2_the_client_repeats_a_request_with_its_key_at_the_next_agent() -> None:
     running = says({"run": {"id": "r", "state": "running", "finished_at": None}})
     ended = says({"run": {"id": "r", "state": "skipped", "finished_at": "2026-03-01T00:00:00Z"}})

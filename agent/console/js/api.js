@@ -258,6 +258,7 @@ export function follow(path, take, end = () => {}, delayed = () => {}, last = ""
   const stop = new AbortController();
   const run = async () => {
     while (!stop.signal.aborted) {
+      let opened = false;
       try {
         const response = await ask(
           base,
@@ -281,6 +282,7 @@ export function follow(path, take, end = () => {}, delayed = () => {}, last = ""
         }
         connected();
         delayed(null);
+        opened = true;
         for await (const event of eventsOf(response.body, stop.signal)) {
           last = event.id || last;
           take(event.name, event.data, last);
@@ -288,7 +290,8 @@ export function follow(path, take, end = () => {}, delayed = () => {}, last = ""
         }
       } catch (error) {
         if (stop.signal.aborted) return;
-        if (!(error instanceof Problem || error instanceof LoggedOut)) await reconnect();
+        // Load balancers cut open streams routinely. The connection is lost only if the next request fails too.
+        if (!(opened || error instanceof Problem || error instanceof LoggedOut)) await reconnect();
       }
       await new Promise((done) => setTimeout(done, trouble === "loggedOut" ? 5 * PAUSE_MS : PAUSE_MS));
     }

@@ -52,3 +52,23 @@ def test_a_change_while_the_next_page_loads_is_shown(agent: AgentProcess, run: s
     until(lambda: page.evaluate("session.index") >= index, "the page before hears of the change")
     last_part.continue_()
     expect(page.locator(STATE)).to_have_text("Failed", timeout=SOON_MS)
+
+
+CUT_STREAMS = """
+const real = window.fetch;
+window.cuts = 0;
+window.fetch = async (address, options) => {
+  if (!address.includes("/changes")) return real(address, options);
+  window.cuts += 1;
+  return new Response(new ReadableStream({ pull: (stream) => stream.error(new TypeError("network error")) }));
+};
+new MutationObserver(() => (window.warned ||= document.body?.textContent.includes("Connection lost"))).observe(
+  document, { childList: true, subtree: true });
+"""
+
+
+def test_streams_that_a_load_balancer_cuts_are_resumed_without_a_warning(agent: AgentProcess, page: Page) -> None:
+    page.add_init_script(CUT_STREAMS)
+    page.goto(f"{agent.url}/ui/")
+    until(lambda: page.evaluate("window.cuts") >= 3)
+    assert page.evaluate("window.warned") is False
