@@ -226,8 +226,9 @@ async def _guard(request: web.Request, handler: problems.Handler) -> web.StreamR
         return asked
     context = request.app[CONTEXT]
     replica = context.service.context.replica
-    if _needs_fresh_table(problems.route_of(request)):
-        await replica.catch_up_if_delayed()  # before authentication, so that a revoked token is refused (P8)
+    if replica.has_delayed_learners and _needs_fresh_table(problems.route_of(request)):
+        # Before authentication, so that a revoked token is refused (P8). Strangers cannot flood the leader (P12).
+        await replica.catch_up_if_delayed(is_paced=not auth.is_recognised(request))
     await auth.admit(request)
     auth.enforce_rate_limit(request)
     if replica.leads or role_of(request) is None:

@@ -208,7 +208,7 @@ def _handler(route: Route) -> problems.Handler:
         if route.method not in READS:
             await _catch_up(request)
             return await route.respond(request, sent)
-        await context_of(request).service.context.replica.catch_up_if_delayed()
+        await context_of(request).service.context.replica.catch_up_if_delayed(is_paced=False)
         if route.scope is Within.RUN:
             await _check_run(request)
         response = await route.respond(request, sent)

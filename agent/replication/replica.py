@@ -321,11 +321,11 @@ class Replica:
             self.driver.node.update_learner(node)
             self.driver.wake()
 
-    async def catch_up_if_delayed(self) -> None:
+    async def catch_up_if_delayed(self, *, is_paced: bool = True) -> None:
         """As a delayed learner, fetch what the leader has held back (P6). Gives up after one election timeout."""
         node = self.driver.node
         if node.id in node.delayed_learners and self.leader != NONE:
-            await self._catch_up.wait(self.election_s)
+            await self._catch_up.wait(self.election_s, is_paced=is_paced)
 
     # -- writing -----------------------------------------------------------------------------------------------------
 

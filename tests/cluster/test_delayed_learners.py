@@ -173,6 +173,26 @@ async def test_a_flood_of_requests_shares_few_catch_ups_and_each_sees_all_earlie
 
 
 @in_virtual_time
+async def test_known_callers_are_not_paced_even_while_strangers_are_p6(monkeypatch):
+    monkeypatch.setattr(catch_up, "INTERVAL_S", 3600)
+    monkeypatch.setattr(catch_up, "BURST", 0)
+    rounds = []
+
+    async def read_index():
+        rounds.append(len(rounds))
+
+    shared = catch_up.SharedCatchUp(read_index)
+    await shared.wait(60, is_paced=True)
+    paused = asyncio.create_task(shared.wait(7200, is_paced=True))
+    await asyncio.sleep(0)
+    for _ in range(120):
+        await shared.wait(60, is_paced=False)
+    assert (rounds, paused.done()) == ([*range(121)], False)
+    paused.cancel()
+    await asyncio.gather(paused, return_exceptions=True)
+
+
+@in_virtual_time
 async def test_a_learner_that_is_cut_off_waits_one_election_timeout_and_later_not_at_all(tmp_path, slow_turns):
     async with fleet(tmp_path) as (agents, _leader, (learner, *_others)):
         agents.cut(agents.founders)
