@@ -87,7 +87,8 @@ class Mirroring:
 
     def _writer(self, term: int) -> Writer:
         rows = self._replica.table.rows
-        owner = Owner(rows.cluster, rows.generation_ms)
+        # A clock correction leaves this sum unchanged, and a later restore raises it.
+        owner = Owner(rows.cluster, rows.generation_ms + rows.generation_set_back_ms)
         return Writer(owner, rows.generation, term, may_migrate=rows.level >= levels.MIRROR_OWNER)
 
     async def _check(self) -> None:

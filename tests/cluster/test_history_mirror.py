@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.maintenance.mirror_sync import Mirroring
+from agent.runtable import commands as c
 from agent.store.history.history import START
 from agent.store.mirror.mirror import Mirror
 from agent.store.run_records import mirrored as decode
@@ -57,6 +58,27 @@ async def test_p5_leaders_in_turn_write_every_run_once(tmp_path: Path, url: str)
         assert in_database(url) == leader.ended()
         assert len(in_database(url)) == 15
         assert query(url, "SELECT gaps FROM prime_fence") == [(0,)]
+
+
+@in_virtual_time
+async def test_p5_a_cluster_that_was_restored_with_a_fast_clock_keeps_its_mirror(tmp_path: Path, url: str) -> None:
+    async with cluster(tmp_path, 1) as one:
+        leader = await one.leader()
+        rows = leader.replica.table.rows
+        rows.generation = 2
+        rows.generation_ms = rows.time_ms = leader.replica.clock_ms() + 86_400_000  # as such a restore leaves them
+        mirror = watch(leader, url)
+        await finish(leader, "before")
+        await async_until(partial(is_at, mirror, leader.history.last()))
+        assert (await leader.replica.propose(c.AcceptClock(leader.replica.clock_ms()))).ok
+        assert rows.generation_ms <= leader.replica.clock_ms()
+        await finish(leader, "after")
+        await async_until(lambda: is_at(mirror, leader.history.last()) or bool(mirror.status().last_error))
+        assert mirror.status().last_error is None
+        assert query(url, "SELECT generation, run_id FROM prime_runs ORDER BY log_index") == [
+            (2, "before"),
+            (2, "after"),
+        ]
 
 
 @in_virtual_time

@@ -851,6 +851,7 @@ class TableImage(Row):
     doubts_since_ms: Count = 0  # the upgrade from which the row counts of successes are judged
     families: dict[str, Family] = {}  # by `project/family`
     partition_sets: dict[str, PartitionSet] = {}  # by `project/namespace/set`
+    generation_set_back_ms: Count = 0  # how far clock corrections have lowered `generation_ms`, over all generations
 
 
 def first_image(cluster: str = "", agents: Mapping[str, Agent] | None = None) -> TableImage:

@@ -92,6 +92,18 @@ def test_no_time_limit_ends_in_a_pause_that_began_while_the_clock_was_ahead(driv
     assert driver.run().end_due_ms == driver.now_ms + HOUR_MS
 
 
+def test_clock_corrections_keep_the_order_of_restores_p5(driver: Driver) -> None:
+    def began_ms() -> int:
+        return driver.table.rows.generation_ms + driver.table.rows.generation_set_back_ms
+
+    driver.say(c.NextGeneration(START_MS + WEEK_MS))
+    for corrected_ms in (START_MS + HOUR_MS, START_MS):
+        assert driver.say(c.AcceptClock(corrected_ms)).ok
+        assert (driver.table.rows.generation_ms, began_ms()) == (corrected_ms, START_MS + WEEK_MS)
+    driver.say(c.NextGeneration(START_MS + HOUR_MS))
+    assert began_ms() == START_MS + WEEK_MS + HOUR_MS
+
+
 def test_a_teardown_gets_its_hour_again(driver: Driver) -> None:
     drop = hook("drop", InstanceKind.TEARDOWN, ("bq2bq",), rule=TriggerRule.ALL_DONE)
     driver.submit(task(), drop, timeout_ms=HOUR_MS)
