@@ -66,6 +66,28 @@ def test_a_ci_file_is_made_only_where_servers_read_it(tmp_path: Path) -> None:
     assert not (tmp_path / ".github").exists()
 
 
+@pytest.mark.parametrize(
+    ("commands", "own"),
+    [
+        ([], []),
+        (["init -b master"], []),
+        (["init -b trunk"], ["trunk"]),
+        (["init -b add-prime", "symbolic-ref refs/remotes/origin/HEAD refs/remotes/origin/prod/v2"], ["prod/v2"]),
+    ],
+)
+def test_the_workflow_deploys_the_default_branch_whatever_its_name(
+    tmp_path: Path, commands: list[str], own: list[str]
+) -> None:
+    for command in commands:
+        subprocess.run(["git", "-C", tmp_path, *command.split()], check=True, capture_output=True)
+    assert prime("init", folder=tmp_path).code == 0
+    workflow = yaml.load((tmp_path / ".github/workflows/prime.yaml").read_text(), yaml.BaseLoader)
+    assert workflow["on"]["push"]["branches"] == ["main", "master", *own]
+    is_default = "github.ref == format('refs/heads/{0}', github.event.repository.default_branch)"
+    assert is_default in workflow["jobs"]["deploy"]["if"].split(" && ")
+    assert "github.actor != 'dependabot[bot]'" in workflow["jobs"]["plan"]["if"].split(" && ")
+
+
 def test_existing_files_stay(tmp_path: Path) -> None:
     (tmp_path / "optimus.yaml").write_text("mine")
     assert prime("init", folder=tmp_path).code == 2

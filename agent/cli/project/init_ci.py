@@ -1,17 +1,19 @@
-"""The CI files of `prime init`. They test each change, plan it with a viewer's token, and deploy the main branch.
+"""The CI files of `prime init`. They test each change, plan it with a viewer's token, and deploy the default branch.
 
 Their lines that begin with `+` are only for a project with an image. `@PACKAGE@` stands for the source of prime,
-and `@NOTE@` for what the user must know about it.
+`@NOTE@` for what the user must know about it, and `@BRANCHES@` for the likely names of the default branch.
 """
 
 from __future__ import annotations
 
+import json
 import re
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from agent.cli.project.init_image import DOCKERFILE
-from agent.cli.project.init_source import Source
+from agent.cli.project.init_source import Source, git_output
 from agent.cli.terminal import formatting
 
 ENVIRONMENTS: Final = """\
@@ -40,12 +42,12 @@ _GITHUB: Final = f"""\
 #   PRIME_HOST          the URL of the production cluster. Until it is set, only the tests run
 # Secrets:
 #   PRIME_PLAN_TOKEN    of the repository: a token with the role viewer
-#   PRIME_DEPLOY_TOKEN  of the environment `production`, which you limit to the branch main: a token with the role user.
-#                       Every branch could read a secret of the repository
+#   PRIME_DEPLOY_TOKEN  of the environment `production`, which you limit to the default branch: a token with the role
+#                       user. Every branch could read a secret of the repository
 name: prime
 on:
   pull_request:
-  push: {{branches: [main]}}
+  push: {{branches: @BRANCHES@}}  # must include the default branch, the only one that is deployed
 permissions: {{contents: read}}
 # One push of a branch at a time, so that slow tests of an older commit cannot displace the newest deploy.
 concurrency: prime-${{{{ github.ref }}}}-${{{{ github.run_attempt }}}}
@@ -58,9 +60,9 @@ jobs:
       - run: prime test
 +      - run: {_BUILD} .
   plan:
-    # A plan can run code of the pull request, so forks get none.
+    # A plan can run code of the pull request, so forks get none. Dependabot cannot read the token.
     if: >-
-      github.event_name == 'pull_request' && vars.PRIME_HOST != '' &&
+      github.event_name == 'pull_request' && vars.PRIME_HOST != '' && github.actor != 'dependabot[bot]' &&
       github.event.pull_request.head.repo.full_name == github.repository
     needs: test
 {_GITHUB_START}
@@ -71,7 +73,9 @@ jobs:
           PRIME_TOKEN: ${{{{ secrets.PRIME_PLAN_TOKEN }}}}
         run: {_PLAN} -o markdown >> "$GITHUB_STEP_SUMMARY" || [ $? = 5 ]
   deploy:
-    if: github.event_name == 'push' && github.ref == 'refs/heads/main' && vars.PRIME_HOST != ''
+    if: >-
+      github.event_name == 'push' && vars.PRIME_HOST != '' &&
+      github.ref == format('refs/heads/{{0}}', github.event.repository.default_branch)
     needs: test
     environment: production
     concurrency: production
@@ -182,7 +186,16 @@ def ci_file(folder: Path, ci: str, source: Source, *, has_tests: bool, has_image
     if not has_tests:  # `prime test` would fail
         text = re.sub(r"- (run: )?prime test.*", r"# \g<0>  # once the project has tests", text)
     text = text.replace("  @NOTE@", source.comment("  "))
-    return {file: text.replace("@PACKAGE@", source.requirement)}
+    return {file: text.replace("@PACKAGE@", source.requirement).replace("@BRANCHES@", json.dumps(_branches(folder)))}
+
+
+def _branches(folder: Path) -> list[str]:
+    """Return the usual names of a default branch, and the repository's own. GitHub's triggers need literal names."""
+    for reference in ("refs/remotes/origin/HEAD", "HEAD"):
+        with suppress(ValueError):  # there is no repository yet, or it lacks the reference
+            own = git_output(folder, "symbolic-ref", "--short", reference).removeprefix("origin/")
+            return sorted({"main", "master", own})
+    return ["main", "master"]
 
 
 def _repository_above(folder: Path) -> Path | None:

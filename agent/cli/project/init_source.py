@@ -106,18 +106,20 @@ def _of_clone(folder: Path) -> Source:
     """Return the commit of a clone at a remote that has it. Raises ValueError."""
     if not (folder / ".git").exists():
         raise ValueError("prime was not installed from a Git repository")
-    if f'"{__version__}"' not in _git(folder, "show", "HEAD:agent/__init__.py"):
+    if f'"{__version__}"' not in git_output(folder, "show", "HEAD:agent/__init__.py"):
         raise ValueError(f"your prime checkout is not at version {__version__}")
-    commit = _git(folder, "rev-parse", "HEAD")
-    for remote in sorted(_git(folder, "remote").split(), key=lambda name: name != "origin"):
-        url = re.sub(r"^([^/:]+):(?!//)/?", r"ssh://\1/", _git(folder, "remote", "get-url", remote))  # git@host:path
+    commit = git_output(folder, "rev-parse", "HEAD")
+    for remote in sorted(git_output(folder, "remote").split(), key=lambda name: name != "origin"):
+        url = re.sub(
+            r"^([^/:]+):(?!//)/?", r"ssh://\1/", git_output(folder, "remote", "get-url", remote)
+        )  # git@host:path
         is_elsewhere = "://" in url and not url.startswith("file:")
-        if is_elsewhere and _git(folder, "for-each-ref", "--contains", commit, f"refs/remotes/{remote}"):
+        if is_elsewhere and git_output(folder, "for-each-ref", "--contains", commit, f"refs/remotes/{remote}"):
             return _of_commit(url, commit)
     raise ValueError(f"prime's commit {commit[:8]} is not on any known remote")
 
 
-def _git(folder: Path, *words: str) -> str:
+def git_output(folder: Path, *words: str) -> str:
     """Return the output of git. Raises ValueError."""
     import subprocess
 
