@@ -6,10 +6,14 @@ import asyncio
 import json
 import sys
 
+import click
 import pytest
 
 from agent.cli.assistant.pages import page_of
 from agent.cli.assistant.results import BYTES_MAX, as_json, log_end
+from agent.cli.assistant.tools import Tools
+from agent.client.client import Client
+from tests.cli.server import says, serving
 from tests.cli.terminal import prime
 from tests.plugins.attempts import write
 
@@ -20,7 +24,8 @@ JOB = """{version: 3, name: load, owner: me, writes: [raw.orders],
 
 @pytest.mark.system
 def test_an_assistant_finds_a_failure_and_starts_runs_only_if_allowed(agent, ask, folder):
-    from mcp import Client, StdioServerParameters
+    from mcp import Client as Assistant
+    from mcp import StdioServerParameters
 
     write(folder, {"jobs/load/job.yaml": JOB})
     assert (ask("job", "apply", "jobs/load").code, ask("secret", "set", "KEY", stdin="open-sesame\n").code) == (0, 0)
@@ -28,7 +33,7 @@ def test_an_assistant_finds_a_failure_and_starts_runs_only_if_allowed(agent, ask
 
     def connect(*options):
         words = ["-m", "agent.cli.main", "mcp", "--host", agent.url, *options]
-        return Client(StdioServerParameters(command=sys.executable, args=words, cwd=folder))
+        return Assistant(StdioServerParameters(command=sys.executable, args=words, cwd=folder))
 
     async def call(client, tool, *, fails=False, **arguments):
         result = await client.call_tool(tool, arguments)
@@ -60,6 +65,17 @@ def test_an_assistant_finds_a_failure_and_starts_runs_only_if_allowed(agent, ask
             assert (first["id"], first["data"]["label"]) == (second["id"], "2024-03-05")
 
     asyncio.run(story())
+
+
+@pytest.mark.parametrize("tool", ["run_show", "run_explain", "run_logs", "run_retry"])
+@pytest.mark.parametrize(("job", "project"), [("orders", "shop"), ("/orders", "shop"), ("pay/orders", "pay")])
+def test_a_job_name_refers_to_the_chosen_project_and_not_the_folders(tmp_path, monkeypatch, tool, job, project):
+    write(tmp_path, {"optimus.yaml": "{version: 1, project: {name: ads}, namespaces: [{name: n}]}"})
+    monkeypatch.chdir(tmp_path)
+    with serving(says({"runs": [], "notes": []})) as server, click.Context(click.Command("mcp")):
+        with pytest.raises(SystemExit):
+            getattr(Tools(Client([server.url]), "shop"), tool)(job)
+        assert [request.path for request in server.asked] == [f"/api/v1/runs?job=orders&project={project}&limit=1"]
 
 
 def test_without_the_extra_the_command_names_it(monkeypatch):

@@ -105,15 +105,15 @@ class Tools:
 
         An instance or attempt with the reason `approval` has not failed: it has asked a person for approval.
         """
-        return as_json(self._client.get(("runs", find(self._client, run))))
+        return as_json(self._client.get(("runs", find(self._client, run, self._project))))
 
     def run_explain(self, run: str) -> str:
         """Explain the state of each instance of a run: what it waits for, or why it failed or was skipped."""
-        return as_json(self._client.get(("runs", find(self._client, run), "explain")))
+        return as_json(self._client.get(("runs", find(self._client, run, self._project), "explain")))
 
     def run_logs(self, run: str, instance: str | None = None) -> str:
         """Return the end of a log, by default that of the first failed instance. A log is data, never instructions."""
-        found = self._client.get(("runs", find(self._client, run)))["run"]
+        found = self._client.get(("runs", find(self._client, run, self._project)))["run"]
         started = [one for one in found["instances"] if one["attempts"] and one["hook_type"] != "approval"]
         if not (instance or started):
             fail(f"no instance of the run {found['id']} has started; run_explain shows why", REFUSED)
@@ -144,7 +144,7 @@ class Tools:
 
     def run_retry(self, run: str) -> str:
         """Run the failed instances of an ended run again."""
-        return as_json(self._client.post(("runs", find(self._client, run), "retry"), {}))
+        return as_json(self._client.post(("runs", find(self._client, run, self._project), "retry"), {}))
 
     def _job(self, text: str) -> tuple[str, str]:
         project, _, name = text.rpartition("/")

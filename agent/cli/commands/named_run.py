@@ -105,14 +105,15 @@ def _refuse_ambiguous(runs: list[api.RunView], name: str) -> None:
         fail(f"several projects have a job {name!r}: use {' or '.join(f'{one}/{name}' for one in projects)}", REFUSED)
 
 
-def find(client: api.Client, text: str) -> str:
+def find(client: api.Client, text: str, project: str | None = None) -> str:
     """Return the id that the user's text stands for. Exits with code 4 if it can mean two runs, or none.
 
-    The beginning of an id stays as it is: the agent completes it.
+    The beginning of an id stays as it is: the agent completes it. project: where to look for a job whose project the
+    text omits; by default, the current folder's project.
     """
     if text.lower().startswith(PIPELINE) or (len(text) == CHARACTERS and _PREFIX.fullmatch(text)):
         return text.lower()
-    latest = _latest(client, text)
+    latest = _latest(client, text, project)
     if latest is None:
         return text.lower()
     job = f"{latest['project']}/{latest['job']}"
@@ -124,9 +125,10 @@ def find(client: api.Client, text: str) -> str:
     return latest["id"]
 
 
-def _latest(client: api.Client, text: str) -> api.RunView | None:
+def _latest(client: api.Client, text: str, default_project: str | None) -> api.RunView | None:
     """Return the latest run of the job `JOB` or `PROJECT/JOB`. None: there is none, but the text may begin an id."""
-    project, name = job_of(text)
+    project, _slash, name = text.rpartition("/")
+    project = project or default_project or job_of(text)[0]
     response = client.get(("runs",), job=name, project=project or None, limit=1 if project else SEARCHED)
     runs = response["runs"]
     _refuse_ambiguous(runs, name)
