@@ -451,7 +451,7 @@ def _show_jobs_of_repair(repair: api.ReplayView) -> None:
         days = formatting.day(job) or times
         rows.append((_name(job), days, job["ticks"], job["made"], job["passed"], _counted(job) or None))
     formatting.table(["JOB", "DATA", "PLANNED", "RUNS", "SKIPPED", "ENDED"], rows)
-    click.echo(f"{repair['parallel']} at once; by {repair['requested_by']}")
+    click.echo(f"at most {repair['parallel']} at once; by {repair['requested_by']}")
 
 
 def _show_jobs_of_replay(replay: api.ReplayView) -> None:

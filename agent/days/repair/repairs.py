@@ -17,7 +17,7 @@ from agent.days.problems.problems import Problems
 from agent.days.repair.goal import GoalWriter, repair_id_of
 from agent.days.repair.planning.batch_plans import plan_batches
 from agent.days.repair.planning.plan import RepairPlan
-from agent.days.repair.planning.plan_notes import notes_on_approvals, notes_on_retry
+from agent.days.repair.planning.plan_notes import notes_on_approvals, notes_on_limits, notes_on_retry
 from agent.days.repair.planning.planner import Planner
 from agent.days.repair.planning.producers import Producers
 from agent.days.repair.selection.backfill import select_days
@@ -152,6 +152,8 @@ class Repairs:
             plan.notes.append("the latest results are not examined yet, so more days may be stale; repeat this later")
         plan.notes += notes_on_approvals(plan)
         await plan_batches(self._context, self._catalog, plan, request.rules)
+        if request.backfill is not None:
+            plan.notes += notes_on_limits(finder.table, plan, request.parallel)
         return plan, finder
 
     async def _plan_of(self, selection: Selection, rules: Rules, finder: OpenTickFinder) -> RepairPlan:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -80,8 +81,25 @@ def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> Repl
     if not runs:
         return ReplayExplanation(_FULL if _is_full(table) else "the next day is waiting for upstream runs")
     cancelled = "" if cancelled_by is None else f"being cancelled by {cancelled_by}: "
-    why = f"{cancelled}waiting for {named_runs(runs, day_of)} to finish (at most {parts[0].plan.parallel} at a time)"
+    why = f"{cancelled}waiting for {named_runs(runs, day_of)} to finish ({_limit_of(parts, runs)})"
     return ReplayExplanation(why, min(run.created_at_ms for run in runs))
+
+
+def _limit_of(parts: Sequence[Replay], runs: Sequence[Run]) -> str:
+    """Describe the limit on a repair's unfinished runs: its own, unless a job has reached a lower one first."""
+    parallel = parts[0].plan.parallel
+    active = Counter((run.project, run.job) for run in runs)
+    for part in parts if len(runs) < parallel else ():
+        for position, job in enumerate(part.plan.jobs):
+            if 0 < job.at_once <= active[job.project, job.job] and not part.progress[position].exhausted:
+                return f"{job.job} runs at most {job.at_once} at a time {_cause_of_limit(part, position)}"
+    return f"at most {parallel} at a time"
+
+
+def _cause_of_limit(part: Replay, position: int) -> str:
+    if codec.run_of(part.plan.jobs[position]).depends_on_past:
+        return "because of `depends_on_past`"
+    return "without `needs_ticks: all`" if position in terms_of(part).ordered else "because of `max_active_runs`"
 
 
 def _rest_of_backfill(replay: Replay) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -108,6 +109,29 @@ async def test_older_and_stale_ticks_are_left_out_and_counted_for_a_question(tmp
         await house.act("load", "mark", 5, **BAD)
         assert await house.plan(**days(5, 5)) == ([], {"load 5": "stale", "sum 5": "stale"})
         assert await house.plan(**days(4, 5, stale=True, older=True)) == (["load 4", "load 5", "sum 4", "sum 5"], {})
+
+
+@in_loop
+async def test_a_plan_names_each_limit_below_the_requested_one_and_the_key_that_lifts_it(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.apply(
+            daily("free"),
+            daily("plain", behavior={}),
+            daily("plain2", behavior={}),
+            daily("past", behavior={"depends_on_past": True}),
+            daily("two", behavior={**ALL, "max_active_runs": 2}),
+        )
+
+        async def limits(last: int, **options: object) -> dict[str, tuple[str, str]]:
+            notes = (await house.agent.ok("POST", PLANS, days(1, last, **options)))["plan"]["notes"]
+            found = (re.match(r"(.*): runs start (\d+) at a time.*behavior\.(\w+)", note) for note in notes)
+            return {one[3]: (one[1], one[2]) for one in found if one}
+
+        one_by_one = {"needs_ticks": ("plain, plain2", "1"), "depends_on_past": ("past", "1")}
+        assert await limits(4) == {**one_by_one, "max_active_runs": ("two", "2")}
+        assert await limits(4, parallel=2) == await limits(2) == one_by_one
+        assert await limits(4, parallel=1) == await limits(1) == {}
+        assert (await limits(4, older=True)).keys() == {"depends_on_past", "max_active_runs"}
 
 
 @in_loop

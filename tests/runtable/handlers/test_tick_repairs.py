@@ -108,6 +108,25 @@ def test_the_replays_of_one_repair_share_their_places_and_keep_the_order_of_depe
     assert driver.work() == ["a0", "b0", "c0"]
 
 
+@pytest.mark.parametrize(
+    ("key", "terms", "past"),
+    [("needs_ticks", {"ordered": (1,)}, False), ("depends_on_past", {}, True), ("max_active_runs", {}, False)],
+)
+@pytest.mark.parametrize("parallel", [2, 10])
+def test_a_repair_names_a_jobs_limit_if_that_holds_it_back(
+    key: str, terms: dict[str, Any], parallel: int, *, past: bool
+) -> None:
+    driver = cluster(b=[])
+    driver.failed("a", 0)
+    for hour in range(3):
+        driver.failed("b", hour)
+    limited = repaired("b", 0, 1, 2, run=replace(template(job="b"), depends_on_past=past), at_once=1)
+    driver.repair(repaired("a", 0), limited, parallel=parallel, **terms)
+    assert driver.lead() == ["a0", "b0"]
+    why = explain_replay(driver.table, driver.replay()).why
+    assert (key in why, f"at most {parallel} " in why) == (parallel > 2, parallel == 2)
+
+
 def _last(driver: Repairing, job: str) -> tuple[str, int]:
     return next((run_id, row.index) for run_id, row in driver.table.rows.finished.items() if row.job == job)
 

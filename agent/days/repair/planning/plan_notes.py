@@ -60,6 +60,31 @@ def notes_on_approvals(plan: RepairPlan) -> Iterator[str]:
         yield f"each run of {listed(names)} asks for approval; `prime approval list` shows them"
 
 
+def notes_on_limits(table: Table, plan: RepairPlan, parallel: int) -> Iterator[str]:
+    """Name the jobs whose own limits allow fewer concurrent runs than requested, and how to lift those limits."""
+    limited: dict[str, list[JobKey]] = {}
+    for job in plan.jobs.values():
+        wanted = min(parallel, job.executions or len(job.ticks_to_run))
+        for limit, cure in _limits_of(job):
+            if limit < wanted:
+                limited.setdefault(f"runs start {limit} at a time, not {parallel}; {cure}", []).append(job.key)
+    for text, keys in limited.items():
+        yield f"{listed_jobs(table, keys)}: {text}"
+
+
+def _limits_of(job: PlannedJob) -> Iterator[tuple[int, str]]:
+    """Yield each limit on a job's concurrent runs, with the change that lifts it."""
+    if job.prepared is None:
+        return
+    if job.must_run_in_order:
+        option = "" if job.needs_only_latest else " or add --older"
+        yield 1, f"if each run writes only its own day, set `behavior.needs_ticks: all`{option}"
+    if job.prepared.bundle.job.behavior.depends_on_past:
+        yield 1, "if a run does not need the previous one, remove `behavior.depends_on_past`"
+    if job.prepared.max_active:
+        yield job.prepared.max_active, "to allow more, raise `behavior.max_active_runs`"
+
+
 def notes_on_retry(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[str]:
     """Yield which ticks below a retried run follow it, and which do not. repair_id: "" = none follows."""
     if repair_id:
