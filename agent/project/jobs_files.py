@@ -27,6 +27,7 @@ from agent.util.text import listed
 NAME: Final = re.compile(r"([^.].*_)?jobs\.py")
 IMPORT_S: Final = 60.0
 PACKAGES_ASSET: Final = "prime-packages.py"  # has the block `# /// script` of the jobs file
+_OWN_PACKAGE: Final = re.compile(r"""(?i)["'](prime[-_.](?:client|engine))(?![\w.-])[^"'@]*["']""")  # without a URL
 _IMPORTS_PRIME: Final = re.compile(r"^\ufeff?(from\s+prime\b|import\s+([\w. ]+,\s*)*prime\b)", re.MULTILINE)
 _DEFINES: Final = re.compile(r"^(@prime\.job\b|prime\.(job|spec)\()", re.MULTILINE)
 _BLOCK: Final = re.compile(r"^# /// script\n(?:#(?: .*)?\n)*?# ///$", re.MULTILINE)  # PEP 723
@@ -87,6 +88,14 @@ class _Packages:
     @property
     def are_assets(self) -> bool:
         return self.requirements == PACKAGES_ASSET
+
+    def warnings(self) -> Iterator[str]:
+        """Warn if one of prime's own packages would come from PyPI, where anyone could publish under its name."""
+        declaration = self.texts.get(self.requirements, "")
+        may_name_source = "tool.uv" in declaration or "uv.toml" in self.texts
+        if not may_name_source and (found := _OWN_PACKAGE.search(declaration)):
+            remedy = "remove it, because tasks get `prime` from the agent"
+            yield f"the dependency {found[1]} is not published on PyPI, so a stranger could supply it; {remedy}"
 
 
 def imports_prime(text: str) -> bool:
@@ -211,6 +220,7 @@ class Importer:
             _drop_unread_defaults(job, inherited)
         result.jobs = [_defined(file, job, packages) for job in jobs]
         result.warnings = [Problem(file, line, 1, "", text, Severity.WARNING) for line, text in child["warnings"]]
+        result.warnings += [Problem(file, 1, 1, "", text, Severity.WARNING) for text in packages.warnings()]
         if not result.problems:
             for problem in self._lacking(file, result.jobs, found, entries, packages):
                 (result.problems if problem.severity is Severity.ERROR else result.warnings).append(problem)
