@@ -110,7 +110,7 @@ def _warn_of_shared_files(folder: Path) -> None:
         if any(name.startswith(prefix) for name in names):
             click.echo(
                 f"warning: the package {package} is installed as well and shares files with prime-engine. Remove both "
-                f"with `pip uninstall {package} prime-engine`, then install prime-engine again",
+                f"with `pip uninstall {package} prime-engine`, then reinstall prime from its clone or wheel",
                 err=True,
             )
 

@@ -19,7 +19,7 @@ WORDS: Final = "prime.words"  # key in the context that all commands share
 PUBLISHED: Final = "0.0.0.0:9100"  # in the container
 DATA: Final = "/var/lib/prime"  # in the image
 _POSIX_MODULES: Final = frozenset({"fcntl", "grp", "pwd", "resource", "termios"})
-_WSL: Final = "install prime in WSL 2 (`wsl --install`), and run the command there"
+_WSL: Final = "install prime from its clone in WSL 2 (`wsl --install`), and run the command there"
 
 
 def is_linux() -> bool:

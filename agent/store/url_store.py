@@ -53,9 +53,8 @@ class UrlStore(ABC):
 
             fs, root = fsspec.core.url_to_fs(url, **_options(url, fsspec.config.conf))
         except ImportError as error:
-            raise ValueError(
-                f"{error}: install prime with [archive-s3] for S3, or the store's fsspec driver"
-            ) from error
+            remedy = "install the store's fsspec driver, such as s3fs for S3, in the agent's Python environment"
+            raise ValueError(f"{error}: {remedy}") from error
         except Exception as error:  # third-party file systems raise errors of any type
             raise ValueError(_text(error)) from error
         self.url = url.rstrip("/")

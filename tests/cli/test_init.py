@@ -154,6 +154,7 @@ def test_the_last_note_is_the_next_command_and_the_ci_file_explains_its_package(
 def test_a_new_project_gets_rules_for_assistants_unless_it_has_its_own(tmp_path: Path) -> None:
     assert prime("init", str(tmp_path / "new")).code == 0
     assert "Read the window" in (tmp_path / "new/AGENTS.md").read_text()
+    assert "PyPI's `prime` is an unrelated project" in (tmp_path / "new/AGENTS.md").read_text()
 
     (tmp_path / "own").mkdir()
     (tmp_path / "own/AGENTS.md").write_text("Use tabs.\n")

@@ -91,3 +91,10 @@ def test_an_image_is_added_to_a_project_and_replaces_no_file(tmp_path: Path) -> 
     assert "docker push" in workflow.read_text()
     subprocess.run((ACTIONLINT, workflow), check=True)
     assert {(tmp_path / name).read_text() for name in ("Dockerfile", "prime.Dockerfile")} == {"mine"}
+
+
+def test_advice_for_an_extra_names_a_url_or_the_clone_and_never_an_index() -> None:
+    url = f"https://files.example.com/{WHEEL}"
+    assert f"'prime-engine[mcp] @ {url}'" in source_of({"url": url, "archive_info": {}}).advice_for("mcp")
+    unknown = source_of({}).advice_for("mcp")
+    assert ("'.[mcp]'" in unknown, "prime-engine" in unknown) == (True, False)

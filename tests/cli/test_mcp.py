@@ -81,7 +81,7 @@ def test_a_job_name_refers_to_the_chosen_project_and_not_the_folders(tmp_path, m
 def test_without_the_extra_the_command_names_it(monkeypatch):
     monkeypatch.setitem(sys.modules, "mcp.server", None)
     done = prime("mcp")
-    assert (done.code, "prime-engine[mcp]" in done.err) == (2, True)
+    assert (done.code, "[mcp]" in done.err) == (2, True)
 
 
 @pytest.mark.parametrize(

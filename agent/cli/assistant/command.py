@@ -25,6 +25,8 @@ def mcp(client: api.Client, project: str | None, *, allow_runs: bool) -> None:
     try:
         from agent.cli.assistant.server import serve
     except ImportError as error:
-        remedy = "install prime-engine[mcp], such as with `uv tool install '.[mcp]'` in prime's clone"
+        from agent.cli.project.init_source import running_source
+
+        remedy = running_source().advice_for("mcp")
         fail(f"this command needs the package mcp ({error}); {remedy}", USAGE)
     serve(client, project or job_of("")[0], allow_runs=allow_runs)

@@ -13,6 +13,10 @@ TEXT: Final = """\
 prime runs these jobs. A job is a function in a `NAME_jobs.py` file, or a folder with a `job.yaml`. Both go under a
 `job.path` set in `optimus.yaml`, usually `jobs` as in these examples.
 
+**Never run `pip install prime`.** PyPI's `prime` is an unrelated project, and `prime-engine` and `prime-client` are not
+published there. Do not list them as dependencies, because tasks get `import prime` from the agent. If the `prime`
+command is missing, install it from `PRIME_PACKAGE` in the CI file, or ask.
+
 ## Two rules for code
 
 1. **Read the window, never the clock.** Use `run.day`, or `run.start` and `run.end` (exclusive).

@@ -46,6 +46,13 @@ class Source:
         lines = textwrap.wrap(f"{self.note}.", 110, break_long_words=False, break_on_hyphens=False)
         return "\n".join(f"{indent}# {line}" for line in lines)
 
+    def advice_for(self, extra: str) -> str:
+        """Return how to install an extra of this prime. It never names a package that an index would resolve."""
+        _name, is_url, url = self.requirement.partition(" @ ")
+        if is_url:
+            return f"run `uv tool install '{NAME}[{extra}] @ {url}'`, or the same with `pip install`"
+        return f"run `uv tool install '.[{extra}]'` in prime's clone, or the same with `pip install`"
+
 
 def running_source() -> Source:
     """Return the published wheel, else what this prime was installed from, else a wheel that the user must add."""
