@@ -198,6 +198,10 @@ def test_values_that_cannot_work_are_refused_by_name(values: dict[str, Any], key
 # -- on call -----------------------------------------------------------------------------------------------------------
 
 MONITOR = {"enabled": True, "prometheusNamespace": "watch"}
+NGINX_LIMITS = {
+    "nginx.ingress.kubernetes.io/proxy-body-size": "96m",
+    "nginx.ingress.kubernetes.io/proxy-read-timeout": "120",
+}
 
 
 def pod_of(objects: Objects, name: str = "prime") -> Any:
@@ -233,7 +237,43 @@ def test_all_clients_of_the_chart_use_the_scheme_that_the_agents_serve(values: d
     verified = ("https", {"caFile": "/ca", "serverName": "prime.prime.svc"})
     assert (endpoint.get("scheme"), endpoint.get("tlsConfig")) == (verified if is_tls else (None, None))
     backend = {"nginx.ingress.kubernetes.io/backend-protocol": "HTTPS"} if is_tls else {}
-    assert objects["Ingress", "prime"]["metadata"]["annotations"] == {"a": "b", **backend}
+    assert objects["Ingress", "prime"]["metadata"]["annotations"] == {"a": "b", **NGINX_LIMITS, **backend}
+
+
+def test_the_users_annotations_replace_those_of_the_ingress_and_reach_the_service() -> None:
+    ingress = {"enabled": True, "host": "a.example", "controllerNamespace": "in"}
+    assert rendered({"ingress": ingress})["Ingress", "prime"]["metadata"]["annotations"] == NGINX_LIMITS
+    own = dict(zip(NGINX_LIMITS, ("0", ""), strict=True))
+    backend = {"cloud.google.com/backend-config": '{"default": "prime"}'}
+    objects = rendered({"ingress": ingress | {"annotations": own}, "serviceAnnotations": backend})
+    annotated = {key: found for key, one in objects.items() if (found := one["metadata"].get("annotations"))}
+    assert annotated == {("Ingress", "prime"): own, ("Service", "prime"): backend}
+
+
+def test_only_an_explicit_false_removes_the_autoscaler_and_nothing_else() -> None:
+    usual = rendered({"ephemeral": {"enabled": True}})
+    assert rendered({"ephemeral": {"enabled": True, "autoscaler": None}}) == usual
+    del usual["HorizontalPodAutoscaler", "prime-ephemeral"]
+    assert rendered({"ephemeral": {"enabled": True, "autoscaler": False}}) == usual
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ({}, {}),
+        ({"taskMemory": None, "memoryGuard": None}, {}),
+        ({"taskMemory": "80%", "memoryGuard": True}, {"task-memory": "80%", "memory-guard": True}),
+        (
+            {"taskMemory": "80%", "memoryGuard": True, "settings": 'task-memory = "1Gi"\n"memory-guard" = false'},
+            {"task-memory": "1Gi", "memory-guard": False},
+        ),
+    ],
+)
+def test_the_memory_settings_are_unset_by_default_and_yield_to_the_users_settings(
+    values: dict[str, Any], expected: dict[str, Any]
+) -> None:
+    settings = tomllib.loads(rendered(values)["ConfigMap", "prime-settings"]["data"]["prime.toml"])
+    assert {key: value for key, value in settings.items() if "memory" in key} == expected
 
 
 def test_the_values_for_placement_are_added_to_those_of_the_chart() -> None:

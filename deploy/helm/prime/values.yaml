@@ -25,22 +25,27 @@ settings: |
   log-max = "10Gi"
   values-max = "2Gi"  # with the history's 6Gi, this leaves 2Gi of `agents.storage`
 
+# Memory for local tasks, on all agents: docs/kubernetes.md#memory. The same keys in `settings` take precedence.
+taskMemory: ""  # how much they may reserve in total, such as 6Gi or "70%" of the container's limit. Default: no limit
+memoryGuard: false  # kill the largest task before the container runs out of memory. Recommended for production
+
 env: []  # further variables of all agents, as in a pod; for settings that come from a Secret
 volumes: []  # further volumes of all agents, as in a pod; for local tasks, and for files that settings name
 volumeMounts: []
 serviceAccountAnnotations: {}
+serviceAnnotations: {}  # of the service for users, such as a BackendConfig on GKE
 podAnnotations:  # an eviction ends the agent's local tasks; without such tasks you can set both to null
   karpenter.sh/do-not-disrupt: "true"
   cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
 
 agents:
   replicas: 3  # at least 3; before you reduce it, run `prime cluster leave AGENT`
-  slots: 8  # tasks at a time on each agent. Allow 200Mi of its limit for each local one; with only pods, set far more
+  slots: 8  # tasks at a time on each agent; if they are all pods, set far more
   storage: 20Gi  # Kubernetes cannot change this or the class in an upgrade
   storageClass: ""  # default: that of the cluster
   resources:
     requests: {cpu: 250m, memory: 512Mi}
-    limits: {memory: 2Gi}  # includes tasks of the executor `process`
+    limits: {memory: 2Gi}  # the agent needs 256Mi, and warm starts up to 1.5Gi. Add your local tasks: docs/kubernetes.md#memory
   nodeSelector: {}
   tolerations: []
   affinity: {}  # in addition to the chart's own, which prefers a different host for each agent
@@ -61,6 +66,7 @@ recovery:
 # Further agents that follow the demand. The autoscaler needs a metrics adapter: docs/cluster.md#scaling-on-demand.
 ephemeral:
   enabled: false
+  autoscaler: true  # false omits the HorizontalPodAutoscaler, so that KEDA or you can scale the Deployment
   minReplicas: 1
   maxReplicas: 10
   slots: 4
@@ -78,7 +84,7 @@ ingress:
   enabled: false
   host: ""  # required; notifications link to it
   className: ""
-  annotations: {}
+  annotations: {}  # these override the chart's own for ingress-nginx, which allow bodies of 96m and waits of 120 s
   tlsSecret: ""  # a Secret with the certificate; empty if the controller has its own
   controllerNamespace: ""  # required with the network policy, which admits its pods
 

@@ -19,6 +19,11 @@ public-url = "https://{{ .Values.ingress.host }}"
 {{ if not (regexMatch "(?m)^\\s*slots\\s*=" .Values.settings) -}}
 slots = {{ int .Values.agents.slots }}
 {{ end -}}
+{{ range $key, $value := dict "task-memory" .Values.taskMemory "memory-guard" .Values.memoryGuard -}}
+{{ if and $value (not (regexMatch (printf `(?m)^\s*["']?%s["']?\s*=` $key) $.Values.settings)) -}}
+{{ $key }} = {{ toJson $value }}
+{{ end -}}
+{{ end -}}
 {{ if include "prime.podTemplate" . -}}
 kubernetes-pod-template = "/etc/prime/task-pod.yaml"
 {{ end -}}

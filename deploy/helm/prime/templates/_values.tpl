@@ -4,13 +4,13 @@ installed, so the notes name other keys instead. Helm sets `global`, and a paren
 */}}
 {{- define "prime.keys" -}}
 plain: [keysSecret, taskNamespaces, taskPort, restrictedPods, podTemplate, podTemplates, settings, env, volumes,
-  volumeMounts, serviceAccountAnnotations, podAnnotations, global, enabled]
+  volumeMounts, serviceAccountAnnotations, serviceAnnotations, podAnnotations, taskMemory, memoryGuard, global, enabled]
 sections:
   image: [repository, tag, pullSecrets]
   agents: [replicas, slots, storage, storageClass, resources, nodeSelector, tolerations, affinity,
     topologySpreadConstraints, priorityClassName]
-  ephemeral: [enabled, minReplicas, maxReplicas, slots, drainMinutes, resources, nodeSelector, tolerations, affinity,
-    topologySpreadConstraints, priorityClassName]
+  ephemeral: [enabled, autoscaler, minReplicas, maxReplicas, slots, drainMinutes, resources, nodeSelector, tolerations,
+    affinity, topologySpreadConstraints, priorityClassName]
   backup: [to, every, keep, credentialsSecret]
   recovery: [enabled]
   ingress: [enabled, host, className, annotations, tlsSecret, controllerNamespace]

@@ -47,6 +47,8 @@ spec:
         - name: data
           emptyDir: {}
         {{- include "prime.volumes" . | nindent 8 }}
+{{- /* With `--reuse-values` from an earlier chart, the key is missing. */}}
+{{- if ne (toString .Values.ephemeral.autoscaler) "false" }}
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -73,4 +75,5 @@ spec:
       stabilizationWindowSeconds: 30
     scaleDown:
       stabilizationWindowSeconds: 300
+{{- end }}
 {{- end }}

@@ -5,12 +5,15 @@ kind: Ingress
 metadata:
   name: {{ $.Release.Name }}
   namespace: {{ $.Release.Namespace }}
+  {{- /* The requirements of docs/access.md#proxies. Other controllers ignore these annotations. */}}
+  {{- $annotations := dict "nginx.ingress.kubernetes.io/proxy-body-size" "96m" "nginx.ingress.kubernetes.io/proxy-read-timeout" "120" }}
   {{- if include "prime.tls" $ }}
-  {{- $backend := dict "nginx.ingress.kubernetes.io/backend-protocol" "HTTPS" }}
-  annotations: {{ merge (include "prime.mapping" .annotations | fromJson) $backend | toJson }}
-  {{- else }}
-  annotations: {{ toJson .annotations }}
+  {{- $_ := set $annotations "nginx.ingress.kubernetes.io/backend-protocol" "HTTPS" }}
   {{- end }}
+  {{- range $name, $value := include "prime.mapping" .annotations | fromJson }}
+  {{- $_ := set $annotations $name $value }}
+  {{- end }}
+  annotations: {{ toJson $annotations }}
 spec:
   {{- with .className }}
   ingressClassName: {{ . | quote }}

@@ -17,6 +17,9 @@ kind: Service
 metadata:
   name: {{ .Release.Name }}
   namespace: {{ .Release.Namespace }}
+  {{- with .Values.serviceAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
   {{- if .Values.serviceMonitor.enabled }}
   labels:
     app.kubernetes.io/name: {{ .Release.Name }}
