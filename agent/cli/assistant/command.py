@@ -8,6 +8,7 @@ import click
 
 from agent.cli.common import USAGE, fail, job_of, online, project_option
 from agent.cli.lazy import Command
+from agent.cli.project.init_source import running_source
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -25,8 +26,6 @@ def mcp(client: api.Client, project: str | None, *, allow_runs: bool) -> None:
     try:
         from agent.cli.assistant.server import serve
     except ImportError as error:
-        from agent.cli.project.init_source import running_source
-
         remedy = running_source().advice_for("mcp")
         fail(f"this command needs the package mcp ({error}); {remedy}", USAGE)
     serve(client, project or job_of("")[0], allow_runs=allow_runs)
