@@ -108,8 +108,7 @@ def _refuse_ambiguous(runs: list[api.RunView], name: str) -> None:
 def find(client: api.Client, text: str, project: str | None = None) -> str:
     """Return the id that the user's text stands for. Exits with code 4 if it can mean two runs, or none.
 
-    The beginning of an id stays as it is: the agent completes it. project: where to look for a job whose project the
-    text omits; by default, the current folder's project.
+    The beginning of an id stays as it is: the agent completes it. project: used instead of the current folder's.
     """
     if text.lower().startswith(PIPELINE) or (len(text) == CHARACTERS and _PREFIX.fullmatch(text)):
         return text.lower()
