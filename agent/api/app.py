@@ -55,8 +55,8 @@ from agent.api.server.routing import (
     LATE_BODY,
     READS,
     ROLES,
-    PublicRoute,
     Route,
+    Routes,
     catch_up,
     context_of,
     read_query,
@@ -83,6 +83,7 @@ TIME_AHEAD: Final = "Prime-Time-Ahead"  # header: seconds by which the time of t
 GONE: Final = 499  # nginx's status for a client that disconnected before the response
 PATH_MAX: Final = 256  # characters of a path that are logged
 NEVER: Final = "never"  # value of `Prime-Stale` if the agent never had contact with a leader
+_DOCUMENT: Final = Routes()
 
 
 def build_app(context: ApiContext) -> web.Application:
@@ -173,7 +174,9 @@ def _openapi(version: str) -> bytes:
     return msgspec.json.encode(document(ROUTES, version))
 
 
+@_DOCUMENT.public("GET", "/openapi.json", "openapi")
 async def _serve_openapi(request: web.Request) -> msgspec.Raw:
+    """Get the OpenAPI document."""
     encoded = await asyncio.to_thread(_openapi, context_of(request).version)
     if prefix := prefix_of(request):
         parts = msgspec.json.decode(encoded, type=dict[str, msgspec.Raw])
@@ -209,13 +212,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     *support.ROUTES,
     *auth.ROUTES,
     *sessions.ROUTES,
-    PublicRoute(
-        method="GET",
-        path="/openapi.json",
-        name="openapi",
-        summary="Get the OpenAPI document",
-        handler=_serve_openapi,
-    ),
+    *_DOCUMENT,
 )
 
 

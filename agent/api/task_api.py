@@ -25,8 +25,8 @@ from agent.api.server.routing import (
     LATE_BODY,
     READS,
     ROLES,
-    ReadRoute,
     Route,
+    Routes,
     Within,
     catch_up,
     context_of,
@@ -61,6 +61,7 @@ _EVER: Final = 2**62  # milliseconds
 _OWN: Final[ContextVar[Run]] = ContextVar("own run")
 CHECKED: Final = web.RequestKey[AttemptKey]("checked attempt")  # set by `task_port.py`
 _PUBLIC: Final = {route.name: route for route in (*runs.ROUTES, *values.ROUTES, *partitions.ROUTES)}
+_TASK_ROUTES: Final = Routes()
 
 
 class StartBody(s.Request, frozen=True):
@@ -359,7 +360,55 @@ async def _list(request: web.Request, asked: r.RunsQuery) -> r.RunsAnswer:
     return r.RunsAnswer(runs=found, next_cursor=page.next_cursor, meta=views.meta(context), incomplete=incomplete)
 
 
+@_TASK_ROUTES.read("/api/v1/variables/{name}", "readVariable", Within.ANY)
+async def _read_variable(request: web.Request, _asked: s.ReadQuery) -> VariableAnswer:
+    """Read an Airflow Variable from a DAG task."""
+    await _catch_up(request)
+    context = context_of(request).service.context
+    where = context, _OWN.get(), request.match_info["name"]
+    return VariableAnswer(value=await dag_variables.read(*where), key=dag_variables.key_of(*where))
+
+
+@_TASK_ROUTES.add("POST", "/api/v1/variables/{name}", "writeVariable", Role.VIEWER, Within.ANY)
+async def _write_variable(request: web.Request, sent: VariableBody) -> VariableAnswer:
+    """Set or delete an Airflow Variable in the DAG's namespace."""
+    await dag_variables.write(
+        context_of(request).service.context, _OWN.get(), request.match_info["name"], sent.value, sent.key
+    )
+    return VariableAnswer(value=sent.value)
+
+
+@_TASK_ROUTES.read("/api/v1/airflow-names", "listAirflowNames", Within.ANY)
+async def _list_names(request: web.Request, _asked: s.ReadQuery) -> AirflowNamesAnswer:
+    """List Variable, Connection and pool names for a DAG task."""
+    await _catch_up(request)
+    service = context_of(request).service
+    keys = await dag_variables.keys(service.context, _OWN.get())
+    pools = service.pools.list(_OWN.get().project)
+    return AirflowNamesAnswer(keys=keys, pools={pool.name: pool.slots for pool in pools if pool.slots is not None})
+
+
+@_TASK_ROUTES.read("/api/v1/asset-state", "readAssetState", Within.ANY)
+async def _read_asset(request: web.Request, asked: AssetQuery) -> AssetStateAnswer:
+    """Get an asset's state in the DAG's namespace."""
+    await _catch_up(request)
+    service = context_of(request).service
+    await dag_variables.require_dag(service.context, _OWN.get())
+    return AssetStateAnswer(value=service.states.of_asset(_OWN.get(), asked.asset))
+
+
+@_TASK_ROUTES.add("POST", "/api/v1/asset-state", "writeAssetState", Role.VIEWER, Within.ANY)
+async def _write_asset(request: web.Request, sent: AssetStateBody) -> AssetStateAnswer:
+    """Set or delete asset state keys in the DAG's namespace."""
+    service = context_of(request).service
+    await dag_variables.require_dag(service.context, _OWN.get())
+    await service.states.change_asset(_OWN.get(), _own_key(request), sent.asset, sent.changes)
+    return AssetStateAnswer(value=service.states.of_asset(_OWN.get(), sent.asset))
+
+
+@_TASK_ROUTES.read("/api/v1/projects/{project}/jobs/{job}/states", "listStates", Within.IN_PROJECT)
 async def _states(request: web.Request, asked: StatesQuery) -> StatesAnswer:
+    """List run states for any job in the project, newest first."""
     await _catch_up(request)
     _job(request)
     span = range(
@@ -422,7 +471,9 @@ def _succeeded_ms(run: Run) -> dict[str, int]:
     return {one.plan.name: one.since_ms for one in done if one.kept is None and one.reason is not Reason.MARKED}
 
 
+@_TASK_ROUTES.add("PUT", "/api/v1/slot", "setSlot", Role.VIEWER, Within.ANY)
 async def _slot(request: web.Request, sent: SlotBody) -> SlotAnswer:
+    """Release this attempt's slot while it waits, or reclaim it."""
     context = context_of(request)
     key = _own_key(request)
     if sent.state != "working":
@@ -430,42 +481,6 @@ async def _slot(request: web.Request, sent: SlotBody) -> SlotAnswer:
         return SlotAnswer(has_slot=False)
     async with request.app[sse.WAITING].place(request):
         return SlotAnswer(has_slot=await slots.take_back(context.service.context, key, SLOT_WAIT_S))
-
-
-async def _read_variable(request: web.Request, _asked: s.ReadQuery) -> VariableAnswer:
-    await _catch_up(request)
-    context = context_of(request).service.context
-    where = context, _OWN.get(), request.match_info["name"]
-    return VariableAnswer(value=await dag_variables.read(*where), key=dag_variables.key_of(*where))
-
-
-async def _write_variable(request: web.Request, sent: VariableBody) -> VariableAnswer:
-    await dag_variables.write(
-        context_of(request).service.context, _OWN.get(), request.match_info["name"], sent.value, sent.key
-    )
-    return VariableAnswer(value=sent.value)
-
-
-async def _list_names(request: web.Request, _asked: s.ReadQuery) -> AirflowNamesAnswer:
-    await _catch_up(request)
-    service = context_of(request).service
-    keys = await dag_variables.keys(service.context, _OWN.get())
-    pools = service.pools.list(_OWN.get().project)
-    return AirflowNamesAnswer(keys=keys, pools={pool.name: pool.slots for pool in pools if pool.slots is not None})
-
-
-async def _read_asset(request: web.Request, asked: AssetQuery) -> AssetStateAnswer:
-    await _catch_up(request)
-    service = context_of(request).service
-    await dag_variables.require_dag(service.context, _OWN.get())
-    return AssetStateAnswer(value=service.states.of_asset(_OWN.get(), asked.asset))
-
-
-async def _write_asset(request: web.Request, sent: AssetStateBody) -> AssetStateAnswer:
-    service = context_of(request).service
-    await dag_variables.require_dag(service.context, _OWN.get())
-    await service.states.change_asset(_OWN.get(), _own_key(request), sent.asset, sent.changes)
-    return AssetStateAnswer(value=service.states.of_asset(_OWN.get(), sent.asset))
 
 
 async def _change_partitions(request: web.Request, sent: partitions.PartitionsBody) -> partitions.PartitionsChangedView:
@@ -478,59 +493,5 @@ ROUTES: Final = (
     replace(_PUBLIC["waitForRun"], handler=_wait),
     replace(_PUBLIC["listRuns"], handler=_list),
     replace(_PUBLIC["submitRun"], handler=_start, body_bytes_max=BODY_BYTES_MAX),
-    ReadRoute(
-        path="/api/v1/variables/{name}",
-        name="readVariable",
-        summary="Read an Airflow Variable from a DAG task",
-        scope=Within.ANY,
-        handler=_read_variable,
-    ),
-    Route(
-        method="POST",
-        path="/api/v1/variables/{name}",
-        name="writeVariable",
-        summary="Set or delete an Airflow Variable in the DAG's namespace",
-        role=Role.VIEWER,
-        scope=Within.ANY,
-        handler=_write_variable,
-    ),
-    ReadRoute(
-        path="/api/v1/airflow-names",
-        name="listAirflowNames",
-        summary="List Variable, Connection and pool names for a DAG task",
-        scope=Within.ANY,
-        handler=_list_names,
-    ),
-    ReadRoute(
-        path="/api/v1/asset-state",
-        name="readAssetState",
-        summary="Get an asset's state in the DAG's namespace",
-        scope=Within.ANY,
-        handler=_read_asset,
-    ),
-    Route(
-        method="POST",
-        path="/api/v1/asset-state",
-        name="writeAssetState",
-        summary="Set or delete asset state keys in the DAG's namespace",
-        role=Role.VIEWER,
-        scope=Within.ANY,
-        handler=_write_asset,
-    ),
-    ReadRoute(
-        path="/api/v1/projects/{project}/jobs/{job}/states",
-        name="listStates",
-        summary="List run states for any job in the project, newest first",
-        scope=Within.IN_PROJECT,
-        handler=_states,
-    ),
-    Route(
-        method="PUT",
-        path="/api/v1/slot",
-        name="setSlot",
-        summary="Release this attempt's slot while it waits, or reclaim it",
-        role=Role.VIEWER,
-        scope=Within.ANY,
-        handler=_slot,
-    ),
+    *_TASK_ROUTES,
 )

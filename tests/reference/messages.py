@@ -22,9 +22,7 @@ HEAD: Final = """\
 
 REFERENCE: Final = frozenset(  # their texts are in docs/
     {
-        "AdminRoute",
         "Metric",
-        "PublicRoute",
         "ReadRoute",
         "Route",
         "SharedOption",

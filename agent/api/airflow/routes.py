@@ -13,7 +13,7 @@ from agent.api.airflow.selection import Item, Test, among, in_period, in_utc, li
 from agent.api.routes.runs import LISTS
 from agent.api.server import auth
 from agent.api.server.auth import AIRFLOW, caller, reach
-from agent.api.server.routing import PublicRoute, Route, Within, context_of
+from agent.api.server.routing import Route, Within, context_of
 from agent.errors import Refusal
 from agent.jobspec.timing.window import Interval
 from agent.runtable.rows.audit import Action
@@ -268,11 +268,13 @@ ROUTES: Final = (
     *_of_version(1),
     *_of_version(2),
     replace(_PUBLIC, path=f"{_ROOT}/health", name="airflowHealth", summary="Check agent readiness", handler=_health),
-    PublicRoute(
+    Route(
         method="POST",
         path=f"{_ROOT}/auth/token",
         name="airflowLogin",
         summary="Validate a token sent as a password, and return it",
+        role=None,
+        scope=Within.PUBLIC,
         handler=_login,
         status=201,
         headers={"Cache-Control": "no-store"},

@@ -10,10 +10,13 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import BODY_BYTES_MAX, AdminRoute, ReadRoute, Within, catch_up, context_of
+from agent.api.server.routing import BODY_BYTES_MAX, Routes, Within, catch_up, context_of
 from agent.service.access.access_files import AccessPlan, NamespacePolicyView
 from agent.service.access.changes import AccessChangeView
 from agent.service.access.impact import AffectedJobView
+
+_FILE: Final = "/api/v1/access/file"
+ROUTES: Final = Routes()
 
 
 class AccessAnswer(s.View, frozen=True):
@@ -81,7 +84,9 @@ def _applied(plan: AccessPlan) -> AccessAppliedView:
     )
 
 
+@ROUTES.read("/api/v1/access", "showAccess", Within.FILTERED)
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> AccessAnswer:
+    """Get the caller's grants and namespace policies."""
     context = context_of(request)
     who = caller(request)
     grants = [str(grant) for grant in who.rights.grants]
@@ -89,12 +94,16 @@ async def _show(request: web.Request, _parameters: s.ReadQuery) -> AccessAnswer:
     return AccessAnswer(name=who.name, grants=grants, namespaces=namespaces, meta=views.meta(context))
 
 
+@ROUTES.admin("GET", _FILE, "showAccessFile")
 async def _read(request: web.Request, _parameters: s.ReadQuery) -> AccessFileAnswer:
+    """Get the applied access file."""
     context = context_of(request)
     return AccessFileAnswer(yaml=await context.service.access.text(), meta=views.meta(context))
 
 
+@ROUTES.admin("PUT", _FILE, "applyAccessFile", refusals=(409, 422), body_bytes_max=2 * BODY_BYTES_MAX)
 async def _apply(request: web.Request, sent: AccessFileBody) -> AccessAppliedView:
+    """Replace the access file, or preview the changes."""
     service = context_of(request).service
     await catch_up(service.context.replica)  # the file is compared with the applied one
     return _applied(
@@ -102,43 +111,9 @@ async def _apply(request: web.Request, sent: AccessFileBody) -> AccessAppliedVie
     )
 
 
+@ROUTES.admin("DELETE", _FILE, "deleteAccessFile", refusals=(409,))
 async def _remove(request: web.Request, sent: AccessRemovalQuery) -> AccessAppliedView:
+    """Remove the access file, including SSO and all policies."""
     service = context_of(request).service
     await catch_up(service.context.replica)
     return _applied(await service.access.remove(caller(request), dry_run=sent.dry_run))
-
-
-_FILE: Final = "/api/v1/access/file"
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/access",
-        name="showAccess",
-        summary="Get the caller's grants and namespace policies",
-        scope=Within.FILTERED,
-        handler=_show,
-    ),
-    AdminRoute(
-        method="GET",
-        path=_FILE,
-        name="showAccessFile",
-        summary="Get the applied access file",
-        handler=_read,
-    ),
-    AdminRoute(
-        method="PUT",
-        path=_FILE,
-        name="applyAccessFile",
-        summary="Replace the access file, or preview the changes",
-        handler=_apply,
-        refusals=(409, 422),
-        body_bytes_max=2 * BODY_BYTES_MAX,
-    ),
-    AdminRoute(
-        method="DELETE",
-        path=_FILE,
-        name="deleteAccessFile",
-        summary="Remove the access file, including SSO and all policies",
-        handler=_remove,
-        refusals=(409,),
-    ),
-)

@@ -11,10 +11,12 @@ from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.schemas.run_schema import AcceptedAnswer
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import ReadRoute, Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.approvals.approvals import ApprovalView
 from prime._contract import CHOICES_MAX
+
+ROUTES: Final = Routes()
 
 
 class ApprovalsQuery(s.ReadQuery, frozen=True):
@@ -47,7 +49,9 @@ class DecisionBody(s.Request, frozen=True):
     attempt: Annotated[int, msgspec.Meta(ge=1, le=2**53)] | None = None
 
 
+@ROUTES.read("/api/v1/approvals", "listApprovals", Within.FILTERED, refusals=(409,))
 async def _list(request: web.Request, query: ApprovalsQuery) -> ApprovalsAnswer:
+    """List pending approval requests."""
     context = context_of(request)
     service = context.service
     reach(request).require_project(service.catalog.table, query.project)
@@ -55,32 +59,19 @@ async def _list(request: web.Request, query: ApprovalsQuery) -> ApprovalsAnswer:
     return ApprovalsAnswer(approvals=found, total=total, meta=views.meta(context))
 
 
+@ROUTES.add(
+    "POST",
+    "/api/v1/runs/{run}/instances/{instance}/decision",
+    "decide",
+    Role.VIEWER,
+    Within.RUN,
+    refusals=(409, 422),
+)
 async def _decide(request: web.Request, sent: DecisionBody) -> AcceptedAnswer:
+    """Approve or reject a request. The caller must be listed in `by`, or be an operator if `by` is empty."""
     info = request.match_info
     who = caller(request).stating(sent.reason)
     done = await context_of(request).service.approvals.decide(
         info["run"], info["instance"], who, options=sent.options, params=sent.params, attempt=sent.attempt
     )
     return views.accepted(done)
-
-
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/approvals",
-        name="listApprovals",
-        summary="List pending approval requests",
-        scope=Within.FILTERED,
-        handler=_list,
-        refusals=(409,),
-    ),
-    Route(
-        method="POST",
-        path="/api/v1/runs/{run}/instances/{instance}/decision",
-        name="decide",
-        summary="Approve or reject a request. The caller must be listed in `by`, or be an operator if `by` is empty",
-        role=Role.VIEWER,
-        scope=Within.RUN,
-        handler=_decide,
-        refusals=(409, 422),
-    ),
-)

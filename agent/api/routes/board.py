@@ -10,7 +10,7 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import board_schema as b
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import ReadRoute, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.days.board.job_board import JobRow, JobState, seconds_of
 from agent.days.board.job_code import JobCode, code_of
 from agent.days.board.job_search import JobFilter, RecentRunView, Traits
@@ -21,70 +21,12 @@ from agent.runtable.rows.model import Run
 from agent.service.data_days import JobWindows
 from agent.util.timestamps import moment
 
-
-async def _list(request: web.Request, sent: b.JobStatesQuery) -> b.JobStatesAnswer:
-    context = context_of(request)
-    names = None if sent.names is None else frozenset(sent.names.split(","))
-    if sent.job is not None:
-        names = frozenset([sent.job] if names is None or sent.job in names else [])
-    wanted = JobFilter(
-        sent.project,
-        sent.namespace,
-        names,
-        sent.q,
-        sent.label,
-        sent.state,
-        sent.recently_failed,
-        reach(request),
-        sent.grouped,
-    )
-    page = await context.service.job_search.find(wanted, sent.sort, sent.limit, sent.cursor)
-    now_ms = context.service.context.now_ms()
-    return b.JobStatesAnswer(
-        jobs=[_job(*each, page.windows, now_ms) for each in zip(page.rows, page.traits, page.runs, strict=True)],
-        counts={state.value: count for state, count in page.counts.items()},
-        recently_failed=page.recently_failed,
-        namespaces=page.namespaces,
-        next_cursor=page.next_cursor,
-        meta=views.meta(context),
-    )
+ROUTES: Final = Routes()
 
 
-def _job(row: JobRow, traits: Traits, runs: list[RecentRunView], days: JobWindows, now_ms: int) -> b.JobStateView:
-    first_ms = row.lacking_ms
-    lacking = (
-        None if first_ms is None else b.LackingTickView(scheduled_at=moment(first_ms), data=days.of(row.key, first_ms))
-    )
-    return b.JobStateView(
-        project=row.project,
-        namespace=row.job.namespace,
-        name=row.title,
-        family=row.job.family or None,
-        partition=None if row.keys else row.job.partition or None,
-        keys=row.keys,
-        description=row.job.description,
-        owner=row.job.owner,
-        task=row.job.task,
-        labels=dict(traits.labels),
-        on_event=traits.on_event,
-        dag=row.is_dag,
-        paused=views.pause(row.pause),
-        state=row.state,
-        schedule=views.schedule(row.schedule, now_ms, days) if row.schedule is not None else None,
-        failures=len(row.failed),
-        open_ticks=row.open_ticks,
-        stale_ticks=row.stale_ticks,
-        first_lacking=lacking,
-        median_seconds=_seconds(row.median_ms),
-        runs=runs,
-    )
-
-
-def _seconds(length_ms: int | None) -> float | None:
-    return None if length_ms is None else length_ms / 1000
-
-
+@ROUTES.read("/api/v1/overview", "overview", Within.FILTERED)
 async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAnswer:
+    """Get an overview of problems, today's activity and upcoming runs."""
     context = context_of(request)
     newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
     found = await context.service.overviews.of(sent.project, newest, reach(request), grouped=sent.grouped)
@@ -187,7 +129,73 @@ def _failed(failed: FailedJob, data: DataDays | None) -> b.FailedJobView:
     )
 
 
+@ROUTES.read("/api/v1/jobs", "listJobStates", Within.FILTERED, refusals=(422,))
+async def _list(request: web.Request, sent: b.JobStatesQuery) -> b.JobStatesAnswer:
+    """List jobs with their state, schedule and latest runs."""
+    context = context_of(request)
+    names = None if sent.names is None else frozenset(sent.names.split(","))
+    if sent.job is not None:
+        names = frozenset([sent.job] if names is None or sent.job in names else [])
+    wanted = JobFilter(
+        sent.project,
+        sent.namespace,
+        names,
+        sent.q,
+        sent.label,
+        sent.state,
+        sent.recently_failed,
+        reach(request),
+        sent.grouped,
+    )
+    page = await context.service.job_search.find(wanted, sent.sort, sent.limit, sent.cursor)
+    now_ms = context.service.context.now_ms()
+    return b.JobStatesAnswer(
+        jobs=[_job(*each, page.windows, now_ms) for each in zip(page.rows, page.traits, page.runs, strict=True)],
+        counts={state.value: count for state, count in page.counts.items()},
+        recently_failed=page.recently_failed,
+        namespaces=page.namespaces,
+        next_cursor=page.next_cursor,
+        meta=views.meta(context),
+    )
+
+
+def _job(row: JobRow, traits: Traits, runs: list[RecentRunView], days: JobWindows, now_ms: int) -> b.JobStateView:
+    first_ms = row.lacking_ms
+    lacking = (
+        None if first_ms is None else b.LackingTickView(scheduled_at=moment(first_ms), data=days.of(row.key, first_ms))
+    )
+    return b.JobStateView(
+        project=row.project,
+        namespace=row.job.namespace,
+        name=row.title,
+        family=row.job.family or None,
+        partition=None if row.keys else row.job.partition or None,
+        keys=row.keys,
+        description=row.job.description,
+        owner=row.job.owner,
+        task=row.job.task,
+        labels=dict(traits.labels),
+        on_event=traits.on_event,
+        dag=row.is_dag,
+        paused=views.pause(row.pause),
+        state=row.state,
+        schedule=views.schedule(row.schedule, now_ms, days) if row.schedule is not None else None,
+        failures=len(row.failed),
+        open_ticks=row.open_ticks,
+        stale_ticks=row.stale_ticks,
+        first_lacking=lacking,
+        median_seconds=_seconds(row.median_ms),
+        runs=runs,
+    )
+
+
+def _seconds(length_ms: int | None) -> float | None:
+    return None if length_ms is None else length_ms / 1000
+
+
+@ROUTES.read("/api/v1/projects/{project}/jobs/{job}/grid", "jobGrid", Within.JOB, refusals=(409,))
 async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
+    """List a job's runs with their instance states."""
     info = request.match_info
     context = context_of(request)
     grid = await context.service.job_grids.of(
@@ -222,7 +230,9 @@ async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
     )
 
 
+@ROUTES.read("/api/v1/projects/{project}/jobs/{job}/code", "jobCode", Within.JOB, refusals=(410,))
 async def _job_code(request: web.Request, sent: b.CodeQuery) -> JobCode:
+    """List a job's files and scripts, and read one."""
     service = context_of(request).service
     project = request.match_info["project"]
     catalog = service.catalog
@@ -230,53 +240,12 @@ async def _job_code(request: web.Request, sent: b.CodeQuery) -> JobCode:
     return await code_of(service.context, catalog.archives, blob, catalog.plugins(project), sent.file)
 
 
+@ROUTES.read("/api/v1/runs/{run}/code", "runCode", Within.RUN, refusals=(409, 410))
 async def _run_code(request: web.Request, sent: b.CodeQuery) -> JobCode:
+    """List the files and scripts a run was submitted with, and read one."""
     service = context_of(request).service
     run = await service.queries.run(request.match_info["run"])
     if not run.bundle:  # it was imported
         return JobCode([], [], 0, None)
     bundle = await service.queries.bundle(run)
     return await code_of(service.context, service.catalog.archives, bundle, bundle.plugins, sent.file)
-
-
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/overview",
-        name="overview",
-        summary="Get an overview of problems, today's activity and upcoming runs",
-        scope=Within.FILTERED,
-        handler=_overview,
-    ),
-    ReadRoute(
-        path="/api/v1/jobs",
-        name="listJobStates",
-        summary="List jobs with their state, schedule and latest runs",
-        scope=Within.FILTERED,
-        handler=_list,
-        refusals=(422,),
-    ),
-    ReadRoute(
-        path="/api/v1/projects/{project}/jobs/{job}/grid",
-        name="jobGrid",
-        summary="List a job's runs with their instance states",
-        scope=Within.JOB,
-        handler=_grid,
-        refusals=(409,),
-    ),
-    ReadRoute(
-        path="/api/v1/projects/{project}/jobs/{job}/code",
-        name="jobCode",
-        summary="List a job's files and scripts, and read one",
-        scope=Within.JOB,
-        handler=_job_code,
-        refusals=(410,),
-    ),
-    ReadRoute(
-        path="/api/v1/runs/{run}/code",
-        name="runCode",
-        summary="List the files and scripts a run was submitted with, and read one",
-        scope=Within.RUN,
-        handler=_run_code,
-        refusals=(409, 410),
-    ),
-)

@@ -12,7 +12,7 @@ from aiohttp import web
 from agent.api.schemas import board_schema as b
 from agent.api.server import sse
 from agent.api.server.auth import reach
-from agent.api.server.routing import ReadRoute, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.replication.replica import Replica
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
@@ -21,6 +21,7 @@ from agent.util.ids import REPLAY
 PAUSE_S: Final = 1.0  # between two events
 RUNS_MAX: Final = 100  # in one event
 ALL: Final = ("runs", "jobs", "replays", "agents", "events")
+ROUTES: Final = Routes()
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +90,9 @@ async def _difference(
     )
 
 
+@ROUTES.read("/api/v1/changes", "followChanges", Within.FILTERED, media="", events=(("change", b.ChangeEvent),))
 async def _follow(request: web.Request, parameters: b.ChangesQuery) -> web.StreamResponse:
+    """Stream changes as server-sent events, at most one per second."""
     replica = context_of(request).service.context.replica
     last_id = request.headers.get("Last-Event-ID", "")
 
@@ -118,16 +121,3 @@ async def _follow(request: web.Request, parameters: b.ChangesQuery) -> web.Strea
 
 async def _either(*futures: asyncio.Future[None]) -> None:
     await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
-
-
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/changes",
-        name="followChanges",
-        summary="Stream changes as server-sent events, at most one per second",
-        scope=Within.FILTERED,
-        handler=_follow,
-        media="",
-        events=(("change", b.ChangeEvent),),
-    ),
-)

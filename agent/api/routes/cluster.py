@@ -16,9 +16,7 @@ from agent.api.schemas import schema as s
 from agent.api.server import sse
 from agent.api.server.auth import caller
 from agent.api.server.routing import (
-    AdminRoute,
-    PublicRoute,
-    ReadRoute,
+    Routes,
     Within,
     catch_up,
     context_of,
@@ -36,9 +34,12 @@ from agent.util.timestamps import moment, timestamp
 
 SILENT_MS: Final = 2_000
 SNAPSHOT_TYPE: Final = "application/octet-stream"
+ROUTES: Final = Routes()
 
 
+@ROUTES.read("/api/v1/cluster", "cluster", Within.ANY)
 async def _cluster(request: web.Request, _parameters: s.ReadQuery) -> c.ClusterAnswer:
+    """Get this agent's view of the cluster."""
     context = context_of(request)
     replica = context.service.context.replica
     rows = replica.table.rows
@@ -125,10 +126,6 @@ def _clock(replica: Replica) -> c.ClockView:
     )
 
 
-async def _accept_clock(request: web.Request) -> s.AppliedView:
-    return views.applied(await context_of(request).service.agents.accept_clock(caller(request)))
-
-
 def _role(replica: Replica, agent: Agent) -> str:
     """Return the agent's role in the Raft cluster: "joining" until it has one."""
     config = replica.driver.node.config
@@ -139,6 +136,32 @@ def _role(replica: Replica, agent: Agent) -> str:
     if agent.node in config.voters.incoming | config.voters.outgoing:
         return "follower"
     return "standby" if agent.node in config.learners else "joining"
+
+
+def _state(agent: Agent, contact: Contact | None, *, known: bool) -> str:
+    """Return the agent's state for `AgentView`. known: whether a leader would report a silent agent."""
+    if agent.lost:
+        return "lost"
+    if not known:
+        return "unknown"
+    if contact is not None and contact.silent_ms > SILENT_MS:
+        return "silent"
+    return "draining" if agent.draining else "alive"
+
+
+@ROUTES.admin("POST", "/api/v1/cluster/agents/{agent}/drain", "drainAgent", body_optional=True)
+async def _drain(request: web.Request, sent: c.DrainBody) -> s.AppliedView:
+    """Drain an agent, or return it to service."""
+    agents = context_of(request).service.agents
+    name = request.match_info["agent"]
+    return views.applied(await agents.drain(name, caller(request), on=sent.on))
+
+
+@ROUTES.admin("POST", "/api/v1/cluster/agents/{agent}/lost", "declareLost", refusals=(409,))
+async def _declare_lost(request: web.Request, sent: c.LostBody) -> s.AppliedView:
+    """Declare an unresponsive agent lost before its lease expires, reassigning its work immediately."""
+    who = caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped)
+    return views.applied(await context_of(request).service.agents.declare_lost(request.match_info["agent"], who))
 
 
 async def silent_ms(context: ApiContext) -> dict[str, int]:
@@ -153,19 +176,9 @@ async def silent_ms(context: ApiContext) -> dict[str, int]:
     return {agent.id: silent[agent.node] for agent in agents if agent.node in silent and not agent.lost}
 
 
-def _state(agent: Agent, contact: Contact | None, *, known: bool) -> str:
-    """Return the agent's state for `AgentView`. known: whether a leader would report a silent agent."""
-    if agent.lost:
-        return "lost"
-    if not known:
-        return "unknown"
-    if contact is not None and contact.silent_ms > SILENT_MS:
-        return "silent"
-    return "draining" if agent.draining else "alive"
-
-
+@ROUTES.read("/api/v1/cluster/agents/{agent}/archive", "agentArchive", Within.CLUSTER, refusals=(409,))
 async def _archived(request: web.Request) -> c.ArchivedView:
-    """Ask an agent how far it has archived its output."""
+    """Get an agent's log archiving progress."""
     context = context_of(request)
     name = request.match_info["agent"]
     row = context.service.agents.agent(name)
@@ -181,45 +194,46 @@ async def _archived(request: web.Request) -> c.ArchivedView:
     )
 
 
+@ROUTES.admin("POST", "/api/v1/cluster/agents/{agent}/hand-over", "handOver")
 async def _hand_over(request: web.Request) -> c.HandOverView:
+    """Hand over an agent's vote and data before removing it."""
     context = context_of(request)
     progress = await context.hand_over(context.service.agents.agent(request.match_info["agent"]).node)
     return c.HandOverView(waits=[*progress.waits], warnings=[*progress.warnings])
 
 
-async def _drain(request: web.Request, sent: c.DrainBody) -> s.AppliedView:
-    agents = context_of(request).service.agents
-    name = request.match_info["agent"]
-    return views.applied(await agents.drain(name, caller(request), on=sent.on))
-
-
-async def _move_keep(request: web.Request, sent: c.MoveKeepBody) -> s.AppliedView:
-    agents = context_of(request).service.agents
-    return views.applied(await agents.move_kept_folder(sent.folder, sent.agent, caller(request)))
-
-
-async def _declare_lost(request: web.Request, sent: c.LostBody) -> s.AppliedView:
-    who = caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped)
-    return views.applied(await context_of(request).service.agents.declare_lost(request.match_info["agent"], who))
-
-
+@ROUTES.admin("DELETE", "/api/v1/cluster/agents/{agent}", "removeAgent", refusals=(409,))
 async def _remove(request: web.Request) -> s.AppliedView:
+    """Remove an agent from the cluster permanently."""
     agents = context_of(request).service.agents
     name = request.match_info["agent"]
     return views.applied(await agents.remove(name, caller(request)))
 
 
+@ROUTES.admin("POST", "/api/v1/cluster/move-keep", "moveKeep", refusals=(409,))
+async def _move_keep(request: web.Request, sent: c.MoveKeepBody) -> s.AppliedView:
+    """Switch a namespace's kept folders to another agent or a new volume."""
+    agents = context_of(request).service.agents
+    return views.applied(await agents.move_kept_folder(sent.folder, sent.agent, caller(request)))
+
+
+@ROUTES.admin("POST", "/api/v1/cluster/transfer", "transfer", refusals=(409,))
 async def _transfer(request: web.Request, sent: c.TransferBody) -> s.AppliedView:
+    """Make another agent the leader."""
     agent = await context_of(request).service.agents.transfer(sent.to)
     return s.AppliedView(index=context_of(request).service.context.replica.applied_index, names=[agent.id])
 
 
+@ROUTES.admin("POST", "/api/v1/cluster/resume", "resumeCluster", body_optional=True, refusals=(409,))
 async def _resume(request: web.Request, sent: c.ResumeClusterBody) -> s.AppliedView:
+    """Resume a cluster restored with `--paused`."""
     agents = context_of(request).service.agents
     return views.applied(await agents.resume(caller(request), assume_stopped=sent.assume_stopped))
 
 
+@ROUTES.admin("PUT", "/api/v1/cluster/leases", "setLeases", refusals=(409,))
 async def _set_leases(request: web.Request, sent: c.LeasesBody) -> s.AppliedView:
+    """Set how long agents may run work without reaching a leader."""
     now = _lease_terms(context_of(request).service.context.replica.table.rows.leases.terms)
     seconds = [getattr(now if getattr(sent, name) is None else sent, name) for name in ("ttl", "stop", "kill", "rho")]
     terms = LeaseTerms(*(round(1000 * value) for value in seconds))
@@ -232,7 +246,15 @@ def _lease_terms(terms: LeaseTerms) -> c.LeaseTermsView:
     )
 
 
+@ROUTES.admin("POST", "/api/v1/cluster/clock/accept", "acceptClock", refusals=(409,))
+async def _accept_clock(request: web.Request) -> s.AppliedView:
+    """Accept the voters' clocks, and rewind the run table's clock if it is ahead."""
+    return views.applied(await context_of(request).service.agents.accept_clock(caller(request)))
+
+
+@ROUTES.read("/api/v1/cluster/limits", "limits", Within.ANY)
 async def _limits(request: web.Request, _parameters: s.ReadQuery) -> c.LimitsAnswer:
+    """Get run table limits and usage."""
     table = context_of(request).service.context.replica.table
     values = msgspec.structs.asdict(table.rows.limits)
     limits = {name.removesuffix("_ms"): n // 1000 if name.endswith("_ms") else n for name, n in values.items()}
@@ -244,14 +266,18 @@ async def _limits(request: web.Request, _parameters: s.ReadQuery) -> c.LimitsAns
     )
 
 
+@ROUTES.admin("PUT", "/api/v1/cluster/limits", "setLimits")
 async def _set_limits(request: web.Request, sent: c.LimitsBody) -> s.AppliedView:
+    """Change run table limits."""
     given = msgspec.structs.asdict(sent)
     times = {name: f"{name}_ms" for name in ("finished_keep", "request_keep")}
     changes = {times.get(name, name): n * 1000 if name in times else n for name, n in given.items() if n is not None}
     return views.applied(await context_of(request).service.agents.set_limits(changes, caller(request)))
 
 
+@ROUTES.admin("GET", "/api/v1/cluster/audit", "audit")
 async def _audit(request: web.Request, _parameters: s.ReadQuery) -> c.ChangesAnswer:
+    """Get the audit log, oldest entry first."""
     rows = context_of(request).service.context.replica.table.rows
     changes = sorted((*rows.changes, *rows.overrides), key=lambda entry: entry.at_ms)
     return c.ChangesAnswer(changes=[views.audit(change) for change in changes], meta=views.meta(context_of(request)))
@@ -263,8 +289,12 @@ class SnapshotQuery(s.Request, frozen=True):
     history: bool = False
 
 
+@ROUTES.admin("GET", "/api/v1/cluster/snapshot", "clusterSnapshot", media=SNAPSHOT_TYPE)
 async def _snapshot(request: web.Request, parameters: SnapshotQuery) -> web.StreamResponse:
-    """Send a snapshot of the cluster. Its secrets are encrypted, and it requires the role admin (P8)."""
+    """Download a snapshot for `prime cluster snapshot restore`.
+
+    Its secrets are encrypted, and it requires the role admin (P8).
+    """
     context = context_of(request).service.context
     await catch_up(context.replica)
 
@@ -278,160 +308,24 @@ async def _snapshot(request: web.Request, parameters: SnapshotQuery) -> web.Stre
     return await sse.lasting(request, {"Content-Type": SNAPSHOT_TYPE, "Cache-Control": "no-store"}, send)
 
 
+@ROUTES.public("GET", "/healthz", "health")
 async def _health(request: web.Request) -> c.StatusAnswer:
+    """Check agent liveness."""
     del request
     return c.StatusAnswer(status="alive")
 
 
+@ROUTES.public("GET", "/readyz", "ready")
 async def _ready(request: web.Request) -> c.StatusAnswer | web.Response:
+    """Check agent readiness; returns 503 with a reason if not ready."""
     reason = context_of(request).not_ready()
     if reason is not None:
         return json_response(c.StatusAnswer(status="not ready", reason=reason), 503, {"Retry-After": "1"})
     return c.StatusAnswer(status="ready", reason=context_of(request).engines.refusal)
 
 
+@ROUTES.read("/metrics", "metrics", Within.CLUSTER, media="text/plain")
 async def _metrics(request: web.Request) -> web.Response:
+    """Get Prometheus metrics."""
     text, content_type = await exposition.render(context_of(request))
     return web.Response(body=text, headers={"Content-Type": content_type})
-
-
-ROUTES = (
-    ReadRoute(
-        path="/api/v1/cluster",
-        name="cluster",
-        summary="Get this agent's view of the cluster",
-        scope=Within.ANY,
-        handler=_cluster,
-    ),
-    AdminRoute(
-        method="POST",
-        path="/api/v1/cluster/agents/{agent}/drain",
-        name="drainAgent",
-        summary="Drain an agent, or return it to service",
-        handler=_drain,
-        body_optional=True,
-    ),
-    AdminRoute(
-        method="POST",
-        path="/api/v1/cluster/agents/{agent}/lost",
-        name="declareLost",
-        summary="Declare an unresponsive agent lost before its lease expires, reassigning its work immediately",
-        handler=_declare_lost,
-        refusals=(409,),
-    ),
-    ReadRoute(
-        path="/api/v1/cluster/agents/{agent}/archive",
-        name="agentArchive",
-        summary="Get an agent's log archiving progress",
-        scope=Within.CLUSTER,
-        handler=_archived,
-        refusals=(409,),
-    ),
-    AdminRoute(
-        method="POST",
-        path="/api/v1/cluster/agents/{agent}/hand-over",
-        name="handOver",
-        summary="Hand over an agent's vote and data before removing it",
-        handler=_hand_over,
-    ),
-    AdminRoute(
-        method="DELETE",
-        path="/api/v1/cluster/agents/{agent}",
-        name="removeAgent",
-        summary="Remove an agent from the cluster permanently",
-        handler=_remove,
-        refusals=(409,),
-    ),
-    AdminRoute(
-        method="POST",
-        path="/api/v1/cluster/move-keep",
-        name="moveKeep",
-        summary="Switch a namespace's kept folders to another agent or a new volume",
-        handler=_move_keep,
-        refusals=(409,),
-    ),
-    AdminRoute(
-        method="POST",
-        path="/api/v1/cluster/transfer",
-        name="transfer",
-        summary="Make another agent the leader",
-        handler=_transfer,
-        refusals=(409,),
-    ),
-    AdminRoute(
-        method="POST",
-        path="/api/v1/cluster/resume",
-        name="resumeCluster",
-        summary="Resume a cluster restored with `--paused`",
-        handler=_resume,
-        body_optional=True,
-        refusals=(409,),
-    ),
-    AdminRoute(
-        method="PUT",
-        path="/api/v1/cluster/leases",
-        name="setLeases",
-        summary="Set how long agents may run work without reaching a leader",
-        handler=_set_leases,
-        refusals=(409,),
-    ),
-    AdminRoute(
-        method="POST",
-        path="/api/v1/cluster/clock/accept",
-        name="acceptClock",
-        summary="Accept the voters' clocks, and rewind the run table's clock if it is ahead",
-        handler=_accept_clock,
-        refusals=(409,),
-    ),
-    ReadRoute(
-        path="/api/v1/cluster/limits",
-        name="limits",
-        summary="Get run table limits and usage",
-        scope=Within.ANY,
-        handler=_limits,
-    ),
-    AdminRoute(
-        method="PUT",
-        path="/api/v1/cluster/limits",
-        name="setLimits",
-        summary="Change run table limits",
-        handler=_set_limits,
-    ),
-    AdminRoute(
-        method="GET",
-        path="/api/v1/cluster/audit",
-        name="audit",
-        summary="Get the audit log, oldest entry first",
-        handler=_audit,
-    ),
-    AdminRoute(
-        method="GET",
-        path="/api/v1/cluster/snapshot",
-        name="clusterSnapshot",
-        summary="Download a snapshot for `prime cluster snapshot restore`",
-        handler=_snapshot,
-        media=SNAPSHOT_TYPE,
-    ),
-    PublicRoute(
-        method="GET",
-        path="/healthz",
-        name="health",
-        summary="Check agent liveness",
-        handler=_health,
-    ),
-    PublicRoute(
-        method="GET",
-        path="/readyz",
-        name="ready",
-        summary="Check agent readiness; returns 503 with a reason if not ready",
-        handler=_ready,
-    ),
-    ReadRoute(
-        path="/metrics",
-        name="metrics",
-        summary="Get Prometheus metrics",
-        scope=Within.CLUSTER,
-        handler=_metrics,
-        media="text/plain",
-    ),
-)

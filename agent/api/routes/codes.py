@@ -10,9 +10,11 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import reach
-from agent.api.server.routing import ReadRoute, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.service.code_records import CodeDiffView, JobCodesView
 from agent.service.replays.overridden_days import OverriddenDaysView
+
+ROUTES: Final = Routes()
 
 
 class CodeDiffQuery(s.ReadQuery, frozen=True, kw_only=True):
@@ -41,7 +43,17 @@ class CodeDiffAnswer(CodeDiffView, frozen=True, kw_only=True):
     meta: s.MetaView
 
 
+@ROUTES.read("/api/v1/projects/{project}/old-code", "listOldCode", Within.IN_PROJECT, refusals=(409, 422))
+async def _of_project(request: web.Request, _parameters: s.ReadQuery) -> OldCodeAnswer:
+    """List jobs with days or dbt models built by older code."""
+    context = context_of(request)
+    jobs = await context.service.codes.with_old_code(request.match_info["project"], reach(request))
+    return OldCodeAnswer(jobs, views.meta(context))
+
+
+@ROUTES.read("/api/v1/projects/{project}/jobs/{job}/codes", "listJobCodes", Within.JOB, refusals=(409, 422))
 async def _of_job(request: web.Request, _parameters: s.ReadQuery) -> JobCodesAnswer:
+    """List a job's code versions and the days each one wrote."""
     context = context_of(request)
     info = request.match_info
     found = await context.service.codes.of_job(info["project"], info["job"], reach(request))
@@ -51,42 +63,10 @@ async def _of_job(request: web.Request, _parameters: s.ReadQuery) -> JobCodesAns
     return JobCodesAnswer(**msgspec.structs.asdict(found), overridden=overridden, meta=views.meta(context))
 
 
-async def _of_project(request: web.Request, _parameters: s.ReadQuery) -> OldCodeAnswer:
-    context = context_of(request)
-    jobs = await context.service.codes.with_old_code(request.match_info["project"], reach(request))
-    return OldCodeAnswer(jobs, views.meta(context))
-
-
+@ROUTES.read("/api/v1/projects/{project}/jobs/{job}/code-diff", "diffJobCode", Within.JOB, refusals=(409, 410))
 async def _diff(request: web.Request, sent: CodeDiffQuery) -> CodeDiffAnswer:
+    """Compare an earlier code version with the applied job."""
     context = context_of(request)
     info = request.match_info
     found = await context.service.codes.diff(info["project"], info["job"], sent.code, reach(request))
     return CodeDiffAnswer(**msgspec.structs.asdict(found), meta=views.meta(context))
-
-
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/projects/{project}/old-code",
-        name="listOldCode",
-        summary="List jobs with days or dbt models built by older code",
-        scope=Within.IN_PROJECT,
-        handler=_of_project,
-        refusals=(409, 422),
-    ),
-    ReadRoute(
-        path="/api/v1/projects/{project}/jobs/{job}/codes",
-        name="listJobCodes",
-        summary="List a job's code versions and the days each one wrote",
-        scope=Within.JOB,
-        handler=_of_job,
-        refusals=(409, 422),
-    ),
-    ReadRoute(
-        path="/api/v1/projects/{project}/jobs/{job}/code-diff",
-        name="diffJobCode",
-        summary="Compare an earlier code version with the applied job",
-        scope=Within.JOB,
-        handler=_diff,
-        refusals=(409, 410),
-    ),
-)

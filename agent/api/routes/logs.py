@@ -34,7 +34,7 @@ from agent.api.schemas.log_schema import (
     LogsQuery,
 )
 from agent.api.server import sse
-from agent.api.server.routing import ReadRoute, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.runtable.rows.model import Instance, Run
@@ -48,6 +48,7 @@ LAST_LINE_BYTES: Final = 64 * 1024
 VARY: Final = {"Vary": "Accept"}
 _END_ID: Final = re.compile(r"(\d{1,9})\.end")  # the id of the event after an attempt's last line
 Take = Callable[[list[Marked]], Awaitable[None]]
+ROUTES: Final = Routes()
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +89,16 @@ class _Output:
         return 0 if self.query.since is None else _nanoseconds(self.query.since)
 
 
+@ROUTES.read(
+    "/api/v1/runs/{run}/instances/{instance}/logs",
+    "instanceLogs",
+    Within.RUN,
+    media="text/plain",
+    events=(("line", LogLineEvent), ("gap", LogGapEvent), ("end", LogEndEvent)),
+    refusals=(409, 410),
+)
 async def _logs(request: web.Request, parameters: LogsQuery) -> web.StreamResponse:
+    """Get an attempt's logs as text or server-sent events."""
     if parameters.before is not None:
         _time_ns(parameters.before)  # refuses what is no time, before the response begins
     context = context_of(request)
@@ -340,8 +350,12 @@ def _line(record: LogLine) -> LogLineEvent:
     )
 
 
+@ROUTES.read("/api/v1/runs/{run}/instances/{instance}/logs/search", "searchLogs", Within.RUN, refusals=(409, 410))
 async def _search(request: web.Request, sent: LogSearchQuery) -> LogSearchAnswer:
-    """Search the whole output of an attempt, wherever it is."""
+    """Search an attempt's full log.
+
+    Search the whole output of an attempt, wherever it is.
+    """
     context = context_of(request)
     name = request.match_info["instance"]
     run = await context.service.queries.run(request.match_info["run"])
@@ -398,25 +412,3 @@ def timestamp(time_ns: int) -> str:
     """Return a time in RFC 3339 with nanoseconds."""
     seconds, nanoseconds = divmod(time_ns, 10**9)
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{nanoseconds:09d}Z"
-
-
-ROUTES = (
-    ReadRoute(
-        path="/api/v1/runs/{run}/instances/{instance}/logs",
-        name="instanceLogs",
-        summary="Get an attempt's logs as text or server-sent events",
-        scope=Within.RUN,
-        handler=_logs,
-        media="text/plain",
-        events=(("line", LogLineEvent), ("gap", LogGapEvent), ("end", LogEndEvent)),
-        refusals=(409, 410),
-    ),
-    ReadRoute(
-        path="/api/v1/runs/{run}/instances/{instance}/logs/search",
-        name="searchLogs",
-        summary="Search an attempt's full log",
-        scope=Within.RUN,
-        handler=_search,
-        refusals=(409, 410),
-    ),
-)

@@ -10,9 +10,11 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import ReadRoute, Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.util import ids
+
+ROUTES: Final = Routes()
 
 
 class EventsQuery(s.ReadQuery, frozen=True):
@@ -36,7 +38,9 @@ class EventsAnswer(s.View, frozen=True):
     meta: s.MetaView
 
 
+@ROUTES.read("/api/v1/events", "listEvents", Within.FILTERED, refusals=(409,))
 async def _list(request: web.Request, parameters: EventsQuery) -> EventsAnswer:
+    """List undelivered notifications and their errors."""
     service = context_of(request).service
     run_id = parameters.run
     own = reach(request)
@@ -49,28 +53,8 @@ async def _list(request: web.Request, parameters: EventsQuery) -> EventsAnswer:
     return EventsAnswer(events=events, waiting=waiting, given_up=given_up, meta=views.meta(context_of(request)))
 
 
+@ROUTES.add("POST", "/api/v1/events/{event}/retry", "retryEvent", Role.OPERATOR, Within.FILTERED, refusals=(409,))
 async def _retry(request: web.Request) -> s.AppliedView:
+    """Retry a pending or abandoned notification now."""
     events = context_of(request).service.notifications
     return views.applied(await events.retry(request.match_info["event"], caller(request)))
-
-
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/events",
-        name="listEvents",
-        summary="List undelivered notifications and their errors",
-        scope=Within.FILTERED,
-        handler=_list,
-        refusals=(409,),
-    ),
-    Route(
-        method="POST",
-        path="/api/v1/events/{event}/retry",
-        name="retryEvent",
-        summary="Retry a pending or abandoned notification now",
-        role=Role.OPERATOR,
-        scope=Within.FILTERED,
-        handler=_retry,
-        refusals=(409,),
-    ),
-)

@@ -11,7 +11,7 @@ from aiohttp import web
 
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import ReadRoute, Route, Within, catch_up, context_of
+from agent.api.server.routing import Routes, Within, catch_up, context_of
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import TableImage
@@ -21,6 +21,8 @@ from agent.service.jobs.partitions.checks import MEMBERS_MAX
 from agent.service.jobs.partitions.sets import KeyRequest
 
 _KEYS: Final = msgspec.Meta(max_length=MEMBERS_MAX)
+_SET: Final = "/api/v1/projects/{project}/namespaces/{namespace}/partitions/{set}"
+ROUTES: Final = Routes()
 
 
 class AddedKeyBody(s.Request, frozen=True):
@@ -114,7 +116,9 @@ def _rows(request: web.Request) -> TableImage:
     return catalog.table.rows
 
 
+@ROUTES.read("/api/v1/projects/{project}/partitions", "listPartitions", Within.IN_PROJECT)
 async def _list(request: web.Request, _parameters: s.ReadQuery) -> PartitionsView:
+    """List a project's partition sets and partitioned jobs."""
     project = request.match_info["project"]
     rows = _rows(request)
     readable = reach(request)
@@ -138,12 +142,16 @@ async def _list(request: web.Request, _parameters: s.ReadQuery) -> PartitionsVie
     )
 
 
+@ROUTES.read(_SET, "showPartitions", Within.NAMESPACE)
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> PartitionSetView:
+    """List the keys of a partition set."""
     info = request.match_info
     return _set(_rows(request), info["project"], info["namespace"], info["set"])
 
 
+@ROUTES.add("POST", _SET, "changePartitions", Role.OPERATOR, Within.NAMESPACE, refusals=(409, 422))
 async def _change(request: web.Request, sent: PartitionsBody) -> PartitionsChangedView:
+    """Add or remove keys of a partition set."""
     await catch_up(context_of(request).service.context.replica)  # a request that seems to change nothing writes nothing
     return await change_as(caller(request), request, sent)
 
@@ -160,32 +168,3 @@ async def change_as(who: Caller, request: web.Request, sent: PartitionsBody) -> 
     return PartitionsChangedView(
         index=index, added=done.added, removed=done.removed, forgotten=done.forgotten, notes=done.notes
     )
-
-
-_SET: Final = "/api/v1/projects/{project}/namespaces/{namespace}/partitions/{set}"
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/projects/{project}/partitions",
-        name="listPartitions",
-        summary="List a project's partition sets and partitioned jobs",
-        scope=Within.IN_PROJECT,
-        handler=_list,
-    ),
-    ReadRoute(
-        path=_SET,
-        name="showPartitions",
-        summary="List the keys of a partition set",
-        scope=Within.NAMESPACE,
-        handler=_show,
-    ),
-    Route(
-        method="POST",
-        path=_SET,
-        name="changePartitions",
-        summary="Add or remove keys of a partition set",
-        role=Role.OPERATOR,
-        scope=Within.NAMESPACE,
-        handler=_change,
-        refusals=(409, 422),
-    ),
-)

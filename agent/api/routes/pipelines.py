@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from typing import Final
 
 import msgspec
 from aiohttp import web
@@ -15,7 +16,7 @@ from agent.api.schemas import schema as s
 from agent.api.schemas.run_schema import RetryBody
 from agent.api.server import sse
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import ReadRoute, Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.days.board.family_rows import grouped_rows
 from agent.days.board.job_board import URGENCY, Board, JobKey, JobState, RecentRun
 from agent.lineage.partitions import family_key
@@ -27,6 +28,9 @@ from agent.service.pipelines import AcceptedPipeline, Pipeline, Scope
 from agent.util.clock import loop_time
 from agent.util.pacing import Steps, paced
 from agent.util.timestamps import milliseconds
+
+_P = "/api/v1/pipelines/{pipeline}"
+ROUTES: Final = Routes()
 
 
 async def _view(pipeline: Pipeline, request: web.Request) -> p.PipelineView:
@@ -45,7 +49,19 @@ async def _answer(pipeline: Pipeline, request: web.Request) -> p.PipelineAnswer:
     return p.PipelineAnswer(pipeline=await _view(pipeline, request), meta=views.meta(context_of(request)))
 
 
+@ROUTES.add(
+    "POST",
+    "/api/v1/projects/{project}/jobs/{job}/pipelines",
+    "submitPipeline",
+    Role.OPERATOR,
+    Within.JOB,
+    idempotency_key=True,
+    body_optional=True,
+    status=202,
+    refusals=(409, 413, 422),
+)
 async def _submit(request: web.Request, sent: p.PipelineBody) -> p.AcceptedPipelineAnswer:
+    """Run a job together with its upstream or downstream jobs; supports Idempotency-Key."""
     info = request.match_info
     submission = run_request(request, sent)
     done = await context_of(request).service.pipelines.submit(
@@ -54,14 +70,20 @@ async def _submit(request: web.Request, sent: p.PipelineBody) -> p.AcceptedPipel
     return await _accepted(done, request)
 
 
+@ROUTES.read(_P, "showPipeline", Within.FILTERED, refusals=(409, 504))
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> p.PipelineAnswer:
+    """Get a pipeline by ID or ID prefix."""
     return await _answer(
         await context_of(request).service.pipelines.show(request.match_info["pipeline"], reach(request)), request
     )
 
 
+@ROUTES.read(f"{_P}/wait", "waitForPipeline", Within.FILTERED, refusals=(409,))
 async def _wait(request: web.Request, parameters: p.PipelineWaitQuery) -> p.PipelineAnswer:
-    """Long poll: respond when all runs have ended or the timeout has passed."""
+    """Wait for a pipeline to finish, with a timeout.
+
+    Long poll: respond when all runs have ended or the timeout has passed.
+    """
     until_s = loop_time() + parameters.timeout
     service = context_of(request).service
     async with request.app[sse.WAITING].place(request):
@@ -76,7 +98,17 @@ async def _wait(request: web.Request, parameters: p.PipelineWaitQuery) -> p.Pipe
                 await asyncio.wait(ends, timeout=min(left_s, sse.HEARTBEAT_S))
 
 
+@ROUTES.add(
+    "POST",
+    f"{_P}/cancel",
+    "cancelPipeline",
+    Role.OPERATOR,
+    Within.FILTERED,
+    body_optional=True,
+    refusals=(409,),
+)
 async def _cancel(request: web.Request, sent: p.PipelineCancelBody) -> p.AcceptedPipelineAnswer:
+    """Cancel all runs in a pipeline."""
     done = await context_of(request).service.pipelines.cancel(
         request.match_info["pipeline"],
         caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped),
@@ -85,7 +117,17 @@ async def _cancel(request: web.Request, sent: p.PipelineCancelBody) -> p.Accepte
     return await _accepted(done, request)
 
 
+@ROUTES.add(
+    "POST",
+    f"{_P}/retry",
+    "retryPipeline",
+    Role.OPERATOR,
+    Within.FILTERED,
+    body_optional=True,
+    refusals=(409, 410, 413, 422),
+)
 async def _retry(request: web.Request, sent: RetryBody) -> p.AcceptedPipelineAnswer:
+    """Retry a pipeline's failed runs and their unsuccessful downstream runs."""
     done = await context_of(request).service.pipelines.retry(
         request.match_info["pipeline"],
         caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped),
@@ -99,7 +141,9 @@ def _job_key(node: str) -> tuple[str, str]:
     return project, name
 
 
+@ROUTES.read("/api/v1/projects/{project}/graph", "jobGraph", Within.IN_PROJECT)
 async def _graph(request: web.Request, parameters: p.GraphQuery) -> GraphAnswer:
+    """Get the job dependency graph across projects."""
     service = context_of(request).service
     graph = await service.graph.of(
         request.match_info["project"],
@@ -152,66 +196,3 @@ def _with_states(nodes: list[NodeView], board: Board, then: Mapping[JobKey, Rece
         found.append(node)
         yield
     return found
-
-
-_P = "/api/v1/pipelines/{pipeline}"
-ROUTES = (
-    Route(
-        method="POST",
-        path="/api/v1/projects/{project}/jobs/{job}/pipelines",
-        name="submitPipeline",
-        summary="Run a job together with its upstream or downstream jobs; supports Idempotency-Key",
-        role=Role.OPERATOR,
-        scope=Within.JOB,
-        idempotency_key=True,
-        handler=_submit,
-        body_optional=True,
-        status=202,
-        refusals=(409, 413, 422),
-    ),
-    ReadRoute(
-        path=_P,
-        name="showPipeline",
-        summary="Get a pipeline by ID or ID prefix",
-        scope=Within.FILTERED,
-        handler=_show,
-        refusals=(409, 504),
-    ),
-    ReadRoute(
-        path=f"{_P}/wait",
-        name="waitForPipeline",
-        summary="Wait for a pipeline to finish, with a timeout",
-        scope=Within.FILTERED,
-        handler=_wait,
-        refusals=(409,),
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/cancel",
-        name="cancelPipeline",
-        summary="Cancel all runs in a pipeline",
-        role=Role.OPERATOR,
-        scope=Within.FILTERED,
-        handler=_cancel,
-        body_optional=True,
-        refusals=(409,),
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/retry",
-        name="retryPipeline",
-        summary="Retry a pipeline's failed runs and their unsuccessful downstream runs",
-        role=Role.OPERATOR,
-        scope=Within.FILTERED,
-        handler=_retry,
-        body_optional=True,
-        refusals=(409, 410, 413, 422),
-    ),
-    ReadRoute(
-        path="/api/v1/projects/{project}/graph",
-        name="jobGraph",
-        summary="Get the job dependency graph across projects",
-        scope=Within.IN_PROJECT,
-        handler=_graph,
-    ),
-)

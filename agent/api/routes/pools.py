@@ -10,9 +10,12 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import ReadRoute, Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.pools import PoolView
+
+_POOLS: Final = "/api/v1/projects/{project}/pools"
+ROUTES: Final = Routes()
 
 
 class PoolBody(s.Request, frozen=True):
@@ -29,50 +32,24 @@ class PoolsAnswer(s.View, frozen=True):
     meta: s.MetaView
 
 
+@ROUTES.read(_POOLS, "listPools", Within.IN_PROJECT)
 async def _list(request: web.Request, _parameters: s.ReadQuery) -> PoolsAnswer:
+    """List a project's pools and their usage."""
     context = context_of(request)
     pools = context.service.pools.list(request.match_info["project"])
     return PoolsAnswer(pools=list(pools), meta=views.meta(context))
 
 
+@ROUTES.add("PUT", f"{_POOLS}/{{pool}}", "setPool", Role.USER, Within.PROJECT, refusals=(409, 422))
 async def _set(request: web.Request, sent: PoolBody) -> s.AppliedView:
+    """Override a pool's configured size."""
     info = request.match_info
     pools = context_of(request).service.pools
     return views.applied(await pools.set(info["project"], info["pool"], sent.slots, caller(request), sent.reason))
 
 
+@ROUTES.add("DELETE", f"{_POOLS}/{{pool}}", "resetPool", Role.USER, Within.PROJECT, refusals=(409,))
 async def _reset(request: web.Request) -> s.AppliedView:
+    """Reset a pool to its configured size."""
     info = request.match_info
     return views.applied(await context_of(request).service.pools.reset(info["project"], info["pool"], caller(request)))
-
-
-_POOLS: Final = "/api/v1/projects/{project}/pools"
-ROUTES: Final = (
-    ReadRoute(
-        path=_POOLS,
-        name="listPools",
-        summary="List a project's pools and their usage",
-        scope=Within.IN_PROJECT,
-        handler=_list,
-    ),
-    Route(
-        method="PUT",
-        path=f"{_POOLS}/{{pool}}",
-        name="setPool",
-        summary="Override a pool's configured size",
-        role=Role.USER,
-        scope=Within.PROJECT,
-        handler=_set,
-        refusals=(409, 422),
-    ),
-    Route(
-        method="DELETE",
-        path=f"{_POOLS}/{{pool}}",
-        name="resetPool",
-        summary="Reset a pool to its configured size",
-        role=Role.USER,
-        scope=Within.PROJECT,
-        handler=_reset,
-        refusals=(409,),
-    ),
-)

@@ -16,7 +16,7 @@ from agent.api.routes.cluster import silent_ms
 from agent.api.routes.logs import last_lines
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import ReadRoute, Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.days.findings import Question
 from agent.days.problems.dismissing import DismissalView, DismissRequest
 from agent.days.problems.problem_views import ProblemReport
@@ -29,6 +29,7 @@ from agent.service.data_days import DaySpan
 from agent.util.timestamps import milliseconds
 
 Names = Annotated[tuple[s.Name, ...], msgspec.Meta(max_length=1000)]
+ROUTES: Final = Routes()
 
 
 class ProblemsQuery(s.JobChoiceQuery, frozen=True):
@@ -103,7 +104,9 @@ def read_logs(app: web.Application, context: ApiContext) -> None:
     app.on_cleanup.append(close)
 
 
+@ROUTES.read("/api/v1/problems", "listProblems", Within.FILTERED, refusals=(409,))
 async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
+    """List missing and stale ticks by cause, with what they block and a repair command."""
     context = context_of(request)
     newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
     table = context.service.context.replica.table
@@ -137,7 +140,16 @@ def _members_or_job(request: web.Request, project: str, name: str) -> list[str]:
     return members if members and reach(request).has_job(table, (project, members[0])) else [name]
 
 
+@ROUTES.add(
+    "POST",
+    "/api/v1/problems/dismiss",
+    "dismissTicks",
+    Role.OPERATOR,
+    Within.FILTERED,
+    refusals=(409, 413, 422),
+)
 async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
+    """Dismiss missing or stale ticks, gaps or failed events."""
     service = context_of(request).service
     await service.queries.catch_up("list of missing ticks that is certainly the newest")
     wanted = DismissRequest(
@@ -164,25 +176,3 @@ async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
     if sent.models:
         return await service.outdated_models.dismiss(wanted, sent.models, caller(request).stating(sent.reason))
     return await service.dismissing.dismiss(wanted, caller(request).stating(sent.reason))
-
-
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/problems",
-        name="listProblems",
-        summary="List missing and stale ticks by cause, with what they block and a repair command",
-        scope=Within.FILTERED,
-        handler=_list,
-        refusals=(409,),
-    ),
-    Route(
-        method="POST",
-        path="/api/v1/problems/dismiss",
-        name="dismissTicks",
-        summary="Dismiss missing or stale ticks, gaps or failed events",
-        role=Role.OPERATOR,
-        scope=Within.FILTERED,
-        handler=_dismiss,
-        refusals=(409, 413, 422),
-    ),
-)

@@ -18,7 +18,7 @@ from agent.api.schemas import repair_schema as r
 from agent.api.schemas import schema as s
 from agent.api.server import sse
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import ReadRoute, Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.days.repair.planning.model_work import ModelWork
 from agent.days.repair.planning.plan import INCLUDED_BY, Hold, Including, PlannedTick, PlanRisk, RepairPlan
 from agent.days.repair.selection.request import Backfill, RepairRequest, TickRange
@@ -54,6 +54,8 @@ _LATER_KEYS: Final = (
     "batch_size",
     "partitions",
 )
+_R = "/api/v1/repairs"
+ROUTES: Final = Routes()
 
 
 def _repair_request(request: web.Request, sent: r.RepairBody) -> RepairRequest:
@@ -258,16 +260,38 @@ async def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
     )
 
 
-async def _plan(request: web.Request, sent: r.RepairBody) -> r.RepairPlanAnswer:
-    plan = await context_of(request).service.repairs.plan(_repair_request(request, sent))
-    return r.RepairPlanAnswer(plan=await _plan_view(context_of(request).service.catalog.table, plan))
-
-
+@ROUTES.add(
+    "POST",
+    _R,
+    "startRepair",
+    Role.OPERATOR,
+    Within.FILTERED,
+    idempotency_key=True,
+    body_optional=True,
+    status=202,
+    refusals=(409, 422),
+)
 async def _start(request: web.Request, sent: r.RepairBody) -> r.StartedRepairAnswer:
+    """Run missing ticks and their downstream ticks, or backfill some days; supports Idempotency-Key."""
     done = await context_of(request).service.repairs.start(_repair_request(request, sent), caller(request))
     repair = await _view(request, done.parts) if done.parts else None
     plan = await _plan_view(context_of(request).service.catalog.table, done.plan)
     return r.StartedRepairAnswer(plan=plan, repair=repair, index=done.index, duplicate=done.duplicate)
+
+
+@ROUTES.add(
+    "POST",
+    "/api/v1/repair-plans",
+    "planRepair",
+    Role.VIEWER,
+    Within.FILTERED,
+    body_optional=True,
+    refusals=(409, 422),
+)
+async def _plan(request: web.Request, sent: r.RepairBody) -> r.RepairPlanAnswer:
+    """Preview a repair or backfill."""
+    plan = await context_of(request).service.repairs.plan(_repair_request(request, sent))
+    return r.RepairPlanAnswer(plan=await _plan_view(context_of(request).service.catalog.table, plan))
 
 
 def _find(request: web.Request) -> list[Replay]:
@@ -275,12 +299,18 @@ def _find(request: web.Request) -> list[Replay]:
     return service.repairs.parts(service.replays.find(request.match_info["repair"], reach(request)).id)
 
 
+@ROUTES.read(f"{_R}/{{repair}}", "showRepair", Within.FILTERED, refusals=(409,))
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.RepairAnswer:
+    """Get a repair's progress by the ID or ID prefix of any of its replays."""
     return r.RepairAnswer(repair=await _view(request, _find(request)), meta=views.meta(context_of(request)))
 
 
+@ROUTES.read(f"{_R}/{{repair}}/wait", "waitForRepair", Within.FILTERED, refusals=(409,))
 async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.RepairAnswer:
-    """Long poll: respond when the repair has ended or the timeout has passed."""
+    """Wait for a repair to finish, with a timeout.
+
+    Long poll: respond when the repair has ended or the timeout has passed.
+    """
     until_s = loop_time() + parameters.timeout
     async with request.app[sse.WAITING].place(request):
         while True:
@@ -289,48 +319,3 @@ async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.RepairAnswer
             if going is None or left_s <= 0 or sse.has_left(request):
                 return await _show(request, parameters)
             await asyncio.wait([request.app[ROW_WATCHERS].next(going.id)], timeout=min(left_s, sse.HEARTBEAT_S))
-
-
-_R = "/api/v1/repairs"
-ROUTES: Final = (
-    Route(
-        method="POST",
-        path=_R,
-        name="startRepair",
-        summary="Run missing ticks and their downstream ticks, or backfill some days; supports Idempotency-Key",
-        role=Role.OPERATOR,
-        scope=Within.FILTERED,
-        idempotency_key=True,
-        handler=_start,
-        body_optional=True,
-        status=202,
-        refusals=(409, 422),
-    ),
-    Route(
-        method="POST",
-        path="/api/v1/repair-plans",
-        name="planRepair",
-        summary="Preview a repair or backfill",
-        role=Role.VIEWER,
-        scope=Within.FILTERED,
-        handler=_plan,
-        body_optional=True,
-        refusals=(409, 422),
-    ),
-    ReadRoute(
-        path=f"{_R}/{{repair}}",
-        name="showRepair",
-        summary="Get a repair's progress by the ID or ID prefix of any of its replays",
-        scope=Within.FILTERED,
-        handler=_show,
-        refusals=(409,),
-    ),
-    ReadRoute(
-        path=f"{_R}/{{repair}}/wait",
-        name="waitForRepair",
-        summary="Wait for a repair to finish, with a timeout",
-        scope=Within.FILTERED,
-        handler=_wait,
-        refusals=(409,),
-    ),
-)

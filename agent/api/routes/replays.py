@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from typing import Final
 
 import msgspec
 from aiohttp import web
@@ -16,7 +17,7 @@ from agent.api.schemas import replay_schema as r
 from agent.api.schemas import schema as s
 from agent.api.server import sse
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import ReadRoute, Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.errors import Refusal
 from agent.runtable.indexes import families
 from agent.runtable.notify.notifications import is_forgotten
@@ -32,6 +33,10 @@ from agent.service.replays.request import ReplayRequest
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
+
+_R = "/api/v1/replays"
+_REPLAY = f"{_R}/{{replay}}"
+ROUTES: Final = Routes()
 
 
 def _replays(request: web.Request) -> Replays:
@@ -146,11 +151,24 @@ def _replay_request(request: web.Request, sent: r.ReplayBody) -> ReplayRequest:
     )
 
 
+@ROUTES.add(
+    "POST",
+    _R,
+    "createReplay",
+    Role.OPERATOR,
+    Within.FILTERED,
+    idempotency_key=True,
+    status=202,
+    refusals=(409, 422),
+)
 async def _create(request: web.Request, sent: r.ReplayBody) -> r.AcceptedReplayAnswer:
+    """Rerun an applied job for past ticks; supports Idempotency-Key."""
     return await _accepted(request, await _replays(request).create(_replay_request(request, sent), caller(request)))
 
 
+@ROUTES.add("POST", "/api/v1/replay-plans", "planReplay", Role.VIEWER, Within.FILTERED, refusals=(409, 422))
 async def _plan(request: web.Request, sent: r.ReplayBody) -> r.PlanAnswer:
+    """Preview a replay."""
     dry_run, refusal = await _replays(request).plan(_replay_request(request, sent), caller(request).rights)
     days = await context_of(request).service.data_days.of_jobs(f"{tick.project}/{tick.job}" for tick in dry_run.ticks)
     ticks = [
@@ -168,7 +186,9 @@ async def _plan(request: web.Request, sent: r.ReplayBody) -> r.PlanAnswer:
     return r.PlanAnswer(total=dry_run.total, ticks=ticks, refused=refusal, notes=list(dry_run.notes))
 
 
+@ROUTES.read(_R, "listReplays", Within.FILTERED)
 async def _list(request: web.Request, parameters: r.ReplaysQuery) -> r.ReplaysAnswer:
+    """List replays, newest first."""
     replays = _replays(request)
     own = reach(request)
     view_of = _grouped_view if parameters.grouped else _view
@@ -204,7 +224,9 @@ async def _detail(request: web.Request, row: Replay, *, grouped: bool = False) -
     )
 
 
+@ROUTES.read(_REPLAY, "showReplay", Within.FILTERED, refusals=(409, 504))
 async def _show(request: web.Request, parameters: s.GroupedQuery) -> r.ReplayAnswer:
+    """Get a replay and what it is waiting for, by ID or ID prefix."""
     row = _find(request)
     changed = list[str]()
     with suppress(Refusal):  # a resume reports why the jobs cannot be compared
@@ -214,8 +236,12 @@ async def _show(request: web.Request, parameters: s.GroupedQuery) -> r.ReplayAns
     return msgspec.structs.replace(detail, changed=changed, notes=list(notes))
 
 
+@ROUTES.read(f"{_REPLAY}/wait", "waitForReplay", Within.FILTERED, refusals=(409,))
 async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.ReplayAnswer:
-    """Long poll: respond when the replay has ended or the timeout has passed."""
+    """Wait for a replay to finish, with a timeout.
+
+    Long poll: respond when the replay has ended or the timeout has passed.
+    """
     until_s = loop_time() + parameters.timeout
     async with request.app[sse.WAITING].place(request):
         while True:
@@ -226,7 +252,17 @@ async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.ReplayAnswer
             await asyncio.wait([request.app[ROW_WATCHERS].next(row.id)], timeout=min(left_s, sse.HEARTBEAT_S))
 
 
+@ROUTES.add(
+    "POST",
+    f"{_REPLAY}/cancel",
+    "cancelReplay",
+    Role.OPERATOR,
+    Within.FILTERED,
+    body_optional=True,
+    refusals=(409,),
+)
 async def _cancel(request: web.Request, sent: r.CancelReplayBody) -> r.AcceptedReplayAnswer:
+    """Cancel a replay and its unfinished runs."""
     return await _accepted(
         request,
         await _replays(request).cancel(
@@ -235,81 +271,18 @@ async def _cancel(request: web.Request, sent: r.CancelReplayBody) -> r.AcceptedR
     )
 
 
+@ROUTES.add(
+    "POST",
+    f"{_REPLAY}/resume",
+    "resumeReplay",
+    Role.OPERATOR,
+    Within.FILTERED,
+    body_optional=True,
+    refusals=(409, 410, 413, 422),
+)
 async def _resume(request: web.Request, sent: r.ResumeReplayBody) -> r.AcceptedReplayAnswer:
+    """Resume a replay that has stopped."""
     done = await _replays(request).resume(
         request.match_info["replay"], caller(request), failed=sent.failed, latest=sent.latest, why=sent.reason
     )
     return await _accepted(request, done)
-
-
-_R = "/api/v1/replays"
-_REPLAY = f"{_R}/{{replay}}"
-ROUTES = (
-    Route(
-        method="POST",
-        path=_R,
-        name="createReplay",
-        summary="Rerun an applied job for past ticks; supports Idempotency-Key",
-        role=Role.OPERATOR,
-        scope=Within.FILTERED,
-        idempotency_key=True,
-        handler=_create,
-        status=202,
-        refusals=(409, 422),
-    ),
-    Route(
-        method="POST",
-        path="/api/v1/replay-plans",
-        name="planReplay",
-        summary="Preview a replay",
-        role=Role.VIEWER,
-        scope=Within.FILTERED,
-        handler=_plan,
-        refusals=(409, 422),
-    ),
-    ReadRoute(
-        path=_R,
-        name="listReplays",
-        summary="List replays, newest first",
-        scope=Within.FILTERED,
-        handler=_list,
-    ),
-    ReadRoute(
-        path=_REPLAY,
-        name="showReplay",
-        summary="Get a replay and what it is waiting for, by ID or ID prefix",
-        scope=Within.FILTERED,
-        handler=_show,
-        refusals=(409, 504),
-    ),
-    ReadRoute(
-        path=f"{_REPLAY}/wait",
-        name="waitForReplay",
-        summary="Wait for a replay to finish, with a timeout",
-        scope=Within.FILTERED,
-        handler=_wait,
-        refusals=(409,),
-    ),
-    Route(
-        method="POST",
-        path=f"{_REPLAY}/cancel",
-        name="cancelReplay",
-        summary="Cancel a replay and its unfinished runs",
-        role=Role.OPERATOR,
-        scope=Within.FILTERED,
-        handler=_cancel,
-        body_optional=True,
-        refusals=(409,),
-    ),
-    Route(
-        method="POST",
-        path=f"{_REPLAY}/resume",
-        name="resumeReplay",
-        summary="Resume a replay that has stopped",
-        role=Role.OPERATOR,
-        scope=Within.FILTERED,
-        handler=_resume,
-        body_optional=True,
-        refusals=(409, 410, 413, 422),
-    ),
-)

@@ -9,10 +9,12 @@ from aiohttp import web
 
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.actions.run_actions import RunActions
 from agent.service.context import Accepted
+
+ROUTES: Final = Routes()
 
 
 class RunPlanBody(s.Request, frozen=True):
@@ -61,7 +63,9 @@ class RunPlanAnswer(s.View, frozen=True):
     dependents: list[str]
 
 
+@ROUTES.add("POST", "/api/v1/runs/{run}/plans", "planRunAction", Role.VIEWER, Within.RUN, refusals=(409,))
 async def _plan(request: web.Request, sent: RunPlanBody) -> RunPlanAnswer:
+    """Preview retrying, clearing, cancelling or marking a run."""
     run_id = request.match_info["run"]
     who = caller(request)
 
@@ -84,17 +88,3 @@ async def _plan(request: web.Request, sent: RunPlanBody) -> RunPlanAnswer:
         later_runs=list(plan.later),
         dependents=list(plan.dependents),
     )
-
-
-ROUTES: Final = (
-    Route(
-        method="POST",
-        path="/api/v1/runs/{run}/plans",
-        name="planRunAction",
-        summary="Preview retrying, clearing, cancelling or marking a run",
-        role=Role.VIEWER,
-        scope=Within.RUN,
-        handler=_plan,
-        refusals=(409,),
-    ),
-)

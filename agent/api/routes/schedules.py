@@ -12,7 +12,7 @@ from agent.api import views
 from agent.api.schemas import schedule_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import ReadRoute, Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.ticks.tick_data import last_run
 from agent.runtable.ticks.tick_record import state_of
@@ -21,8 +21,13 @@ from agent.service.schedules.status import State
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
 
+_P: Final = "/api/v1/projects/{project}"
+ROUTES: Final = Routes()
 
+
+@ROUTES.read("/api/v1/schedules", "listSchedules", Within.FILTERED)
 async def _list(request: web.Request, parameters: c.SchedulesQuery) -> c.SchedulesAnswer:
+    """List schedules with their state, last tick and next tick."""
     context = context_of(request)
     page = await context.service.schedules.page(
         project=parameters.project,
@@ -39,7 +44,9 @@ async def _list(request: web.Request, parameters: c.SchedulesQuery) -> c.Schedul
     return c.SchedulesAnswer(schedules=schedules, next_cursor=page.next_cursor, meta=views.meta(context))
 
 
+@ROUTES.read(f"{_P}/jobs/{{job}}/ticks", "listTicks", Within.JOB)
 async def _ticks(request: web.Request, parameters: c.TicksQuery) -> c.TicksAnswer:
+    """List a job's upcoming and recent ticks, with each run or the reason it is missing."""
     info = request.match_info
     context = context_of(request)
     ticks = await context.service.schedules.ticks(
@@ -83,12 +90,16 @@ async def _of_day(request: web.Request, days: JobWindows, day: date) -> list[c.D
     return found
 
 
+@ROUTES.add("POST", f"{_P}/schedules/enable", "enableSchedules", Role.OPERATOR, Within.JOBS, refusals=(409, 422))
 async def _enable(request: web.Request, sent: c.EnableBody) -> s.AppliedView:
+    """Enable schedules atomically."""
     schedules = context_of(request).service.schedules
     return views.applied(await schedules.enable(request.match_info["project"], sent.jobs, caller(request)))
 
 
+@ROUTES.add("POST", f"{_P}/schedules/disable", "disableSchedules", Role.OPERATOR, Within.JOBS, refusals=(409, 422))
 async def _disable(request: web.Request, sent: c.DisableBody) -> s.AppliedView:
+    """Disable schedules atomically; existing runs continue."""
     schedules = context_of(request).service.schedules
     project = request.match_info["project"]
     who = caller(request)
@@ -96,56 +107,9 @@ async def _disable(request: web.Request, sent: c.DisableBody) -> s.AppliedView:
     return views.applied(accepted)
 
 
+@ROUTES.add("POST", f"{_P}/jobs/{{job}}/rename", "renameJob", Role.USER, Within.JOB, refusals=(409, 422))
 async def _rename(request: web.Request, sent: c.RenameBody) -> s.AppliedView:
+    """Rename a job, preserving its schedule."""
     info = request.match_info
     schedules = context_of(request).service.schedules
     return views.applied(await schedules.rename(info["project"], info["job"], sent.name, caller(request)))
-
-
-_P: Final = "/api/v1/projects/{project}"
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/schedules",
-        name="listSchedules",
-        summary="List schedules with their state, last tick and next tick",
-        scope=Within.FILTERED,
-        handler=_list,
-    ),
-    ReadRoute(
-        path=f"{_P}/jobs/{{job}}/ticks",
-        name="listTicks",
-        summary="List a job's upcoming and recent ticks, with each run or the reason it is missing",
-        scope=Within.JOB,
-        handler=_ticks,
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/schedules/enable",
-        name="enableSchedules",
-        summary="Enable schedules atomically",
-        role=Role.OPERATOR,
-        scope=Within.JOBS,
-        handler=_enable,
-        refusals=(409, 422),
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/schedules/disable",
-        name="disableSchedules",
-        summary="Disable schedules atomically; existing runs continue",
-        role=Role.OPERATOR,
-        scope=Within.JOBS,
-        handler=_disable,
-        refusals=(409, 422),
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/jobs/{{job}}/rename",
-        name="renameJob",
-        summary="Rename a job, preserving its schedule",
-        role=Role.USER,
-        scope=Within.JOB,
-        handler=_rename,
-        refusals=(409, 422),
-    ),
-)

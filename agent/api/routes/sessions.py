@@ -12,7 +12,7 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server import auth
-from agent.api.server.routing import AdminRoute, PublicRoute, catch_up, context_of
+from agent.api.server.routing import Routes, catch_up, context_of
 from agent.errors import Refusal
 from agent.security.provider import Challenge, Code
 from agent.service.auth.sessions import NewSession, SessionView
@@ -22,6 +22,7 @@ log = logging.getLogger(__name__)
 BODY_BYTES_MAX: Final = 64 * 1024
 NO_STORE: Final = {"Cache-Control": "no-store"}
 Text = Annotated[str, msgspec.Meta(min_length=1, max_length=4096)]
+ROUTES: Final = Routes()
 
 
 class IssuerView(s.View, frozen=True):
@@ -97,7 +98,9 @@ async def _prepare(request: web.Request, holder: str = "") -> None:
     await catch_up(context_of(request).service.context.replica)
 
 
+@ROUTES.public("GET", "/api/v1/login", "listIssuers")
 async def _issuers(request: web.Request) -> IssuersAnswer:
+    """List SSO providers."""
     auth.limit_logins(request)
     issuers = context_of(request).service.sign_on.for_people()
     return IssuersAnswer(
@@ -105,18 +108,47 @@ async def _issuers(request: web.Request) -> IssuersAnswer:
     )
 
 
+@ROUTES.public(
+    "POST",
+    "/api/v1/login/challenge",
+    "beginLogin",
+    headers=NO_STORE,
+    refusals=(422,),
+    body_bytes_max=BODY_BYTES_MAX,
+)
 async def _begin(request: web.Request, sent: ChallengeBody) -> Challenge:
+    """Start an interactive sign-in."""
     await _prepare(request)
     return await context_of(request).service.sign_on.begin(sent.issuer, sent.redirect)
 
 
+@ROUTES.public(
+    "POST",
+    "/api/v1/login/code",
+    "loginWithCode",
+    status=201,
+    headers=NO_STORE,
+    refusals=(409, 422),
+    body_bytes_max=BODY_BYTES_MAX,
+)
 async def _with_code(request: web.Request, sent: CodeBody) -> NewSession:
+    """Exchange an authorization code for a twelve-hour token."""
     await _prepare(request)
     code = Code(sent.code, sent.redirect, sent.verifier, sent.iss)
     return await _logged(request, context_of(request).service.sign_on.with_code(sent.issuer, code))
 
 
+@ROUTES.public(
+    "POST",
+    "/api/v1/login/jwt",
+    "loginWithJwt",
+    status=201,
+    headers=NO_STORE,
+    refusals=(409,),
+    body_bytes_max=BODY_BYTES_MAX,
+)
 async def _with_jwt(request: web.Request, sent: JwtBody) -> NewSession:
+    """Exchange a CI job's JWT for a one-hour token."""
     sign_on = context_of(request).service.sign_on
     await _prepare(request, await sign_on.holder_of(sent.jwt))
     return await _logged(request, sign_on.with_jwt(sent.jwt))
@@ -135,81 +167,22 @@ async def _logged(request: web.Request, signing_in: Awaitable[NewSession]) -> Ne
     return new
 
 
+@ROUTES.public("POST", "/api/v1/logout", "logout", body_bytes_max=BODY_BYTES_MAX)
 async def _logout(request: web.Request, sent: LogoutBody) -> s.AppliedView:
+    """End the current session."""
     sessions = context_of(request).service.sessions
     await _prepare(request, sessions.holder_of(sent.token))
     return views.applied(await sessions.end(sent.token))
 
 
+@ROUTES.admin("GET", "/api/v1/sessions", "listSessions")
 async def _list(request: web.Request, parameters: SessionsQuery) -> SessionsAnswer:
+    """List active sessions."""
     found = [one for one in context_of(request).service.sessions.all() if parameters.name in one.name]
     return SessionsAnswer(sessions=found[: parameters.limit], total=len(found))
 
 
+@ROUTES.admin("DELETE", "/api/v1/sessions", "deleteSessions")
 async def _revoke(request: web.Request, parameters: RevokeQuery) -> s.AppliedView:
+    """Revoke one session, or all of a user's sessions."""
     return views.applied(await context_of(request).service.sessions.revoke(parameters.who, auth.caller(request)))
-
-
-ROUTES: Final = (
-    PublicRoute(
-        method="GET",
-        path="/api/v1/login",
-        name="listIssuers",
-        summary="List SSO providers",
-        handler=_issuers,
-    ),
-    PublicRoute(
-        method="POST",
-        path="/api/v1/login/challenge",
-        name="beginLogin",
-        summary="Start an interactive sign-in",
-        handler=_begin,
-        headers=NO_STORE,
-        refusals=(422,),
-        body_bytes_max=BODY_BYTES_MAX,
-    ),
-    PublicRoute(
-        method="POST",
-        path="/api/v1/login/code",
-        name="loginWithCode",
-        summary="Exchange an authorization code for a twelve-hour token",
-        handler=_with_code,
-        status=201,
-        headers=NO_STORE,
-        refusals=(409, 422),
-        body_bytes_max=BODY_BYTES_MAX,
-    ),
-    PublicRoute(
-        method="POST",
-        path="/api/v1/login/jwt",
-        name="loginWithJwt",
-        summary="Exchange a CI job's JWT for a one-hour token",
-        handler=_with_jwt,
-        status=201,
-        headers=NO_STORE,
-        refusals=(409,),
-        body_bytes_max=BODY_BYTES_MAX,
-    ),
-    PublicRoute(
-        method="POST",
-        path="/api/v1/logout",
-        name="logout",
-        summary="End the current session",
-        handler=_logout,
-        body_bytes_max=BODY_BYTES_MAX,
-    ),
-    AdminRoute(
-        method="GET",
-        path="/api/v1/sessions",
-        name="listSessions",
-        summary="List active sessions",
-        handler=_list,
-    ),
-    AdminRoute(
-        method="DELETE",
-        path="/api/v1/sessions",
-        name="deleteSessions",
-        summary="Revoke one session, or all of a user's sessions",
-        handler=_revoke,
-    ),
-)

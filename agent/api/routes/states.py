@@ -10,9 +10,12 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import ReadRoute, Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.states import StateValueView
+
+_STATE: Final = "/api/v1/projects/{project}/jobs/{job}/state"
+ROUTES: Final = Routes()
 
 
 class StateValueBody(s.Request, frozen=True):
@@ -29,37 +32,19 @@ class StateValueAnswer(StateValueView, frozen=True, kw_only=True):
     meta: s.MetaView
 
 
+@ROUTES.read(_STATE, "showJobState", Within.JOB)
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> StateValueAnswer:
+    """Get a job's persistent state."""
     context = context_of(request)
     info = request.match_info
     found = await context.service.states.of_job(info["project"], info["job"])
     return StateValueAnswer(**msgspec.structs.asdict(found), meta=views.meta(context))
 
 
+@ROUTES.add("PUT", _STATE, "setJobState", Role.USER, Within.JOB, refusals=(409, 422))
 async def _set(request: web.Request, sent: StateValueBody) -> StateValueAnswer:
+    """Replace a job's state, unless its version changed or a run is using it."""
     info = request.match_info
     who = caller(request).stating(sent.reason)
     await context_of(request).service.states.set_job(info["project"], info["job"], sent.value, sent.version, who)
     return await _show(request, s.ReadQuery())
-
-
-_STATE: Final = "/api/v1/projects/{project}/jobs/{job}/state"
-ROUTES: Final = (
-    ReadRoute(
-        path=_STATE,
-        name="showJobState",
-        summary="Get a job's persistent state",
-        scope=Within.JOB,
-        handler=_show,
-    ),
-    Route(
-        method="PUT",
-        path=_STATE,
-        name="setJobState",
-        summary="Replace a job's state, unless its version changed or a run is using it",
-        role=Role.USER,
-        scope=Within.JOB,
-        handler=_set,
-        refusals=(409, 422),
-    ),
-)

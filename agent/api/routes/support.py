@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import platform
+from typing import Final
 
 from aiohttp import web
 
 from agent.api.schemas.schema import View
-from agent.api.server.routing import AdminRoute, context_of
+from agent.api.server.routing import Routes, context_of
+
+ROUTES: Final = Routes()
 
 
 class AgentSettingsAnswer(View, frozen=True):
@@ -24,7 +27,9 @@ class AgentSettingsAnswer(View, frozen=True):
     settings: dict[str, str]
 
 
+@ROUTES.admin("GET", "/api/v1/cluster/settings", "agentSettings")
 async def _settings(request: web.Request) -> AgentSettingsAnswer:
+    """Get this agent's platform and main settings."""
     context = context_of(request)
     return AgentSettingsAnswer(
         agent=context.agent_id,
@@ -33,14 +38,3 @@ async def _settings(request: web.Request) -> AgentSettingsAnswer:
         system=f"{platform.system()} {platform.release()} {platform.machine()}",
         settings=dict(context.settings),
     )
-
-
-ROUTES = (
-    AdminRoute(
-        method="GET",
-        path="/api/v1/cluster/settings",
-        name="agentSettings",
-        summary="Get this agent's platform and main settings",
-        handler=_settings,
-    ),
-)

@@ -10,10 +10,12 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import reach
-from agent.api.server.routing import ReadRoute, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.days.tables.model_graph import JobModelsView
 from agent.days.tables.table_search import TableFilter
 from agent.days.tables.views import TableDetails, TableSqlView, TableView
+
+ROUTES: Final = Routes()
 
 
 class TablesQuery(s.ReadQuery, frozen=True):
@@ -92,7 +94,9 @@ class ModelGraphAnswer(msgspec.Struct, frozen=True, kw_only=True):
     meta: s.MetaView
 
 
+@ROUTES.read("/api/v1/tables", "listTables", Within.FILTERED, refusals=(409,))
 async def _list(request: web.Request, sent: TablesQuery) -> TablesAnswer:
+    """List the tables that jobs write and read, and how complete each is."""
     context = context_of(request)
     wanted = TableFilter(
         project=sent.project,
@@ -108,68 +112,33 @@ async def _list(request: web.Request, sent: TablesQuery) -> TablesAnswer:
     return TablesAnswer(tables=tables, next_cursor=next_cursor, meta=views.meta(context))
 
 
+@ROUTES.read("/api/v1/table", "showTable", Within.FILTERED, refusals=(409,))
 async def _show(request: web.Request, sent: TableDetailsQuery) -> TableAnswer:
+    """Get a table's lineage and latest ticks."""
     context = context_of(request)
     await context.service.stale.catch_up()
     found = await context.service.tables.one(sent.name, sent.project, reach(request), with_lineage=sent.lineage)
     return TableAnswer(**msgspec.structs.asdict(found), meta=views.meta(context))
 
 
+@ROUTES.read("/api/v1/table/sql", "showTableSql", Within.FILTERED, refusals=(409,))
 async def _sql(request: web.Request, sent: TableSqlQuery) -> TableSqlView:
+    """Get the latest compiled SQL for a table's dbt model or test."""
     return await context_of(request).service.tables.sql(sent.name, sent.project, sent.test, reach(request))
 
 
+@ROUTES.read("/api/v1/runs/{run}/sql", "showRunSql", Within.RUN)
 async def _run_sql(request: web.Request, sent: RunSqlQuery) -> TableSqlView:
+    """Get a run's compiled SQL for a dbt model or failed test."""
     return await context_of(request).service.tables.sql_of_run(request.match_info["run"], sent.node)
 
 
+@ROUTES.read("/api/v1/model-graph", "showModelGraph", Within.FILTERED, refusals=(409,))
 async def _model_graph(request: web.Request, sent: ModelGraphQuery) -> ModelGraphAnswer:
+    """Get a project's dbt model graph, with states."""
     context = context_of(request)
     await context.service.stale.catch_up()
     folded = sent.folded.split(",")
     unfolded = sent.unfolded.split(",")
     jobs = await context.service.tables.model_graph(sent.project, folded, unfolded, reach(request))
     return ModelGraphAnswer(jobs=jobs, meta=views.meta(context))
-
-
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/tables",
-        name="listTables",
-        summary="List the tables that jobs write and read, and how complete each is",
-        scope=Within.FILTERED,
-        handler=_list,
-        refusals=(409,),
-    ),
-    ReadRoute(
-        path="/api/v1/table",
-        name="showTable",
-        summary="Get a table's lineage and latest ticks",
-        scope=Within.FILTERED,
-        handler=_show,
-        refusals=(409,),
-    ),
-    ReadRoute(
-        path="/api/v1/table/sql",
-        name="showTableSql",
-        summary="Get the latest compiled SQL for a table's dbt model or test",
-        scope=Within.FILTERED,
-        handler=_sql,
-        refusals=(409,),
-    ),
-    ReadRoute(
-        path="/api/v1/runs/{run}/sql",
-        name="showRunSql",
-        summary="Get a run's compiled SQL for a dbt model or failed test",
-        scope=Within.RUN,
-        handler=_run_sql,
-    ),
-    ReadRoute(
-        path="/api/v1/model-graph",
-        name="showModelGraph",
-        summary="Get a project's dbt model graph, with states",
-        scope=Within.FILTERED,
-        handler=_model_graph,
-        refusals=(409,),
-    ),
-)

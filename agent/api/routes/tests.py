@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
 from aiohttp import web
@@ -10,9 +10,11 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.tests import CreatedTestView
+
+ROUTES: Final = Routes()
 
 
 class TestBody(s.Request, frozen=True):
@@ -30,36 +32,15 @@ class TestBody(s.Request, frozen=True):
     uid: Annotated[int, msgspec.Meta(ge=0, lt=2**31)] | None = None
 
 
+@ROUTES.add("POST", "/api/v1/tests", "createTest", Role.USER, Within.IN_PROJECT, status=201, refusals=(422,))
 async def _create(request: web.Request, sent: TestBody) -> CreatedTestView:
+    """Create a project for one test."""
     tests = context_of(request).service.tests
     return await tests.create(sent.project, sent.keep_s, caller(request), sent.namespaces, sent.uid)
 
 
+@ROUTES.add("DELETE", "/api/v1/tests/{project}", "deleteTest", Role.USER, Within.PROJECT, refusals=(422,))
 async def _delete(request: web.Request) -> s.AppliedView:
+    """Stop a test's runs and delete its project."""
     done = await context_of(request).service.tests.delete(request.match_info["project"], caller(request))
     return views.applied(done)
-
-
-ROUTES = (
-    Route(
-        method="POST",
-        path="/api/v1/tests",
-        name="createTest",
-        summary="Create a project for one test",
-        role=Role.USER,
-        scope=Within.IN_PROJECT,
-        handler=_create,
-        status=201,
-        refusals=(422,),
-    ),
-    Route(
-        method="DELETE",
-        path="/api/v1/tests/{project}",
-        name="deleteTest",
-        summary="Stop a test's runs and delete its project",
-        role=Role.USER,
-        scope=Within.PROJECT,
-        handler=_delete,
-        refusals=(422,),
-    ),
-)

@@ -10,7 +10,7 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import record_schema as c
 from agent.api.server.auth import reach
-from agent.api.server.routing import ReadRoute, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.days.board.day_grid import JobFilter
 from agent.days.board.replay_grid import ReplayGrid
 from agent.jobspec.data_windows import DataDays
@@ -22,9 +22,12 @@ from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
 
 PAGE: Final = 100  # jobs and days of a replay's grid
+ROUTES: Final = Routes()
 
 
+@ROUTES.read("/api/v1/projects/{project}/jobs/{job}/record", "getTickRecord", Within.JOB, refusals=(409, 422))
 async def _record(request: web.Request, parameters: c.RecordQuery) -> c.RecordAnswer:
+    """Get a job's past tick states, as ranges, and its schedule history."""
     context = context_of(request)
     project = request.match_info["project"]
     job = request.match_info["job"]
@@ -77,7 +80,9 @@ def _timetable(timetable: Timetable, after: str, until_ms: int | None) -> c.Time
     )
 
 
+@ROUTES.read("/api/v1/days", "listDays", Within.FILTERED, refusals=(409, 422))
 async def _days(request: web.Request, asked: c.DaysQuery) -> c.DaysAnswer:
+    """List complete, missing and stale data by job and day."""
     context = context_of(request)
     days = context.service.day_grids.days(asked.until, asked.days, asked.zone)
     wanted = JobFilter(
@@ -97,35 +102,9 @@ async def _days(request: web.Request, asked: c.DaysQuery) -> c.DaysAnswer:
     return c.DaysAnswer(days=days, jobs=jobs, next_cursor=next_cursor, meta=views.meta(context))
 
 
+@ROUTES.read("/api/v1/replays/{replay}/days", "listReplayDays", Within.FILTERED, refusals=(409, 422))
 async def _replay_days(request: web.Request, asked: c.ReplayDaysQuery) -> ReplayGrid:
+    """List the runs in a backfill, repair or replay by job and day."""
     jobs, days = (slice(offset, offset + PAGE) for offset in (asked.job_offset, asked.day_offset))
     grids = context_of(request).service.replay_grids
     return await grids.page(request.match_info["replay"], reach(request), jobs, days, grouped=asked.grouped)
-
-
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/projects/{project}/jobs/{job}/record",
-        name="getTickRecord",
-        summary="Get a job's past tick states, as ranges, and its schedule history",
-        scope=Within.JOB,
-        handler=_record,
-        refusals=(409, 422),
-    ),
-    ReadRoute(
-        path="/api/v1/days",
-        name="listDays",
-        summary="List complete, missing and stale data by job and day",
-        scope=Within.FILTERED,
-        handler=_days,
-        refusals=(409, 422),
-    ),
-    ReadRoute(
-        path="/api/v1/replays/{replay}/days",
-        name="listReplayDays",
-        summary="List the runs in a backfill, repair or replay by job and day",
-        scope=Within.FILTERED,
-        handler=_replay_days,
-        refusals=(409, 422),
-    ),
-)

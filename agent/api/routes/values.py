@@ -10,7 +10,7 @@ from aiohttp import web
 
 from agent.api.schemas import run_schema as r
 from agent.api.schemas import schema as s
-from agent.api.server.routing import ReadRoute, Within, context_of
+from agent.api.server.routing import Routes, Within, context_of
 from agent.errors import Refusal
 from agent.jobspec.task_outputs import decode_outputs
 from agent.store.errors import BlobError, ValueGone
@@ -20,6 +20,7 @@ from agent.worker.start.wanted import NoInput, Wanted
 
 SHOWN_BYTES_MAX: Final = 64 * 1024 * 1024  # of the outputs in one response (P12)
 BYTES_TYPE: Final = "application/octet-stream"
+ROUTES: Final = Routes()
 
 
 class OutputsQuery(r.AssetsQuery, frozen=True):
@@ -109,7 +110,9 @@ class InputsAnswer(s.View, frozen=True):
     values: list[SourceView]
 
 
+@ROUTES.read("/api/v1/runs/{run}/outputs", "runOutputs", Within.RUN, refusals=(409, 410, 413))
 async def _outputs(request: web.Request, asked: OutputsQuery) -> OutputsAnswer:
+    """Get the outputs that a run's attempts pass to later instances."""
     context = context_of(request)
     queries = context.service.queries
     found = list[OutputsView]()
@@ -145,7 +148,9 @@ def _view(header: Header, size: int, gone: str) -> ValueView:
     )
 
 
+@ROUTES.read("/api/v1/runs/{run}/value", "runValue", Within.RUN, media=BYTES_TYPE, refusals=(409, 410))
 async def _value(request: web.Request, asked: ValueQuery) -> web.StreamResponse:
+    """Get a Python function's encoded return value, or another task's outputs as JSON."""
     context = context_of(request)
     queries = context.service.queries
     chosen = queries.outputs(await queries.run(request.match_info["run"]), asked.instance)
@@ -175,7 +180,9 @@ async def _value(request: web.Request, asked: ValueQuery) -> web.StreamResponse:
     return response
 
 
+@ROUTES.read("/api/v1/runs/{run}/inputs", "runInputs", Within.RUN, refusals=(409, 410))
 async def _inputs(request: web.Request, asked: InputsQuery) -> InputsAnswer:
+    """Get an instance's inputs from upstream jobs and earlier steps."""
     context = context_of(request)
     service = context.service
     run = await service.queries.run(request.match_info["run"])
@@ -197,32 +204,3 @@ async def _inputs(request: web.Request, asked: InputsQuery) -> InputsAnswer:
         files={path: data.decode(errors="replace") for path, data in found.files.items()},
         values=[SourceView(run=one.run, instance=one.instance, position=one.position) for one in found.sources],
     )
-
-
-ROUTES: Final = (
-    ReadRoute(
-        path="/api/v1/runs/{run}/outputs",
-        name="runOutputs",
-        summary="Get the outputs that a run's attempts pass to later instances",
-        scope=Within.RUN,
-        handler=_outputs,
-        refusals=(409, 410, 413),
-    ),
-    ReadRoute(
-        path="/api/v1/runs/{run}/value",
-        name="runValue",
-        summary="Get a Python function's encoded return value, or another task's outputs as JSON",
-        scope=Within.RUN,
-        handler=_value,
-        media=BYTES_TYPE,
-        refusals=(409, 410),
-    ),
-    ReadRoute(
-        path="/api/v1/runs/{run}/inputs",
-        name="runInputs",
-        summary="Get an instance's inputs from upstream jobs and earlier steps",
-        scope=Within.RUN,
-        handler=_inputs,
-        refusals=(409, 410),
-    ),
-)

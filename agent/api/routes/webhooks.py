@@ -11,7 +11,7 @@ from aiohttp import web
 from agent.api.access_policy import RateLimiter, host_of
 from agent.api.routes.runs import idempotency_key
 from agent.api.server.auth import WEBHOOK
-from agent.api.server.routing import PublicRoute, catch_up, context_of, json_response, receive
+from agent.api.server.routing import Routes, catch_up, context_of, json_response, receive
 from agent.errors import Refusal
 from agent.service.submit.senders import Delivery, Sender
 from agent.service.submit.webhooks import SECRET_CHARACTERS_MIN, DeliveryView, HandshakeView
@@ -22,9 +22,20 @@ log = logging.getLogger(__name__)
 BODY_BYTES_MAX: Final = 256 * 1024
 REFUSAL_S: Final = 0.25  # every refusal of a proof takes so long, whether or not a job and a secret had to be read
 NAME_MAX: Final = 256  # characters of a name that are logged
+ROUTES: Final = Routes()
 
 
+@ROUTES.public(
+    "POST",
+    WEBHOOK,
+    "submitEvent",
+    status=202,
+    refusals=(408, 409, 413, 422),
+    idempotency_key=True,
+    any_body=True,
+)
 async def _deliver(request: web.Request) -> DeliveryView | web.Response:
+    """Trigger a job with any JSON body, using the webhook secret instead of a token; pings return 200."""
     delivery = Delivery(
         project=request.match_info["project"],
         job=request.match_info["job"],
@@ -75,18 +86,3 @@ def _pace(request: web.Request, limiter: RateLimiter, client: str, what: str) ->
     if wait_s := limiter.take(client):
         context_of(request).metrics.limited("rate")
         raise Refusal("too_many_requests", f"too many {what}; try again in a moment", 429, retry_after_s=wait_s)
-
-
-ROUTES: Final = (
-    PublicRoute(
-        method="POST",
-        path=WEBHOOK,
-        name="submitEvent",
-        summary="Trigger a job with any JSON body, using the webhook secret instead of a token; pings return 200",
-        handler=_deliver,
-        status=202,
-        refusals=(408, 409, 413, 422),
-        idempotency_key=True,
-        any_body=True,
-    ),
-)

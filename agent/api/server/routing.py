@@ -38,6 +38,8 @@ LATE_BODY: Final = web.AppKey[Callable[[web.Request], Awaitable[None]]]("late_bo
 MIN_INDEX_WAIT_S: Final = 5.0
 CATCH_UP_S: Final = 5.0
 BodyT = TypeVar("BodyT", bound=msgspec.Struct)
+Handler = Callable[[web.Request], Awaitable[object]] | Callable[[web.Request, Any], Awaitable[object]]
+HandlerT = TypeVar("HandlerT", bound=Handler)
 
 _INTEGER: Final = re.compile(r"-?[0-9]{1,18}")
 _NUMBER: Final = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
@@ -68,7 +70,7 @@ PATH_OF: Final = {  # what the path of a route with this scope must have
 }
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True)
 class Route:
     """One operation of the API. Its types are those in the signature of its handler.
 
@@ -94,7 +96,7 @@ class Route:
     summary: str
     role: Role | None
     scope: Within
-    handler: Callable[[web.Request], Awaitable[object]] | Callable[[web.Request, Any], Awaitable[object]]
+    handler: Handler
     status: int = 200
     headers: dict[str, str] | None = None
     media: str = "application/json"
@@ -156,20 +158,33 @@ class ReadRoute(Route):
     role: Role = Role.VIEWER
 
 
-@dataclass(frozen=True, kw_only=True)
-class AdminRoute(Route):
-    """A route for cluster admins only."""
+class Routes(list[Route]):
+    """The routes of a module. Its methods decorate handlers, and their `options` are further fields of `Route`."""
 
-    role: Role = Role.ADMIN
-    scope: Within = Within.CLUSTER
+    def add(
+        self, method: str, path: str, name: str, role: Role | None, scope: Within, **options: Any
+    ) -> Callable[[HandlerT], HandlerT]:
+        """Add a route. The first line of the handler's docstring is its public summary."""
 
+        def register(handler: HandlerT) -> HandlerT:
+            assert handler.__doc__, f"the handler of {name} needs a docstring"
+            summary = handler.__doc__.splitlines()[0].removesuffix(".")
+            self.append(Route(method, path, name, summary, role, scope, handler, **options))
+            return handler
 
-@dataclass(frozen=True, kw_only=True)
-class PublicRoute(Route):
-    """A route that needs no token."""
+        return register
 
-    role: None = None
-    scope: Within = Within.PUBLIC
+    def read(self, path: str, name: str, scope: Within, **options: Any) -> Callable[[HandlerT], HandlerT]:
+        """Add a GET route for any viewer in its scope."""
+        return self.add("GET", path, name, Role.VIEWER, scope, **options)
+
+    def admin(self, method: str, path: str, name: str, **options: Any) -> Callable[[HandlerT], HandlerT]:
+        """Add a route for cluster admins only."""
+        return self.add(method, path, name, Role.ADMIN, Within.CLUSTER, **options)
+
+    def public(self, method: str, path: str, name: str, **options: Any) -> Callable[[HandlerT], HandlerT]:
+        """Add a route that needs no token."""
+        return self.add(method, path, name, None, Within.PUBLIC, **options)
 
 
 def context_of(request: web.Request) -> ApiContext:
