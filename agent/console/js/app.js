@@ -12,7 +12,7 @@ import {
   setToken,
 } from "./api.js";
 import { notice, showKeys } from "./dialogs.js";
-import { at, draw, el, linkButton } from "./dom.js";
+import { at, draw, dropDown, el, linkButton } from "./dom.js";
 import { MINUTE, SECOND, ZONE, clock, now, seconds, withCommands } from "./format.js";
 import { hideHint } from "./hints.js";
 import cluster from "./cluster.js";
@@ -279,20 +279,8 @@ function drawFrame() {
     at("nav"),
     PAGES.map(([path, word]) => el("a", { href: path + scope, "aria-current": path === page ? "page" : null }, word)),
   );
-  draw(
-    at("scope"),
-    session.projects.length > 1
-      ? el(
-          "select",
-          {
-            "aria-label": "Project",
-            on: { change: (event) => choose(event.target.value) },
-          },
-          el("option", { value: "", selected: !session.chosen }, "All projects"),
-          session.projects.map((name) => el("option", { value: name, selected: name === session.chosen }, name)),
-        )
-      : null,
-  );
+  const projects = [["", "All projects"], ...session.projects.map((name) => [name, name])];
+  draw(at("scope"), session.projects.length > 1 ? dropDown("Project", projects, session.chosen, choose) : null);
   draw(
     at("foot"),
     el("span", {}, `Times in ${ZONE}`),

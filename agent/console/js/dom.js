@@ -73,6 +73,33 @@ export const actionButton = (text, click, props) => el("button", { type: "button
 export const linkButton = (text, click) => actionButton(text, click, { class: "link" });
 /** Create a form field with its label. @param {Child} label @param {...Child} content */
 export const formField = (label, ...content) => el("label", { class: "field" }, el("span", {}, label), content);
+/** Create the filter bar of a list. @param {string} label @param {...Child} fields */
+export function filterForm(label, ...fields) {
+  const submit = (/** @type {Event} */ event) => event.preventDefault();
+  return el("form", { class: "filters", role: "search", "aria-label": label, on: { submit } }, fields);
+}
+/** Create a field for a search text. @param {string} label @param {string} placeholder @param {Props} props */
+export const searchField = (label, placeholder, props) =>
+  el("input", { type: "search", "aria-label": label, placeholder, autocomplete: "off", spellcheck: "false", ...props });
+/**
+ * Create a drop-down list that reports each choice at once.
+ * @param {string} label @param {string[][]} options values and words
+ * @param {string | null} chosen @param {(value: string) => void} choose
+ */
+export const dropDown = (label, options, chosen, choose) =>
+  el(
+    "select",
+    { "aria-label": label, on: { change: (event) => choose(event.target.value) } },
+    options.map(([value, text]) => el("option", { value, selected: value === (chosen ?? "") }, text)),
+  );
+/**
+ * Create the filter by namespace, if there are several.
+ * @param {string[]} names @param {string | null} chosen @param {(changes: {namespace: string}) => void} change
+ */
+export function namespaceFilter(names, chosen, change) {
+  const options = [["", "All namespaces"], ...names.map((name) => [name, name])];
+  return names.length > 1 && dropDown("Namespace", options, chosen, (namespace) => change({ namespace }));
+}
 /**
  * Create a section with a heading. `remark` and `extras` follow the title, and `titleId` makes the title the section's
  * accessible name.

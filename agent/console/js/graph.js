@@ -2,7 +2,7 @@
 import { get, getGrouped, getNewer, part } from "./api.js";
 import { CELLS, legendOf, stateOf } from "./days.js";
 import { say } from "./dialogs.js";
-import { actionButton, el, linkButton, svg, thead } from "./dom.js";
+import { actionButton, dropDown, el, linkButton, namespaceFilter, searchField, svg, thead } from "./dom.js";
 import { DAY, ZONE, count, dated, during, now, when } from "./format.js";
 import { foldAll, foldButton, readFrames, tableOf, toggle, withModels, withRelatedModels } from "./frames.js";
 import { fold, suggested } from "./groups.js";
@@ -231,14 +231,9 @@ export default function graph() {
         el(
           "form",
           { class: "filters", "aria-label": "Graph", on: { submit: (event) => event.preventDefault() } },
-          el("input", {
-            type: "search",
+          searchField("Job", "Find a job", {
             list: "names",
             value: job?.job ?? "",
-            "aria-label": "Job",
-            placeholder: "Find a job",
-            autocomplete: "off",
-            spellcheck: "false",
             on: { change: (event) => find(event.target.value.trim()) },
           }),
           unknown && el("span", { class: "quiet", role: "status" }, `No job in this graph matches “${unknown}”.`),
@@ -247,14 +242,9 @@ export default function graph() {
             { id: "names" },
             names.map((value) => el("option", { value })),
           ),
-          el("input", {
-            type: "search",
+          searchField("Group jobs", `Group jobs, e.g. ${suggested(names)[0] ?? "ingest.*"}`, {
             list: "patterns",
             value: patterns().join(" "),
-            "aria-label": "Group jobs",
-            placeholder: `Group jobs, e.g. ${suggested(names)[0] ?? "ingest.*"}`,
-            autocomplete: "off",
-            spellcheck: "false",
             on: { change: (event) => change({ fold: event.target.value.trim() || null }) },
           }),
           el(
@@ -262,29 +252,11 @@ export default function graph() {
             { id: "patterns" },
             suggested(names).map((value) => el("option", { value })),
           ),
-          lanes.length > 1 &&
-            !job &&
-            el(
-              "select",
-              { "aria-label": "Namespace", on: { change: (event) => change({ namespace: event.target.value }) } },
-              el("option", { value: "" }, "All namespaces"),
-              lanes.map((name) => el("option", { value: name, selected: name === lane }, name)),
-            ),
-          el(
-            "select",
-            {
-              "aria-label": "Point in time",
-              on: {
-                change: (event) => {
-                  remember({ at: event.target.value });
-                  session.refresh();
-                },
-              },
-            },
-            moments(given.get("at")).map(([value, text]) =>
-              el("option", { value, selected: value === (given.get("at") ?? "") }, text),
-            ),
-          ),
+          !job && namespaceFilter(lanes, lane, change),
+          dropDown("Point in time", moments(given.get("at")), given.get("at"), (at) => {
+            remember({ at });
+            session.refresh();
+          }),
           !overview && [
             stage.sizes(),
             shown.flatMap((item) => frames.get(item.id) ?? []).map(foldButton),

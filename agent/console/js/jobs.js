@@ -1,7 +1,7 @@
 // The list of jobs. The agent filters and sorts; the address has the filters, so that a view can be shared.
 import { getGrouped, part, post } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
-import { actionButton, at, el, linkButton, own, thead } from "./dom.js";
+import { actionButton, at, el, filterForm, linkButton, namespaceFilter, own, searchField, thead } from "./dom.js";
 import { ZONE, count, listed, now, rough, span, tickTime, time } from "./format.js";
 import { keySummary } from "./keys.js";
 import { guardedButton, lacks } from "./rights.js";
@@ -138,26 +138,14 @@ export default function jobs() {
             session.chosen && ` in project ${session.chosen}`,
           ),
         ),
-        el(
-          "form",
-          { class: "filters", role: "search", "aria-label": "Jobs", on: { submit: (event) => event.preventDefault() } },
-          el("input", {
-            type: "search",
+        filterForm(
+          "Jobs",
+          searchField("Name, description or owner", "Name, description or owner", {
             name: "q",
             value: given.get("q"),
-            "aria-label": "Name, description or owner",
-            placeholder: "Name, description or owner",
-            autocomplete: "off",
-            spellcheck: "false",
             on: { input: (event) => change({ q: event.target.value }) },
           }),
-          namespaces.length > 1 &&
-            el(
-              "select",
-              { "aria-label": "Namespace", on: { change: (event) => change({ namespace: event.target.value }) } },
-              el("option", { value: "" }, "All namespaces"),
-              namespaces.map((name) => el("option", { value: name, selected: name === given.get("namespace") }, name)),
-            ),
+          namespaceFilter(namespaces, given.get("namespace"), change),
           label &&
             actionButton(`${label} ×`, () => change({ label: null }), {
               class: "chip",

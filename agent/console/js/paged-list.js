@@ -1,6 +1,6 @@
 // What the lists of days and of tables share: filters and pages, which are kept in the address.
 import { get } from "./api.js";
-import { actionButton, el } from "./dom.js";
+import { actionButton, el, filterForm, namespaceFilter, searchField } from "./dom.js";
 import { parameters, remember, session } from "./session.js";
 
 const PAGE = 100; // rows
@@ -54,31 +54,13 @@ export function pagedList(Thing, ask, take, changed = () => {}, { size = PAGE, h
   function filters(...more) {
     const given = parameters();
     const only = given.has("only_problems");
-    return el(
-      "form",
-      {
-        class: "filters",
-        role: "search",
-        "aria-label": `${Thing}s`,
-        on: { submit: (event) => event.preventDefault() },
-      },
-      el("input", {
-        type: "search",
+    return filterForm(
+      `${Thing}s`,
+      searchField(Thing, `Filter by ${thing} name`, {
         value: given.get("search"),
-        "aria-label": Thing,
-        placeholder: `Filter by ${thing} name`,
-        autocomplete: "off",
-        spellcheck: "false",
         on: { input: (event) => filter({ search: event.target.value.trim() }, TYPING) },
       }),
-      namespaces.length > 1 &&
-        el(
-          "select",
-          { "aria-label": "Namespace", on: { change: (event) => filter({ namespace: event.target.value }) } },
-          ["", ...namespaces].map((value) =>
-            el("option", { value, selected: value === given.get("namespace") }, value || "All namespaces"),
-          ),
-        ),
+      namespaceFilter(namespaces, given.get("namespace"), filter),
       actionButton("Only missing or stale", () => filter({ only_problems: only ? null : "true" }), {
         class: "chip",
         "aria-pressed": String(only),

@@ -1,7 +1,7 @@
 // The list of runs, newest first, with actions on a selection. The address has the filters.
 import { openMany } from "./actions.js";
 import { get, getGrouped } from "./api.js";
-import { actionButton, el, linkButton, own, thead } from "./dom.js";
+import { actionButton, dropDown, el, filterForm, linkButton, namespaceFilter, own, searchField, thead } from "./dom.js";
 import { HOUR, SECOND, count, now, span, tickText, tickTime, time, withCode } from "./format.js";
 import { guardedButton, lacks } from "./rights.js";
 import { drawRuns } from "./runs-timeline.js";
@@ -67,13 +67,7 @@ export default function runs() {
   }
   /** @param {string} name @param {string} title @param {string} any @param {string[][]} options values and words */
   const filter = (name, title, any, options) =>
-    el(
-      "select",
-      { "aria-label": title, on: { change: (event) => change({ [name]: event.target.value }) } },
-      [["", any], ...options].map(([value, text]) =>
-        el("option", { value, selected: value === (parameters().get(name) ?? "") }, text),
-      ),
-    );
+    dropDown(title, [["", any], ...options], parameters().get(name), (value) => change({ [name]: value }));
   /** @param {Run[]} some @param {boolean} on */
   function select(some, on) {
     for (const { id } of some) on ? selected.add(id) : selected.delete(id);
@@ -173,17 +167,11 @@ export default function runs() {
           el("h1", {}, "Runs"),
           el("span", { class: "quiet", role: "status" }, more && "Latest ", count(answer.runs.length, "run")),
         ),
-        el(
-          "form",
-          { class: "filters", role: "search", "aria-label": "Runs", on: { submit: (event) => event.preventDefault() } },
-          el("input", {
-            type: "search",
+        filterForm(
+          "Runs",
+          searchField("Job", "Job name", {
             list: "names",
             value: parameters().get("job"),
-            "aria-label": "Job",
-            placeholder: "Job name",
-            autocomplete: "off",
-            spellcheck: "false",
             on: { input: (event) => change({ job: event.target.value.trim() }, TYPING) },
           }),
           el(
@@ -191,13 +179,7 @@ export default function runs() {
             { id: "names" },
             known.jobs.map((job) => el("option", { value: job.name })),
           ),
-          known.namespaces.length > 1 &&
-            filter(
-              "namespace",
-              "Namespace",
-              "All namespaces",
-              known.namespaces.map((name) => [name, name]),
-            ),
+          namespaceFilter(known.namespaces, parameters().get("namespace"), change),
           filter(
             "state",
             "State",
