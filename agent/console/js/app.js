@@ -12,7 +12,7 @@ import {
   setToken,
 } from "./api.js";
 import { notice, showKeys } from "./dialogs.js";
-import { at, draw, dropDown, el, linkButton } from "./dom.js";
+import { at, draw, dropDown, el, linkButton, sheet } from "./dom.js";
 import { MINUTE, SECOND, ZONE, clock, now, seconds, withCommands } from "./format.js";
 import { hideHint } from "./hints.js";
 import cluster from "./cluster.js";
@@ -133,9 +133,7 @@ function drawScreen() {
   } else {
     draw(
       at("main"),
-      el(
-        "div",
-        { class: "sheet" },
+      sheet(
         el("h1", {}, error instanceof Problem && error.status === 404 ? "Not found" : "Not available"),
         el("p", { class: "soft" }, withCommands(error.message)),
         el("p", {}, el("a", { href: "/ui/" }, "Overview")),

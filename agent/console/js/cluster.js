@@ -1,7 +1,7 @@
 // The cluster: its agents, notifications that could not be delivered, and the audit log.
 import { get, part, post } from "./api.js";
 import { ask, say } from "./dialogs.js";
-import { el, pageHeading, thead, titledSection } from "./dom.js";
+import { el, pageHeading, plainTable, titledSection } from "./dom.js";
 import { bytes, count, rough, now, time } from "./format.js";
 import { guardedButton, lacks, may } from "./rights.js";
 import { session } from "./session.js";
@@ -73,25 +73,11 @@ export default function cluster() {
           el(
             "div",
             { class: "scroll" },
-            el(
-              "table",
-              { class: "plain-table" },
-              thead(
-                [
-                  "State",
-                  "Agent",
-                  "Role",
-                  "Slots",
-                  ...(hasMemory ? ["Reserved memory"] : []),
-                  ...DETAILS,
-                  "Actions",
-                ].map((title) => el("th", { scope: "col", class: DETAILS.includes(title) ? "spare" : null }, title)),
+            plainTable(
+              ["State", "Agent", "Role", "Slots", ...(hasMemory ? ["Reserved memory"] : []), ...DETAILS, "Actions"].map(
+                (title) => el("th", { scope: "col", class: DETAILS.includes(title) ? "spare" : null }, title),
               ),
-              el(
-                "tbody",
-                {},
-                data.agents.map((agent) => row(agent, hasMemory)),
-              ),
+              data.agents.map((agent) => row(agent, hasMemory)),
             ),
           ),
         ),

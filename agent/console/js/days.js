@@ -2,7 +2,7 @@
 import { get, getGrouped, getNewer, query } from "./api.js";
 import { showCodeChange } from "./code-diff.js";
 import { say } from "./dialogs.js";
-import { actionButton, draw, el, linkButton, own, thead } from "./dom.js";
+import { actionButton, draw, el, linkButton, own, sheet, thead } from "./dom.js";
 import { DAY, ZONE, count, dated, during, monthLabel } from "./format.js";
 import { showHint } from "./hints.js";
 import { health } from "./keys.js";
@@ -361,12 +361,7 @@ export default function days(expanded) {
     view() {
       const title = expanded ? el("h2", {}, "Keys by day, worst first") : el("h1", {}, "Days");
       if (!answer)
-        return el(
-          "div",
-          { class: "sheet" },
-          title,
-          el("p", { class: "soft" }, "This view will be available once all agents are upgraded."),
-        );
+        return sheet(title, el("p", { class: "soft" }, "This view will be available once all agents are upgraded."));
       const { days, jobs, next_cursor } = answer;
       const [given, last] = [parameters(), days[days.length - 1]];
       const only = given.has("only_problems");
@@ -376,9 +371,7 @@ export default function days(expanded) {
         const today = Date.parse(last.until) + way * days.length * DAY > Date.now();
         list.change({ until: today ? null : new Date(until).toISOString().slice(0, 10) });
       };
-      return el(
-        "div",
-        { class: "sheet" },
+      return sheet(
         el(
           "div",
           { class: "head" },

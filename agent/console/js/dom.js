@@ -67,6 +67,8 @@ function nodesOf(children) {
 export const el = (tag, props = null, ...children) => made(document.createElement(tag), props, children);
 /** Create the head of a table. @param {...Child} cells */
 export const thead = (...cells) => el("thead", {}, el("tr", {}, ...cells));
+/** Create a table without a style of its own. @param {Child} heads its header cells @param {Child} rows */
+export const plainTable = (heads, rows) => el("table", { class: "plain-table" }, thead(heads), el("tbody", {}, rows));
 /** Create a button that submits no form. @param {Child} text @param {Handlers[string]} click @param {Props} [props] */
 export const actionButton = (text, click, props) => el("button", { type: "button", ...props, on: { click } }, text);
 /** Create a button that looks like a link. @param {Child} text @param {Handlers[string]} click */
@@ -110,9 +112,14 @@ export function titledSection({ title, titleId, remark, extras, ...props }, ...c
   const head = el("div", { class: "head" }, el("h2", { id: titleId }, title), note, extras);
   return el("section", { "aria-labelledby": titleId, ...props }, head, content);
 }
+/** Create the content of a page. @param {...Child} content */
+export const sheet = (...content) => el("div", { class: "sheet" }, content);
 /** Create the heading of a list page. @param {Child} title @param {Child} remark */
 export const pageHeading = (title, remark) =>
   el("div", { class: "head" }, el("h1", {}, title), el("span", { class: "quiet" }, remark));
+/** The same for a remark that screen readers announce when it changes. @param {Child} title @param {...Child} remark */
+export const liveHeading = (title, ...remark) =>
+  el("div", { class: "head" }, el("h1", {}, title), el("span", { class: "quiet", role: "status" }, remark));
 /**
  * Create the top of a page about one thing.
  * @param {Child[]} path the parts of its breadcrumb

@@ -2,7 +2,7 @@
 import { Problem, get, getGrouped, part, query } from "./api.js";
 import { codeView } from "./code.js";
 import days from "./days.js";
-import { crown, el, titledSection } from "./dom.js";
+import { crown, el, sheet, titledSection } from "./dom.js";
 import { count } from "./format.js";
 import job, { around, facts, lastWeek, operatorButton, source, toggle } from "./job.js";
 import { keyLink, keySummary } from "./keys.js";
@@ -87,9 +87,7 @@ function family(project, name) {
       const lines = problems ? [...problemLines(problems), ...staleLines(problems)] : [];
       const hasKeys = set.keys.length > 0;
       const runs = el("a", { class: "button", href: `/ui/runs${query({ project, job: name })}` }, "Runs");
-      return el(
-        "div",
-        { class: "sheet" },
+      return sheet(
         crown(
           [el("a", { href: "/ui/jobs" }, "Jobs"), [projectMark(row), row.namespace]],
           [el("h1", {}, jobName(row)), badge(row.state)],

@@ -2,7 +2,18 @@
 import { get, getGrouped, getNewer, part } from "./api.js";
 import { CELLS, legendOf, stateOf } from "./days.js";
 import { say } from "./dialogs.js";
-import { actionButton, dropDown, el, linkButton, namespaceFilter, searchField, svg, thead } from "./dom.js";
+import {
+  actionButton,
+  dropDown,
+  el,
+  linkButton,
+  liveHeading,
+  namespaceFilter,
+  plainTable,
+  searchField,
+  sheet,
+  svg,
+} from "./dom.js";
 import { DAY, ZONE, count, dated, during, now, when } from "./format.js";
 import { foldAll, foldButton, readFrames, tableOf, toggle, withModels, withRelatedModels } from "./frames.js";
 import { fold, suggested } from "./groups.js";
@@ -184,13 +195,7 @@ export default function graph() {
       days = read;
     },
     view() {
-      if (!items.size)
-        return el(
-          "div",
-          { class: "sheet" },
-          el("h1", {}, "Graph"),
-          el("p", { class: "soft" }, "There are no jobs yet."),
-        );
+      if (!items.size) return sheet(el("h1", {}, "Graph"), el("p", { class: "soft" }, "There are no jobs yet."));
       const { job, only, wanted, boxes, shown } = selection();
       const given = parameters();
       const lanes = [...new Set([...items.values()].map((item) => item.lane))].sort();
@@ -204,19 +209,11 @@ export default function graph() {
           { viewBox: "0 0 28 12", class: "long", "aria-hidden": "true" },
           svg("path", { d: "M0 6.5H28", class: "base", "stroke-dasharray": dash }),
         );
-      return el(
-        "div",
-        { class: "sheet" },
-        el(
-          "div",
-          { class: "head" },
-          el("h1", {}, "Graph"),
-          el(
-            "span",
-            { class: "quiet", role: "status" },
-            `${only ? `${job?.job} and ${count(wanted.length - 1, "related job")}` : count(wanted.length, "job")}` +
-              `${lane && !job ? ` from ${lane}` : ""} in project ${project}${truncated ? " (first 20,000 only)" : ""}`,
-          ),
+      return sheet(
+        liveHeading(
+          "Graph",
+          `${only ? `${job?.job} and ${count(wanted.length - 1, "related job")}` : count(wanted.length, "job")}` +
+            `${lane && !job ? ` from ${lane}` : ""} in project ${project}${truncated ? " (first 20,000 only)" : ""}`,
         ),
         !overview &&
           shown.length < boxes &&
@@ -359,45 +356,39 @@ function namespaces(items, edges, lanes, open) {
     const [to, from] = [laneOf.get(edge.job), laneOf.get(edge.on)];
     if (to && from && to !== from) reads.get(to)?.add(from);
   }
-  return el(
-    "table",
-    { class: "plain-table" },
-    thead(["Namespace", "Jobs", "States", "Depends on"].map((title) => el("th", { scope: "col" }, title))),
-    el(
-      "tbody",
-      {},
-      lanes.map((lane) => {
-        const own = items.filter((item) => item.lane === lane);
-        const states = Object.keys(WORDS)
-          .map((state) => /** @type {[string, number]} */ ([state, own.filter((item) => item.state === state).length]))
-          .filter(([, number]) => number);
-        return el(
-          "tr",
-          { key: lane },
+  return plainTable(
+    ["Namespace", "Jobs", "States", "Depends on"].map((title) => el("th", { scope: "col" }, title)),
+    lanes.map((lane) => {
+      const own = items.filter((item) => item.lane === lane);
+      const states = Object.keys(WORDS)
+        .map((state) => /** @type {[string, number]} */ ([state, own.filter((item) => item.state === state).length]))
+        .filter(([, number]) => number);
+      return el(
+        "tr",
+        { key: lane },
+        el(
+          "td",
+          {},
+          linkButton(el("b", {}, lane), () => open(lane)),
+        ),
+        el("td", {}, own.length.toLocaleString("en-GB")),
+        el(
+          "td",
+          {},
           el(
-            "td",
-            {},
-            linkButton(el("b", {}, lane), () => open(lane)),
-          ),
-          el("td", {}, own.length.toLocaleString("en-GB")),
-          el(
-            "td",
-            {},
-            el(
-              "span",
-              { class: "row" },
-              states.map(([state, number]) =>
-                badge(
-                  state,
-                  `${number.toLocaleString("en-GB")} ${word(state).toLowerCase().replace(/^no /, "without ")}`,
-                ),
+            "span",
+            { class: "row" },
+            states.map(([state, number]) =>
+              badge(
+                state,
+                `${number.toLocaleString("en-GB")} ${word(state).toLowerCase().replace(/^no /, "without ")}`,
               ),
             ),
           ),
-          el("td", { class: "soft" }, [...(reads.get(lane) ?? [])].sort().join(", ")),
-        );
-      }),
-    ),
+        ),
+        el("td", { class: "soft" }, [...(reads.get(lane) ?? [])].sort().join(", ")),
+      );
+    }),
   );
 }
 

@@ -4,7 +4,7 @@ import { Problem, get, getGrouped, getNewer, part, post, postOnce, query } from 
 import { callbackLines } from "./callbacks.js";
 import { codeView } from "./code.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
-import { crown, draw, el, formField, linkButton, own, roving, svg, titledSection } from "./dom.js";
+import { crown, draw, el, formField, linkButton, own, roving, sheet, svg, titledSection } from "./dom.js";
 import {
   DAY,
   HOUR,
@@ -133,9 +133,7 @@ export default function job(project, name) {
         ranges = Math.min(1000, 4 * ranges);
         session.refresh();
       };
-      return el(
-        "div",
-        { class: "sheet" },
+      return sheet(
         crown(
           [
             el("a", { href: "/ui/jobs" }, "Jobs"),

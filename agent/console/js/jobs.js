@@ -1,7 +1,19 @@
 // The list of jobs. The agent filters and sorts; the address has the filters, so that a view can be shared.
 import { getGrouped, part, post } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
-import { actionButton, at, el, filterForm, linkButton, namespaceFilter, own, searchField, thead } from "./dom.js";
+import {
+  actionButton,
+  at,
+  el,
+  filterForm,
+  linkButton,
+  liveHeading,
+  namespaceFilter,
+  own,
+  searchField,
+  sheet,
+  thead,
+} from "./dom.js";
 import { ZONE, count, listed, now, rough, span, tickTime, time } from "./format.js";
 import { keySummary } from "./keys.js";
 import { guardedButton, lacks } from "./rights.js";
@@ -124,20 +136,8 @@ export default function jobs() {
           },
           actionButton(word, () => change({ sort: key === "state" ? null : key })),
         );
-      return el(
-        "div",
-        { class: "sheet" },
-        el(
-          "div",
-          { class: "head" },
-          el("h1", {}, "Jobs"),
-          el(
-            "span",
-            { class: "quiet", role: "status" },
-            count(all, "job"),
-            session.chosen && ` in project ${session.chosen}`,
-          ),
-        ),
+      return sheet(
+        liveHeading("Jobs", count(all, "job"), session.chosen && ` in project ${session.chosen}`),
         filterForm(
           "Jobs",
           searchField("Name, description or owner", "Name, description or owner", {

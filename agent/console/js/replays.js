@@ -1,7 +1,7 @@
 // Backfills, repairs and replays: how far each has come by job and day, what it waits for; cancel and resume.
 import { get, getGrouped, part, post } from "./api.js";
 import { ask, check } from "./dialogs.js";
-import { crown, el, pageHeading, thead } from "./dom.js";
+import { crown, el, pageHeading, plainTable, sheet } from "./dom.js";
 import {
   clock,
   count,
@@ -92,58 +92,48 @@ export default function replays(id) {
 
 /** @param {Replay[]} all */
 function list(all) {
-  return el(
-    "div",
-    { class: "sheet" },
+  return sheet(
     pageHeading("Backfills and repairs", all.length ? `${all.filter((one) => !ended(one)).length} unfinished` : ""),
     all.length
       ? el(
           "div",
           { class: "scroll" },
-          el(
-            "table",
-            { class: "plain-table" },
-            thead(
-              ["State", "Job", "Range", "Progress", "Started", "By"].map((title, index) =>
-                el("th", { scope: "col", class: index > 3 || title === "Range" ? "spare" : null }, title),
-              ),
+          plainTable(
+            ["State", "Job", "Range", "Progress", "Started", "By"].map((title, index) =>
+              el("th", { scope: "col", class: index > 3 || title === "Range" ? "spare" : null }, title),
             ),
-            el(
-              "tbody",
-              {},
-              all.map((replay) =>
+            all.map((replay) =>
+              el(
+                "tr",
+                { key: replay.id },
+                el("td", {}, badge(replay.state)),
                 el(
-                  "tr",
-                  { key: replay.id },
-                  el("td", {}, badge(replay.state)),
-                  el(
-                    "td",
-                    {},
-                    projectMark(replay),
-                    el("a", { class: "name", href: `/ui/replays/${replay.id}` }, replay.job),
-                    replay.jobs.length > 1 &&
-                      el("span", { class: "quiet" }, ` and ${count(replay.jobs.length - 1, "more job")}`),
-                    " ",
-                    el("span", { class: "label" }, kindOf(replay)),
-                  ),
-                  el(
-                    "td",
-                    { class: "nowrap spare" },
-                    kindOf(replay) === "repair" ? count(replay.ticks, "run") : range(replay),
-                  ),
-                  el(
-                    "td",
-                    { class: "meter" },
-                    splitBar(replay),
-                    el(
-                      "span",
-                      { class: "quiet small" },
-                      ran(replay) + `${replay.counts.failed ? `, ${replay.counts.failed} failed` : ""}`,
-                    ),
-                  ),
-                  el("td", { class: "nowrap spare" }, time(replay.created_at)),
-                  el("td", { class: "soft spare" }, replay.requested_by),
+                  "td",
+                  {},
+                  projectMark(replay),
+                  el("a", { class: "name", href: `/ui/replays/${replay.id}` }, replay.job),
+                  replay.jobs.length > 1 &&
+                    el("span", { class: "quiet" }, ` and ${count(replay.jobs.length - 1, "more job")}`),
+                  " ",
+                  el("span", { class: "label" }, kindOf(replay)),
                 ),
+                el(
+                  "td",
+                  { class: "nowrap spare" },
+                  kindOf(replay) === "repair" ? count(replay.ticks, "run") : range(replay),
+                ),
+                el(
+                  "td",
+                  { class: "meter" },
+                  splitBar(replay),
+                  el(
+                    "span",
+                    { class: "quiet small" },
+                    ran(replay) + `${replay.counts.failed ? `, ${replay.counts.failed} failed` : ""}`,
+                  ),
+                ),
+                el("td", { class: "nowrap spare" }, time(replay.created_at)),
+                el("td", { class: "soft spare" }, replay.requested_by),
               ),
             ),
           ),
@@ -163,9 +153,7 @@ function detail(replay, runs, grid) {
   const left = !ended(replay) && finished && replay.round === 1 ? (spent / finished) * (replay.ticks - finished) : null;
   const failed = replay.counts.failed ?? 0;
   const missing = lacks("operator", ...runs, ...replay.jobs); // only its runs have a namespace
-  return el(
-    "div",
-    { class: "sheet" },
+  return sheet(
     crown(
       [
         el("a", { href: "/ui/replays" }, "Backfills and repairs"),

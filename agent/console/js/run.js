@@ -4,7 +4,7 @@ import { get, part } from "./api.js";
 import { decisions, runQuestions } from "./approvals.js";
 import { codeView, lastPlace } from "./code.js";
 import { dbtNodes } from "./dbt.js";
-import { actionButton, crown, el, linkButton, own, titledSection } from "./dom.js";
+import { actionButton, crown, el, linkButton, own, sheet, titledSection } from "./dom.js";
 import {
   MINUTE,
   SECOND,
@@ -275,9 +275,7 @@ export default function run(id) {
       const { run } = explained;
       const name = { project: run.project, namespace: run.namespace, name: run.job };
       log.node.hidden = !current();
-      return el(
-        "div",
-        { class: "sheet" },
+      return sheet(
         crown(
           [
             el("a", { href: "/ui/jobs" }, "Jobs"),

@@ -1,7 +1,19 @@
 // The list of runs, newest first, with actions on a selection. The address has the filters.
 import { openMany } from "./actions.js";
 import { get, getGrouped } from "./api.js";
-import { actionButton, dropDown, el, filterForm, linkButton, namespaceFilter, own, searchField, thead } from "./dom.js";
+import {
+  actionButton,
+  dropDown,
+  el,
+  filterForm,
+  linkButton,
+  liveHeading,
+  namespaceFilter,
+  own,
+  searchField,
+  sheet,
+  thead,
+} from "./dom.js";
 import { HOUR, SECOND, count, now, span, tickText, tickTime, time, withCode } from "./format.js";
 import { guardedButton, lacks } from "./rights.js";
 import { drawRuns } from "./runs-timeline.js";
@@ -158,15 +170,8 @@ export default function runs() {
         limit += PAGE;
         readNow();
       };
-      return el(
-        "div",
-        { class: "sheet" },
-        el(
-          "div",
-          { class: "head" },
-          el("h1", {}, "Runs"),
-          el("span", { class: "quiet", role: "status" }, more && "Latest ", count(answer.runs.length, "run")),
-        ),
+      return sheet(
+        liveHeading("Runs", more && "Latest ", count(answer.runs.length, "run")),
         filterForm(
           "Runs",
           searchField("Job", "Job name", {

@@ -1,6 +1,6 @@
 // The list of tables: how complete each is, and which jobs write and read it.
 import { getNewer } from "./api.js";
-import { actionButton, el, thead } from "./dom.js";
+import { actionButton, el, sheet, thead } from "./dom.js";
 import { groupLinks } from "./keys.js";
 import { pagedList } from "./paged-list.js";
 import { parameters } from "./session.js";
@@ -108,15 +108,8 @@ export default function tables() {
     view() {
       const title = el("h1", {}, "Tables");
       if (!answer)
-        return el(
-          "div",
-          { class: "sheet" },
-          title,
-          el("p", { class: "soft" }, "This view will be available once all agents are upgraded."),
-        );
-      return el(
-        "div",
-        { class: "sheet" },
+        return sheet(title, el("p", { class: "soft" }, "This view will be available once all agents are upgraded."));
+      return sheet(
         title,
         list.filters(ownFilters()),
         answer.tables.length
