@@ -1,7 +1,7 @@
 // The failed callbacks of DAGs, each with Dismiss.
 import { post } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
-import { el } from "./dom.js";
+import { el, problemEntry } from "./dom.js";
 import { time } from "./format.js";
 import { withOutput } from "./problems.js";
 import { guardedButton, lacks } from "./rights.js";
@@ -18,19 +18,16 @@ function line(one) {
   const button = guardedButton(lacks("operator", one), "Dismiss", () => dismiss(one), {
     "aria-label": `Dismiss failed callbacks for ${fullName(one)}`,
   });
-  return el(
-    "li",
-    { key: `callback ${one.run}` },
-    badge("failed"),
-    el(
-      "div",
-      { class: "what" },
+  return problemEntry({
+    key: `callback ${one.run}`,
+    badge: badge("failed"),
+    what: [
       el("p", {}, fullyNamed({ ...one, name: one.job }, runPath(one.run))),
       el("p", { class: "soft reason" }, `${one.callback}: `, withOutput(one)),
-    ),
-    el("div", { class: "since" }, el("p", {}, "1 callback"), el("p", { class: "quiet small" }, time(one.failed_at))),
-    el("div", { class: "act row" }, button),
-  );
+    ],
+    since: [el("p", {}, "1 callback"), el("p", { class: "quiet small" }, time(one.failed_at))],
+    actions: button,
+  });
 }
 
 /** @param {Callback} one */

@@ -112,6 +112,19 @@ export function titledSection({ title, titleId, remark, extras, ...props }, ...c
   const head = el("div", { class: "head" }, el("h2", { id: titleId }, title), note, extras);
   return el("section", { "aria-labelledby": titleId, ...props }, head, content);
 }
+/**
+ * Create an entry of a list of problems.
+ * @param {{key: string, badge: Child, what: Child, since: Child, actions: Child}} parts
+ */
+export const problemEntry = ({ key, badge, what, since, actions }) =>
+  el(
+    "li",
+    { key },
+    badge,
+    el("div", { class: "what" }, what),
+    el("div", { class: "since" }, since),
+    actions && el("div", { class: "act row" }, actions),
+  );
 /** Create the content of a page. @param {...Child} content */
 export const sheet = (...content) => el("div", { class: "sheet" }, content);
 /** Create the heading of a list page. @param {Child} title @param {Child} remark */

@@ -1,7 +1,7 @@
 // The time that no run has covered, by job and cause, each with its backfill and its dismissal.
 import { post } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
-import { el } from "./dom.js";
+import { el, problemEntry } from "./dom.js";
 import { count, dataText, sentence, withCode } from "./format.js";
 import { jobsOfEntry, keysOf } from "./keys.js";
 import { backfill } from "./repair.js";
@@ -67,33 +67,23 @@ function line(entry) {
       "aria-label": `${text} ${name}`,
     });
   };
-  return el(
-    "li",
-    { key: `${entry.project}/${jobsOfEntry(entry)[0]}/${entry.cause}` },
-    badge("uncovered"),
-    el(
-      "div",
-      { class: "what" },
+  return problemEntry({
+    key: `${entry.project}/${jobsOfEntry(entry)[0]}/${entry.cause}`,
+    badge: badge("uncovered"),
+    what: [
       el("p", {}, fullyNamed({ ...entry, name: entry.job }), keysOf(entry)),
       el("p", { class: "soft reason" }, withCode(sentence(entry.why))),
       el("p", { class: "soft small" }, entry.gap_count > 1 ? "Latest gap: " : "Gap: ", newestGap(entry)),
       readers.length > 0 &&
         el("p", { class: "soft small" }, "Read by ", firstOf(readers.slice(0, NAMED).map(jobLink), readers.length)),
       entry.advice.map((text) => el("p", { class: "soft small" }, withCode(sentence(text)))),
-    ),
-    el(
-      "div",
-      { class: "since" },
-      el("p", {}, dataText(entry.data)),
-      el("p", { class: "quiet small" }, count(entry.gap_count, "gap")),
-    ),
-    el(
-      "div",
-      { class: "act row" },
+    ],
+    since: [el("p", {}, dataText(entry.data)), el("p", { class: "quiet small" }, count(entry.gap_count, "gap"))],
+    actions: [
       entry.command && button("Backfill", load, "first"),
       entry.dismiss_command && button("Dismiss", dismiss, null),
-    ),
-  );
+    ],
+  });
 }
 
 /** The entries of a list of gaps. @param {import("./problems.js").Problems} answer */

@@ -2,7 +2,7 @@
 import { post } from "./api.js";
 import { nodeName } from "./dbt.js";
 import { ask, check, reasonField } from "./dialogs.js";
-import { el, titledSection } from "./dom.js";
+import { el, problemEntry, titledSection } from "./dom.js";
 import { count, during, listed } from "./format.js";
 import { repair } from "./repair.js";
 import { guardedButton, lacks } from "./rights.js";
@@ -88,13 +88,10 @@ function jobLine(models, seen) {
     key: "dismiss",
     "aria-label": `Dismiss models in ${namesOf(jobs)}`,
   });
-  return el(
-    "li",
-    { key: keyOf(jobs[0]) },
-    badge("stale", "Out of date"),
-    el(
-      "div",
-      { class: "what" },
+  return problemEntry({
+    key: keyOf(jobs[0]),
+    badge: badge("stale", "Out of date"),
+    what: [
       el(
         "p",
         {},
@@ -104,10 +101,10 @@ function jobLine(models, seen) {
       rest.length > 0 && el("details", {}, el("summary", {}, count(rest.length, "more model")), rest.map(modelLine)),
       readers.length > 0 &&
         el("p", { class: "soft small" }, "Read by ", firstOf(readers.slice(0, NAMED).map(jobLink), readers.length)),
-    ),
-    el("div", { class: "since" }, el("p", {}, count(models.length, "model"))),
-    el("div", { class: "act row" }, models.some((model) => model.refreshable) && refreshOf(jobs), dismissal),
-  );
+    ],
+    since: el("p", {}, count(models.length, "model")),
+    actions: [models.some((model) => model.refreshable) && refreshOf(jobs), dismissal],
+  });
 }
 
 /** Return whether a job reads out-of-date models of another. @param {Model[]} reader @param {Model[]} writer */

@@ -1,7 +1,7 @@
 // Problems and stale ticks as the agent groups them, each with Repair and Dismiss.
 import { get, getNewer, post, postOnce } from "./api.js";
 import { ask, check, reasonField } from "./dialogs.js";
-import { el } from "./dom.js";
+import { el, problemEntry } from "./dom.js";
 import {
   DAY,
   HOUR,
@@ -184,21 +184,18 @@ function details(id, all, total) {
  * @param {string} id @param {string} name @param {Problems} list
  * @param {((title: string) => void) | false} mend opens its repair @param {Ticks[]} roots @param {Ticks[]} blocked
  */
-const actions = (id, name, list, mend, roots, blocked = []) =>
-  el(
-    "div",
-    { class: "act row" },
-    mend &&
-      guardedButton(lacksAll(roots), "Repair", () => mend(`Repair ${name}`), {
-        key: "repair",
-        class: "first",
-        "aria-label": `Repair ${name}`,
-      }),
-    guardedButton(lacksAll([...roots, ...blocked]), "Dismiss", () => dismiss(id, name, list), {
-      key: "dismiss",
-      "aria-label": `Dismiss ${name}`,
+const actions = (id, name, list, mend, roots, blocked = []) => [
+  mend &&
+    guardedButton(lacksAll(roots), "Repair", () => mend(`Repair ${name}`), {
+      key: "repair",
+      class: "first",
+      "aria-label": `Repair ${name}`,
     }),
-  );
+  guardedButton(lacksAll([...roots, ...blocked]), "Dismiss", () => dismiss(id, name, list), {
+    key: "dismiss",
+    "aria-label": `Dismiss ${name}`,
+  }),
+];
 
 /** What repairs a group. Like its command, it keeps to the chosen project if the trouble begins there. */
 const selection = (/** @type {Group | Schemas["StaleGroupView"]} */ one, /** @type {Problems} */ answer) => ({
@@ -218,13 +215,10 @@ export const problemLines = (answer) =>
     const total = one.root_ticks + one.blocked_ticks;
     const repairable = one.repairable || one.names_ticks;
     const mend = (/** @type {string} */ title) => repair(title, selection(one, answer), closedIds([one]));
-    return el(
-      "li",
-      { key: one.id },
-      badge(one.kind),
-      el(
-        "div",
-        { class: "what" },
+    return problemEntry({
+      key: one.id,
+      badge: badge(one.kind),
+      what: [
         el("p", {}, groupLinks(one.grouped_roots, one.root_jobs) ?? firstJobs(one.roots, one.root_jobs)),
         el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
         one.blocked_jobs > 0 &&
@@ -275,17 +269,15 @@ export const problemLines = (answer) =>
           ),
         ],
         details(one.id, [...one.roots, ...one.blocks], total),
-      ),
-      el(
-        "div",
-        { class: "since" },
+      ],
+      since: [
         el("p", {}, (one.root_ticks > one.root_jobs || !one.data) && "Since ", tickTime(one.since, one.data)),
         share(one, foreign || one.roots[0].closed ? one.blocked_ticks : total, missingUnit(answer), [
           ...one.roots,
           ...one.blocks,
         ]),
-      ),
-      actions(
+      ],
+      actions: actions(
         one.id,
         foreign ? `the days downstream of ${name}` : name,
         answer,
@@ -293,7 +285,7 @@ export const problemLines = (answer) =>
         one.roots,
         one.blocks,
       ),
-    );
+    });
   });
 
 /**
@@ -334,13 +326,10 @@ export const staleLines = (answer) =>
       class: "link",
       "aria-label": `Dismiss ${name}`,
     });
-    return el(
-      "li",
-      { key: one.id },
-      badge("stale"),
-      el(
-        "div",
-        { class: "what" },
+    return problemEntry({
+      key: one.id,
+      badge: badge("stale"),
+      what: [
         el("p", {}, groupLinks(one.grouped_jobs, one.stale_jobs) ?? firstJobs(one.ticks, one.stale_jobs)),
         el("p", { class: "soft" }, staleCause(one)),
         tables(one),
@@ -352,15 +341,13 @@ export const staleLines = (answer) =>
             dismissal,
           ),
         details(one.id, one.ticks, one.stale_ticks),
-      ),
-      el(
-        "div",
-        { class: "since" },
+      ],
+      since: [
         el("p", {}, one.data ? dataText(one.data) : period(one.ticks[0])),
         share(one, one.stale_ticks, staleUnit(answer), one.ticks),
-      ),
-      !followsRefresh(one, answer) && actions(one.id, name, answer, mend, one.ticks),
-    );
+      ],
+      actions: !followsRefresh(one, answer) && actions(one.id, name, answer, mend, one.ticks),
+    });
   });
 
 /** @typedef {Schemas["DoubtfulTickView"]} Doubt */
@@ -372,13 +359,10 @@ export const doubtLines = (answer) =>
     const button = (text, click) => {
       return guardedButton(lacks("operator", one), text, click, { key: text, "aria-label": `${text}: ${name}` });
     };
-    return el(
-      "li",
-      { key: `${one.project}/${one.job}/${one.scheduled_at}` },
-      badge("doubtful"),
-      el(
-        "div",
-        { class: "what" },
+    return problemEntry({
+      key: `${one.project}/${one.job}/${one.scheduled_at}`,
+      badge: badge("doubtful"),
+      what: [
         el("p", {}, fullyNamed({ ...one, name: one.job }), keysOf(one)),
         el(
           "p",
@@ -386,15 +370,13 @@ export const doubtLines = (answer) =>
           tableLink(one.table),
           ` received ${count(one.rows, "row")}, but usually gets at least ${one.usual.toLocaleString("en-GB")}`,
         ),
-      ),
-      el("div", { class: "since" }, el("p", {}, tickTime(one.scheduled_at, one.data))),
-      el(
-        "div",
-        { class: "act row" },
+      ],
+      since: el("p", {}, tickTime(one.scheduled_at, one.data)),
+      actions: [
         one.day && button("Reload", () => reload(one, name)),
         button("Dismiss", () => dismissDoubt(one, name, answer.index)),
-      ),
-    );
+      ],
+    });
   });
 /** Open the backfill of a doubtful day and the jobs below it. @param {Doubt} one @param {string} name */
 function reload({ project, day, ...one }, name) {
@@ -421,13 +403,10 @@ function dismissDoubt({ project, scheduled_at, rows, ...one }, name, seen) {
 /** The entries of a list of failed events. @param {Problems} answer */
 export const eventLines = (answer) =>
   (answer.failed_events ?? []).map((one) =>
-    el(
-      "li",
-      { key: one.run },
-      badge("failed"),
-      el(
-        "div",
-        { class: "what" },
+    problemEntry({
+      key: one.run,
+      badge: badge("failed"),
+      what: [
         el("p", {}, fullyNamed({ ...one, name: one.job }, runPath(one.run))),
         el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
         el(
@@ -436,10 +415,10 @@ export const eventLines = (answer) =>
           "Started by ",
           el("span", { title: one.event }, clipped(one.event, 60)),
         ),
-      ),
-      el("div", { class: "since" }, el("p", {}, "1 event"), el("p", { class: "quiet small" }, time(one.received_at))),
-      el("div", { class: "act row" }, eventButton(one, "Retry", retryEvent), eventButton(one, "Dismiss", dismissEvent)),
-    ),
+      ],
+      since: [el("p", {}, "1 event"), el("p", { class: "quiet small" }, time(one.received_at))],
+      actions: [eventButton(one, "Retry", retryEvent), eventButton(one, "Dismiss", dismissEvent)],
+    }),
   );
 /** @param {FailedEvent} one @param {string} text @param {(one: FailedEvent) => void} open */
 const eventButton = (one, text, open) =>
