@@ -1,11 +1,9 @@
 // The failed callbacks of DAGs, each with Dismiss.
-import { post } from "./api.js";
-import { ask, reasonField } from "./dialogs.js";
+import { askToDismiss } from "./dialogs.js";
 import { el, problemEntry } from "./dom.js";
 import { time } from "./format.js";
 import { withOutput } from "./problems.js";
 import { guardedButton, lacks } from "./rights.js";
-import { session } from "./session.js";
 import { badge, fullName, fullyNamed, runPath } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas["FailedCallbackView"]} Callback */
@@ -32,16 +30,10 @@ function line(one) {
 
 /** @param {Callback} one */
 function dismiss(one) {
-  ask({
+  askToDismiss({
     title: `Dismiss failed callbacks for ${fullName(one)}`,
-    word: "Dismiss",
-    body: reasonField(true),
-    effect: async () => "These callbacks will not be retried. New failures will still appear here.",
-    act: async (form) => {
-      const reason = form.reason.value;
-      await post("/problems/dismiss", { project: one.project, jobs: [one.job], callbacks: true, reason });
-      session.refresh();
-      return "Dismissed the callbacks.";
-    },
+    effect: "These callbacks will not be retried. New failures will still appear here.",
+    selection: { project: one.project, jobs: [one.job], callbacks: true },
+    done: "Dismissed the callbacks.",
   });
 }

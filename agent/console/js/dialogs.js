@@ -1,6 +1,8 @@
 // Dialogs: confirmations that say what an action does, the list of keys; and messages.
+import { post } from "./api.js";
 import { actionButton, at, draw, el, formField, linkButton } from "./dom.js";
 import { withCommands } from "./format.js";
+import { session } from "./session.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 /** @typedef {Child | {told: Child, possible: boolean}} Effect */
@@ -116,6 +118,23 @@ export const reasonField = (required, help = "Recorded in the audit log") =>
     el("input", { name: "reason", required, maxlength: 400, autocomplete: "off" }),
     el("small", {}, help),
   );
+
+/**
+ * Ask for a reason, and dismiss some problems.
+ * @param {{title: string, effect: string, selection: object, done: string}} options `selection` is the request's body
+ */
+export const askToDismiss = ({ title, effect, selection, done }) =>
+  ask({
+    title,
+    word: "Dismiss",
+    body: reasonField(true),
+    effect: () => effect,
+    act: async (form) => {
+      await post("/problems/dismiss", { ...selection, reason: form.reason.value });
+      session.refresh();
+      return done;
+    },
+  });
 
 const KEYS = [
   ["/", "Search jobs, tables and runs"],

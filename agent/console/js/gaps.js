@@ -1,12 +1,10 @@
 // The time that no run has covered, by job and cause, each with its backfill and its dismissal.
-import { post } from "./api.js";
-import { ask, reasonField } from "./dialogs.js";
+import { askToDismiss } from "./dialogs.js";
 import { el, problemEntry } from "./dom.js";
 import { count, dataText, sentence, withCode } from "./format.js";
 import { jobsOfEntry, keysOf } from "./keys.js";
 import { backfill } from "./repair.js";
 import { guardedButton, lacks } from "./rights.js";
-import { session } from "./session.js";
 import { badge, fullName, fullyNamed } from "./states.js";
 import { firstOf, jobLink } from "./table-names.js";
 
@@ -40,17 +38,11 @@ function load({ project, data, command, remedy, ...entry }, name) {
 /** @param {Entry} entry @param {string} name */
 function dismiss({ project, data, ...entry }, name) {
   const jobs = jobsOfEntry(entry);
-  ask({
+  askToDismiss({
     title: `Dismiss gaps in ${name}`,
-    word: "Dismiss",
-    body: reasonField(true),
-    effect: async () => "Dismisses the job's current gaps on these days. The data will remain missing.",
-    act: async (form) => {
-      const days = { from: data.from, to: data.to };
-      await post("/problems/dismiss", { project, jobs, uncovered: true, ...days, reason: form.reason.value });
-      session.refresh();
-      return "Dismissed the gaps.";
-    },
+    effect: "Dismisses the job's current gaps on these days. The data will remain missing.",
+    selection: { project, jobs, uncovered: true, from: data.from, to: data.to },
+    done: "Dismissed the gaps.",
   });
 }
 

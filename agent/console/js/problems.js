@@ -1,6 +1,6 @@
 // Problems and stale ticks as the agent groups them, each with Repair and Dismiss.
 import { get, getNewer, post, postOnce } from "./api.js";
-import { ask, check, reasonField } from "./dialogs.js";
+import { ask, askToDismiss, check, reasonField } from "./dialogs.js";
 import { el, problemEntry } from "./dom.js";
 import {
   DAY,
@@ -386,17 +386,11 @@ function reload({ project, day, ...one }, name) {
 /** @param {Doubt} one @param {string} name @param {number} seen the log index of the list */
 function dismissDoubt({ project, scheduled_at, rows, ...one }, name, seen) {
   const tick = { project, jobs: jobsOfEntry(one), since: scheduled_at, until: scheduled_at };
-  ask({
+  askToDismiss({
     title: `Dismiss the low row count for ${name}`,
-    word: "Dismiss",
-    body: reasonField(true),
-    effect: async () =>
-      `Accepts ${count(rows, "row")} as correct. This count becomes part of the baseline for later days.`,
-    act: async (form) => {
-      await post("/problems/dismiss", { ...tick, doubtful: true, reason: form.reason.value, seen });
-      session.refresh();
-      return "Dismissed the warning.";
-    },
+    effect: `Accepts ${count(rows, "row")} as correct. This count becomes part of the baseline for later days.`,
+    selection: { ...tick, doubtful: true, seen },
+    done: "Dismissed the warning.",
   });
 }
 
@@ -442,16 +436,11 @@ function retryEvent(one) {
 }
 /** @param {FailedEvent} one */
 function dismissEvent(one) {
-  ask({
+  askToDismiss({
     title: `Dismiss this event for ${fullName(one)}`,
-    word: "Dismiss",
-    body: reasonField(true),
-    effect: async () => `Dismisses ${one.event} without retrying it. The run remains failed.`,
-    act: async (form) => {
-      await post("/problems/dismiss", { runs: [one.run], reason: form.reason.value });
-      session.refresh();
-      return "Dismissed the event.";
-    },
+    effect: `Dismisses ${one.event} without retrying it. The run remains failed.`,
+    selection: { runs: [one.run] },
+    done: "Dismissed the event.",
   });
 }
 

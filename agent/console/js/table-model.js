@@ -1,8 +1,8 @@
 // The parts of a table's page about its content: its columns, and the tests, builds and compiled SQL of its dbt model.
-import { get, part, post, postOnce } from "./api.js";
+import { get, part, postOnce } from "./api.js";
 import { showCompiled } from "./compiled-sql.js";
 import { nodeName } from "./dbt.js";
-import { ask, check, reasonField } from "./dialogs.js";
+import { ask, askToDismiss, check } from "./dialogs.js";
 import { el, linkButton, thead, titledSection } from "./dom.js";
 import { count, withCode } from "./format.js";
 import { repair } from "./repair.js";
@@ -73,16 +73,11 @@ export function build(table, model) {
 /** Ask whether the rows of a model with old code are right. @param {Table} table @param {Model} model */
 function dismissOldCode(table, model) {
   const { project, job } = jobOf(model.job);
-  ask({
+  askToDismiss({
     title: `Dismiss the old-code notice for ${shortName(table.name)}`,
-    word: "Dismiss",
-    body: [reasonField(true)],
-    effect: () => "Marks this model as up to date. No rows change and no jobs are rerun.",
-    act: async (form) => {
-      await post("/problems/dismiss", { project, jobs: [job], models: [model.id], reason: form.reason.value });
-      session.refresh();
-      return `Dismissed ${shortName(table.name)}.`;
-    },
+    effect: "Marks this model as up to date. No rows change and no jobs are rerun.",
+    selection: { project, jobs: [job], models: [model.id] },
+    done: `Dismissed ${shortName(table.name)}.`,
   });
 }
 
