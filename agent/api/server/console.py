@@ -70,9 +70,17 @@ def _files() -> Iterator[tuple[str, _File]]:
     for path in sorted(FOLDER.rglob("*")):
         if path.suffix in TYPES:
             body = path.read_bytes()
+            if path.name == PAGE:
+                body = body.replace(b"<!-- modules -->", _preloads(body))
             tag = hashlib.sha256(body).hexdigest()[:16]
             packed = gzip.compress(body, mtime=0)
             yield path.relative_to(FOLDER).as_posix(), _File(body, packed, TYPES[path.suffix], tag)
+
+
+def _preloads(page: bytes) -> bytes:
+    """Return a link for each module that the page does not name, so that a browser requests them all at once."""
+    addresses = (f"{START}js/{path.name}".encode() for path in sorted(FOLDER.glob("js/*.js")))
+    return b"\n  ".join(b'<link rel="modulepreload" href="%b">' % one for one in addresses if one not in page)
 
 
 class _BoardReader:
