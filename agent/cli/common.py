@@ -151,6 +151,15 @@ def fail(message: str, code: int) -> NoReturn:
     raise SystemExit(code)
 
 
+@contextmanager
+def exit_on(*errors: type[Exception], code: int = USAGE) -> Iterator[None]:
+    """Print the message of any of these errors, and exit with `code`."""
+    try:
+        yield
+    except errors as error:
+        fail(str(error), code)
+
+
 def make_client() -> api.Client:
     """Return a client for the agents that the command line, the environment, the context or the folder names."""
     from agent.cli.connection import target
@@ -214,10 +223,8 @@ def _client(find: Callable[[Mapping[str, str]], Target]) -> api.Client:
     from agent.util.proxies import from_environment
 
     options = click.get_current_context().meta
-    try:
+    with exit_on(ConfigError):
         target = find(options)
-    except ConfigError as error:
-        fail(str(error), USAGE)
     options[TARGET] = target
     if target.ca:
         _check_authorities(target.ca)

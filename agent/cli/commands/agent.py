@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from agent.cli.commands.config import data_dir_here, read_settings, settings_options
-from agent.cli.common import REFUSED, RUN_FAILED, UNREACHABLE, USAGE, fail
+from agent.cli.common import REFUSED, RUN_FAILED, UNREACHABLE, USAGE, exit_on, fail
 from agent.cli.lazy import LazyGroup
 from agent.cli.systems import is_linux, refuse_agent
 from agent.cli.terminal import formatting
@@ -106,10 +106,8 @@ def _named_hosts() -> list[str]:
     from agent.cli.connection.target import read_hosts
     from agent.errors import ConfigError
 
-    try:
+    with exit_on(ConfigError):
         return read_hosts(os.environ["PRIME_HOST"], "PRIME_HOST ")
-    except ConfigError as error:
-        fail(str(error), USAGE)
 
 
 def run_agent(config: AgentConfig, started: Any = None) -> None:

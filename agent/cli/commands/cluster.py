@@ -14,8 +14,8 @@ from agent.cli.commands.recovery import init, recover, resume, snapshot
 from agent.cli.commands.report import report
 from agent.cli.common import (
     REFUSED,
-    USAGE,
     count,
+    exit_on,
     fail,
     format_option,
     list_format_option,
@@ -320,10 +320,8 @@ def new(out: Path) -> None:
     from agent.security.key_file import KeyFileError
 
     keys = Keys((new_key(),))
-    try:
+    with exit_on(KeyFileError):
         create(out, keys)
-    except KeyFileError as error:
-        fail(str(error), USAGE)
     click.echo(f"{out}: created, with the key {keys.fingerprints[0]}")
     click.echo("copy it to every host of the cluster, mode 0600, and start the agents with --cluster-key FILE")
 
@@ -356,10 +354,8 @@ def rotate(file: Path) -> None:
 
     before = _open(file)
     after = rotated(before, new_key())
-    try:
+    with exit_on(KeyFileError):
         replace(file, after)
-    except KeyFileError as error:
-        fail(str(error), USAGE)
     _print_step(file, before, after)
 
 
@@ -367,10 +363,8 @@ def _open(file: Path) -> Keys:
     from agent.security.cluster_keys import KeyRing
     from agent.security.key_file import KeyFileError
 
-    try:
+    with exit_on(KeyFileError):
         return KeyRing.open(file).ring
-    except KeyFileError as error:
-        fail(str(error), USAGE)
 
 
 def _print_step(file: Path, before: Keys, after: Keys) -> None:

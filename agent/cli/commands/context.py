@@ -4,20 +4,19 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from agent.cli.common import USAGE, fail, format_option
+from agent.cli.common import USAGE, exit_on, fail, format_option
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
+from agent.errors import ConfigError
 
 if TYPE_CHECKING:
     from agent.cli.connection.context_file import Contexts
 
-T = TypeVar("T")
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 LAST: Final = 4  # characters at the end of a token that are shown, as in `prime token list`
 
@@ -36,8 +35,9 @@ def list_contexts() -> None:
     """List all contexts. A star marks the current one."""
     from agent.cli.connection import context_file, target
 
-    contexts = _checked(context_file.read)
-    has_token = _checked(lambda: context_file.token_path().is_file())
+    with exit_on(ConfigError):
+        contexts = context_file.read()
+        has_token = context_file.token_path().is_file()
     default = {
         "name": context_file.DEFAULT,
         "hosts": [target.DEFAULT_HOST],
@@ -63,14 +63,12 @@ def _show_contexts(rows: list[dict[str, Any]]) -> None:
 @click.argument("name", shell_complete=lambda _ctx, _param, typed: _names(typed))
 def use(name: str) -> None:
     """Switch to a context. Commands use its cluster unless you pass --host or --context."""
-    from agent.cli.connection.context_file import DEFAULT
+    from agent.cli.connection.context_file import DEFAULT, changing
 
-    def change(contexts: Contexts) -> None:
+    with exit_on(ConfigError), changing() as contexts:
         if name != DEFAULT:
             _require(contexts, name)
         contexts.current = name
-
-    _change(change)
     click.echo(f"commands use the context {name}")
 
 
@@ -88,19 +86,18 @@ def add(name: str, hosts: str, token_file: str | None, ca_file: str | None, *, r
     The token is copied into ~/.config/prime/contexts.json, which only you can read.
     """
     from agent.cli.connection import target
-    from agent.cli.connection.context_file import DEFAULT, Context
+    from agent.cli.connection.context_file import DEFAULT, Context, changing
 
     if not NAME.fullmatch(name) or name == DEFAULT:
         fail(f"invalid name {name!r}: expected at most 63 letters, digits and '._-', and not {DEFAULT!r}", USAGE)
-    urls = _checked(lambda: target.read_hosts(hosts))
-    token = _read_token(token_file) if token_file is not None else ""
+    with exit_on(ConfigError):
+        urls = target.read_hosts(hosts)
+        token = _read_token(token_file) if token_file is not None else ""
 
-    def change(contexts: Contexts) -> None:
+    with exit_on(ConfigError), changing() as contexts:
         if name in contexts.by_name and not replace:
             fail(f"the context {name} exists already; replace it with --replace", USAGE)
         contexts.by_name[name] = Context(tuple(urls), token, ca_file or "")
-
-    _change(change)
     click.echo(f"added {name}; `prime context use {name}` makes it the current one")
 
 
@@ -108,15 +105,13 @@ def add(name: str, hosts: str, token_file: str | None, ca_file: str | None, *, r
 @click.argument("name", shell_complete=lambda _ctx, _param, typed: _names(typed))
 def remove(name: str) -> None:
     """Remove a context and its token. Removing the current context switches to `default`."""
-    from agent.cli.connection.context_file import DEFAULT
+    from agent.cli.connection.context_file import DEFAULT, changing
 
-    def change(contexts: Contexts) -> None:
+    with exit_on(ConfigError), changing() as contexts:
         _require(contexts, name)
         del contexts.by_name[name]
         if contexts.current == name:
             contexts.current = DEFAULT
-
-    _change(change)
     click.echo(f"removed {name}")
 
 
@@ -124,9 +119,9 @@ def _read_token(file: str) -> str:
     from agent.security import token_file
 
     if file != "-":
-        return _checked(lambda: token_file.read(Path(file), "--token-file"))
+        return token_file.read(Path(file), "--token-file")
     text = click.prompt("Token", hide_input=True, err=True) if sys.stdin.isatty() else sys.stdin.read()
-    return _checked(lambda: token_file.check(text.strip(), "the input"))
+    return token_file.check(text.strip(), "the input")
 
 
 def _require(contexts: Contexts, name: str) -> None:
@@ -136,31 +131,9 @@ def _require(contexts: Contexts, name: str) -> None:
         fail(f"there is no context {name!r}{nearest(name, sorted(contexts.by_name))}", USAGE)
 
 
-def _change(change: Callable[[Contexts], None]) -> None:
-    """Change the stored contexts. Exits with code 2 if they cannot be read or written."""
-    from agent.cli.connection import context_file
-
-    def write() -> None:
-        with context_file.changing() as contexts:
-            change(contexts)
-
-    _checked(write)
-
-
-def _checked(read: Callable[[], T]) -> T:
-    """Return what `read` returns. Exits with code 2 if it raises ConfigError."""
-    from agent.errors import ConfigError
-
-    try:
-        return read()
-    except ConfigError as error:
-        fail(str(error), USAGE)
-
-
 def _names(typed: str) -> list[str]:
     """Return the names that begin with a text, for shell completion."""
     from agent.cli.connection import context_file
-    from agent.errors import ConfigError
 
     try:
         return [name for name in (context_file.DEFAULT, *context_file.read().by_name) if name.startswith(typed)]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from agent.cli.common import REFUSED, USAGE, F, fail
+from agent.cli.common import REFUSED, USAGE, F, exit_on, fail
 from agent.cli.option_types import DAY, Day, Time, Zones, moment, now, read_moment, resolved
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused
@@ -101,10 +101,8 @@ def applied_time(client: api.Client, project: str, job: str, at: Time | None, da
             formatting.note(f"note: the window of {day} may still be open, so its data may be incomplete")
         return scheduled_at
     times = [milliseconds(datetime.fromisoformat(tick["scheduled_at"])) for tick in found]
-    try:
+    with exit_on(ValueError):
         one_tick_of(job, day, [(at_ms, formatting.day(tick) or "") for at_ms, tick in zip(times, found, strict=True)])
-    except ValueError as error:
-        fail(str(error), USAGE)
     if not found[0]["due"]:
         tick = formatting.tick(found[0]["scheduled_at"], found[0]["data"])
         formatting.note(f"note: {tick} is not due yet, so its data may be incomplete")
@@ -119,10 +117,8 @@ def local_time(bundle: Bundle, at: Time | None, day: Day | None) -> datetime:
     if day is None:
         return read_moment(at or now())
     refuse_with_day(at or bundle.interval)
-    try:
+    with exit_on(ValueError, OverflowError):
         return timestamps.moment(DataWindows.of(bundle).one_tick(resolved(day, lambda: local_zones(bundle))))
-    except (ValueError, OverflowError) as error:
-        fail(str(error), USAGE)
 
 
 def local_zones(bundle: Bundle) -> list[str]:

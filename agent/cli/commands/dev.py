@@ -19,7 +19,16 @@ from typing import TYPE_CHECKING, Final, cast
 import click
 
 from agent.cli.commands.agent import run_agent
-from agent.cli.common import RUN_FAILED, USAGE, environment_name, environment_of, fail, python_option, user_name
+from agent.cli.common import (
+    RUN_FAILED,
+    USAGE,
+    environment_name,
+    environment_of,
+    exit_on,
+    fail,
+    python_option,
+    user_name,
+)
 from agent.cli.project.environment import environment_option
 from agent.cli.systems import DATA, PUBLISHED, refuse_windows, suggest_container
 from agent.cli.terminal import formatting
@@ -88,7 +97,7 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
     logging.set_up(log_level)
     root = find_folder(Path.cwd()) or Path.cwd()
     data_dir = data_dir or root / ".prime"
-    try:
+    with exit_on(ConfigError):
         host, port = host_port(http, "--http")
         plain = why_plain(os.environ)
         if plain:
@@ -110,8 +119,6 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
             python_cache=shared_python_cache(os.environ),
         )
         config = _with_executor(config, root)
-    except ConfigError as error:
-        fail(str(error), USAGE)
     if agents > 1 and port + PORT_DISTANCE * agents > 65_535:
         fail(f"--http {http}: the agents also need higher ports; choose a lower one", USAGE)
     _refuse_other_count(data_dir, agents)

@@ -12,6 +12,7 @@ from agent.cli.common import (
     RUN_FAILED,
     USAGE,
     count,
+    exit_on,
     fail,
     in_environment,
     listed,
@@ -87,10 +88,8 @@ def _changed(
     from agent.jobspec.instances import with_config
     from agent.project.checks.offline_checks import names_of_config
 
-    try:
+    with exit_on(ValueError):
         check_asset_names(job.file.assets, assets)
-    except ValueError as error:
-        fail(str(error), USAGE)
     changes = config_of(config, "--config", names_of_config(job)) if config else {}
     return replace(job, file=replace(job.file, assets={**job.file.assets, **assets})), with_config(spec, changes)
 

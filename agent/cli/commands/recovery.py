@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from agent.cli.common import RUN_FAILED, USAGE, count, fail, format_option, listed, online
+from agent.cli.common import RUN_FAILED, USAGE, count, exit_on, fail, format_option, listed, online
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 from agent.util.timestamps import timestamp
@@ -73,9 +73,11 @@ def save(client: api.Client, file: str, history: bool) -> None:  # noqa: FBT001 
 
     The secret encryption key is not included, so back it up separately.
     """
+    from agent.backup.snapshot_file import SnapshotError
     from agent.cli import snapshot_places as places
+    from agent.store.errors import BackupStoreAway
 
-    with _exit_on_store_error():
+    with exit_on(BackupStoreAway, SnapshotError, code=RUN_FAILED):
         saved, contents = places.save(file, client.text(("cluster", "snapshot"), history=history))
     summary = contents.described()
     click.echo(f"{saved}: {_summary_text(summary)}")
@@ -306,17 +308,6 @@ def _summary_text(summary: dict[str, Any]) -> str:
 
 def _now_ms() -> int:
     return time.time_ns() // 1_000_000
-
-
-@contextmanager
-def _exit_on_store_error() -> Iterator[None]:
-    from agent.backup.snapshot_file import SnapshotError
-    from agent.store.errors import BackupStoreAway
-
-    try:
-        yield
-    except (BackupStoreAway, SnapshotError) as error:
-        fail(str(error), RUN_FAILED)
 
 
 @contextmanager

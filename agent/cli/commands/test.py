@@ -22,6 +22,7 @@ from agent.cli.common import (
     client_of,
     count,
     environment_name,
+    exit_on,
     fail,
     format_option,
     no_environment,
@@ -140,10 +141,8 @@ def _is_plain() -> bool:
     from agent.config.plain_mode import why_plain
     from agent.errors import ConfigError
 
-    try:
+    with exit_on(ConfigError):
         why = why_plain(os.environ)
-    except ConfigError as error:
-        fail(str(error), USAGE)
     if why:
         formatting.note(f"plain mode, because {why}: memory limits have no effect")
     return bool(why)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from agent.cli.api_choices import ROLES
-from agent.cli.common import USAGE, fail, format_option, list_format_option, online, show_applied
+from agent.cli.common import USAGE, exit_on, fail, format_option, list_format_option, online, show_applied
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import duration_type
 from agent.cli.terminal import formatting
@@ -137,7 +137,5 @@ def _write(out: Path, text: str) -> None:
     from agent.errors import ConfigError
     from agent.security import token_file
 
-    try:
+    with exit_on(ConfigError):
         token_file.create(out, text)
-    except ConfigError as error:
-        fail(str(error), USAGE)
