@@ -2,7 +2,7 @@
 import { LoggedOut, download, follow, get, part, query } from "./api.js";
 import { pieces } from "./ansi.js";
 import { say } from "./dialogs.js";
-import { actionButton, draw, el, own, searchField } from "./dom.js";
+import { actionButton, draw, el, own } from "./dom.js";
 import { SECOND, clipped, count, seconds } from "./format.js";
 import { hasLog, label } from "./items.js";
 import { ERROR, INFO, WARNING, levelReader } from "./levels.js";
@@ -80,8 +80,13 @@ export function logView(choose) {
       },
     },
   });
-  const search = searchField("Search the log", "Search the log", {
+  const search = el("input", {
+    type: "search",
+    "aria-label": "Search the log",
+    placeholder: "Search the log",
     maxlength: 500,
+    autocomplete: "off",
+    spellcheck: "false",
     on: {
       input: () => look(),
       keydown: (event) => {
