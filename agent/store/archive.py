@@ -27,7 +27,6 @@ from executors.log_segments import InMemory, Segments, segment_numbers
 MANIFEST: Final = "manifest.json"
 MARK: Final = "archived.json"  # beside the segments on the disk: where they are archived
 
-_CHUNK_BYTES: Final = 1024 * 1024
 _MANIFEST_BYTES_MAX: Final = 1024 * 1024
 _SEGMENT: Final = re.compile(r"\d{6,18}\.log")
 
@@ -207,13 +206,10 @@ def _files(directory: Path) -> list[Path]:
 
 
 def _segment(path: Path) -> Segment:
-    digest = hashlib.sha256()
-    size = 0
     try:
         with path.open("rb") as file:
-            while chunk := file.read(_CHUNK_BYTES):
-                digest.update(chunk)
-                size += len(chunk)
+            digest = hashlib.file_digest(file, "sha256")
+            size = file.tell()
     except OSError as error:
         raise LogsError(f"log {path}: {error}; check the disk") from error
     return Segment(path.name, size, digest.hexdigest())
