@@ -32,7 +32,7 @@ import threading
 from collections.abc import AsyncGenerator, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, ParamSpec, TypeVar
 from weakref import WeakValueDictionary
@@ -52,6 +52,7 @@ from executors.errors import (
     Unsettled,
 )
 from executors.exit_waiters import pause
+from executors.interruption import as_interrupted
 from executors.privileges import user_of_namespace
 
 if TYPE_CHECKING:
@@ -79,10 +80,6 @@ TAILS = (16, 256, 4096)  # records requested from the log's end; one of these ne
 OUT_OF_MEMORY_CODE = 137
 RESTART_CODES = frozenset({137, 143, 255})  # of a container that a daemon has killed, stopped or lost
 RESTARTED = "the Docker daemon was restarted while it ran"
-MAY_HAVE_FINISHED = (
-    f"{RESTARTED}. It exited with code 0 after the stop signal, so its work may or may not be complete. "
-    "Check its output, then use `prime run retry` or `prime run mark`"
-)
 
 _log = logging.getLogger(__name__)
 P = ParamSpec("P")
@@ -365,10 +362,7 @@ class DockerExecutor:
             return outcome
         if not await self._call(self._client.restarted_since, found):
             return outcome
-        if outcome.succeeded:
-            facts = {**outcome.facts, "result": "unknown"}
-            return replace(outcome, reason="executor_error", message=MAY_HAVE_FINISHED, facts=facts)
-        return replace(outcome, exit_code=None, reason="agent_lost", message=f"{RESTARTED}: {outcome.message}")
+        return as_interrupted(outcome, RESTARTED)
 
     def _may_be_interrupted(self, container: Container, outcome: Outcome, *, watched: bool) -> bool:
         """Return whether a daemon restart would explain an outcome.

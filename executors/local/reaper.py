@@ -28,8 +28,8 @@ class Attempt(Protocol):
     name: str
     marks: Marks
 
-    def wake(self, *, stop: bool = False) -> None:
-        """Let it look at its processes again, and stop if `stop`."""
+    def wake(self) -> None:
+        """Let it look at its processes again."""
 
 
 class Reaper:
@@ -92,12 +92,6 @@ class Reaper:
             if ended:
                 for attempt in self._attempts.values():
                     attempt.wake()
-
-    def stop_all(self) -> None:
-        """Ask all attempts to stop."""
-        with self._lock:
-            for attempt in self._attempts.values():
-                attempt.wake(stop=True)
 
     def orphans_of(self, name: str) -> list[int]:
         """Return the running orphans of an attempt. If its task has ended and there are none, it has no process."""

@@ -39,6 +39,7 @@ from executors.local.reaper import Reaper
 from executors.local.supervisor_order import Order
 from executors.local.task_output import TaskOutput
 from executors.local.task_start import NotInCgroup, TooLate, exit_of, start_task, why_not_run
+from executors.local.termination import Termination
 from executors.log_writer import SegmentWriter
 from executors.masking import mask_text
 from executors.pidfd import open_pidfd
@@ -71,12 +72,13 @@ def _own_start_ticks() -> int | None:
 class SupervisedAttempt:
     """One attempt. All methods except `wake` are for its own thread. Call `close` at the end in any case."""
 
-    def __init__(self, order: Order, reaper: Reaper, servers: ForkServers) -> None:
+    def __init__(self, order: Order, reaper: Reaper, servers: ForkServers, termination: Termination) -> None:
         self.name = order.name
         self.marks = Marks(order.directory, order.limit_us, supervisor=os.getpid())
         self._order = order
         self._reaper = reaper
         self._servers = servers
+        self._termination = termination
         self._state = Path(order.state)
         self._task = 0  # pid; also the number of the session and the process group that it leads
         self._task_fd = -1  # a handle on that process
@@ -84,7 +86,8 @@ class SupervisedAttempt:
         self._finished_at_ms = 0
         self._stop_at: float | None = None  # CLOCK_MONOTONIC time of the SIGKILL
         self._react_by: float | None = None  # CLOCK_MONOTONIC time by which a function must handle its stop
-        self._stopped = False  # a stop came while the task was running
+        self._stopped = False  # the agent's stop came while the task was running
+        self._interrupted = False  # the supervisor's SIGTERM came first, while the task was running
         self._started_at_ms = 0
         self._left: dict[int, str] = {}  # processes that outlived the task: pid, program
         self._limit: MemoryLimit | None = None
@@ -97,19 +100,18 @@ class SupervisedAttempt:
         self._copy: AwaitedCopy | None = None  # while the task is a shell that waits
         self._begun: AwaitedCopy | None = None  # from the start of the copy until its report
         self._facts: dict[str, str] = {}
-        self._must_stop = False
         self._wake_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._poll = select.epoll()
         self._poll.register(self._wake_fd, select.EPOLLIN)
+        self._poll.register(termination.fd, select.EPOLLIN | select.EPOLLONESHOT)
 
     @property
     def has_begun(self) -> bool:
         """Whether the task's program was started."""
         return self._task > 0
 
-    def wake(self, *, stop: bool = False) -> None:
-        """Let the thread look at its processes again, and stop the attempt if `stop`. `Reaper` calls this."""
-        self._must_stop |= stop
+    def wake(self) -> None:
+        """Let the thread look at its processes again. `Reaper` calls this."""
         os.eventfd_write(self._wake_fd, 1)
 
     def close(self) -> None:
@@ -316,8 +318,8 @@ class SupervisedAttempt:
             for fd, _ in self._poll.poll(min(waits_s, default=None)):
                 if fd == self._wake_fd:
                     os.eventfd_read(fd)
-                    if self._must_stop:
-                        self._begin_stop(self._order.stop_grace_s)
+                elif fd == self._termination.fd:
+                    self._begin_stop(self._order.stop_grace_s)
                 elif fd in self._socket:
                     grace_s = self._socket.read(fd)
                     if grace_s is not None:
@@ -371,6 +373,7 @@ class SupervisedAttempt:
             self._status = self._reaper.status_of(self._task)
             if self._status is not None:
                 self._finished_at_ms = time.time_ns() // 10**6
+                self._interrupted = self._termination.has_arrived and not self._stopped
         return self._task > 0 and self._status is None
 
     def _roots(self) -> list[int]:
@@ -415,7 +418,7 @@ class SupervisedAttempt:
             return
         self._stop_at = stop_at
         self._react_by = time.monotonic() + _REACTION_CHECK_S
-        self._stopped = runs
+        self._stopped = runs and not self._termination.has_arrived
         group = 0
         if runs:  # after the task is reaped, its pid may belong to another process
             group = self._task
@@ -441,7 +444,9 @@ class SupervisedAttempt:
         notes.append(self._output.loss)
         facts = self._facts | self._output.facts
         reason = "oom" if out_of_memory else "exit_code" if code else None
-        self._write_exit(code, reason, "; ".join(filter(None, notes)), facts=facts, stopped=stopped)
+        self._write_exit(
+            code, reason, "; ".join(filter(None, notes)), facts=facts, stopped=stopped or self._interrupted
+        )
         if self._finished_at_ms - self._started_at_ms >= _LONG_MS:
             with contextlib.suppress(OSError):  # the end is readable, and the agent's journal makes it durable too
                 sync_files(self._state)
@@ -467,6 +472,7 @@ class SupervisedAttempt:
             "finished_at_ms": max(self._started_at_ms, self._finished_at_ms or time.time_ns() // 10**6),
             "facts": facts or {},
             "stopped": stopped,
+            "interrupted": self._interrupted,
         }
         while True:
             try:

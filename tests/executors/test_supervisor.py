@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
+import json
 import os
 import signal
 import socket
@@ -17,11 +18,15 @@ from executors.base import AttemptSpec
 from executors.process_state import EXIT, LOCK, RECORD
 from executors.supervisor_client import SupervisorClient
 from tests.executors.contract import AT_GATE, in_loop, lines_of, run, shell_release, until_seen
-from tests.executors.processes import Processes, left_of, record_of, state_of
+from tests.executors.processes import Processes, left_of, record_of, state_of, task_of
+from tests.framework.freezing import freeze
+from tests.framework.waiting import until
 
 OTHER_LIMIT = "prlimit --rttime=1099511627777"
 DAEMON = """({how} /bin/sh -c 'echo $$; exec sleep 301' > "$JOB_DIR/out/pid" &)
 while [ ! -s "$JOB_DIR/out/pid" ]; do sleep 0.02; done"""
+DIES = "echo ready; while :; do sleep 0.05 & wait; done"
+TRAPS = f"trap 'exit 0' TERM; {DIES}"
 
 
 def daemon_of(spec: AttemptSpec) -> int:
@@ -78,8 +83,7 @@ async def test_a_stop_is_for_one_attempt(processes: Processes) -> None:
 
 
 @in_loop
-async def test_sigterm_stops_all_attempts(processes: Processes) -> None:
-    """As when the host shuts down."""
+async def test_sigterm_interrupts_all_attempts_and_later_ones_get_a_new_supervisor(processes: Processes) -> None:
     async with processes.executor() as executor:
         specs = [processes.spec("trap 'exit 5' TERM; echo ready; while :; do sleep 0.02; done") for _ in range(3)]
         for spec in specs:
@@ -87,7 +91,64 @@ async def test_sigterm_stops_all_attempts(processes: Processes) -> None:
             await until_seen(executor, spec, b"ready")
         os.kill(record_of(specs[0]).pid, signal.SIGTERM)
         outcomes = [await executor.wait(spec.name, spec.directory) for spec in specs]
-        assert [(outcome.exit_code, outcome.stopped) for outcome in outcomes] == [(5, True)] * 3
+        assert [(outcome.exit_code, outcome.reason) for outcome in outcomes] == [(None, "agent_lost")] * 3
+        assert (await run(executor, processes.spec(""))).succeeded
+
+
+def shut_down(supervisor: int, tasks: list[int]) -> None:
+    """Signal them all as systemd does, but let the supervisor resume only after its tasks have exited."""
+    freeze(supervisor)
+    os.kill(supervisor, signal.SIGTERM)
+    for task in tasks:
+        os.killpg(task, signal.SIGTERM)
+    until(lambda: not any(map(runs, tasks)), "the tasks have exited")
+    os.kill(supervisor, signal.SIGCONT)
+
+
+@in_loop
+async def test_a_shutdown_decides_no_result_even_if_the_tasks_exit_first(processes: Processes) -> None:
+    scripts = ["", "exit 3", *([DIES, TRAPS] * 4)]
+    specs = [processes.spec(script) for script in scripts]
+    async with processes.executor() as executor:
+        for spec in specs[:2]:
+            await run(executor, spec)
+        for spec in specs[2:]:
+            await executor.start(spec)
+            await until_seen(executor, spec, b"ready")
+    shut_down(record_of(specs[-1]).pid, [task_of(spec) for spec in specs[2:]])
+    async with processes.executor() as executor:
+        outcomes = [await executor.wait(spec.name, spec.directory) for spec in specs]
+    lost, may_have_finished = (None, "agent_lost", None), (0, "executor_error", "unknown")
+    results = [(outcome.exit_code, outcome.reason, outcome.facts.get("result")) for outcome in outcomes]
+    assert results == [(0, None, None), (3, "exit_code", None), *[lost, may_have_finished] * 4]
+    assert all(json.loads((state_of(spec) / EXIT).read_text())["stopped"] for spec in specs[2:])  # for older releases
+
+
+@in_loop
+async def test_a_task_that_is_killed_by_its_pid_keeps_its_result(processes: Processes) -> None:
+    async with processes.executor() as executor:
+        specs = [processes.spec(script) for script in (DIES, TRAPS)]
+        for spec in specs:
+            await executor.start(spec)
+            await until_seen(executor, spec, b"ready")
+            os.kill(task_of(spec), signal.SIGTERM)
+        outcomes = [await executor.wait(spec.name, spec.directory) for spec in specs]
+        assert [(outcome.exit_code, outcome.reason) for outcome in outcomes] == [(143, "exit_code"), (0, None)]
+
+
+@in_loop
+async def test_a_stop_that_came_before_a_shutdown_remains_a_stop(processes: Processes) -> None:
+    async with processes.executor() as executor:
+        spec = processes.spec("trap 'echo stopping' TERM; echo ready; until [ -e out/go ]; do sleep 0.02 || :; done")
+        await executor.start(spec)
+        await until_seen(executor, spec, b"ready")
+        stopping = asyncio.create_task(executor.stop(spec.name, spec.directory, 300))
+        await until_seen(executor, spec, b"stopping")
+        os.kill(record_of(spec).pid, signal.SIGTERM)
+        (spec.directory / "out" / "go").touch()
+        await stopping
+        outcome = await executor.wait(spec.name, spec.directory)
+        assert (outcome.exit_code, outcome.reason, outcome.stopped) == (0, None, True)
 
 
 @in_loop

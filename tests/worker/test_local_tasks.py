@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import json
+import os
 import shutil
+import signal
 import sys
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
@@ -60,6 +62,39 @@ async def test_output_of_a_python_program_is_seen_while_it_runs(tmp_path: Path) 
             assert getattr(await anext(output), "data", None) == b"1"
         await agent.ok("POST", f"/api/v1/runs/{run['id']}/cancel")
         assert (await agent.ended(run["id"]))["state"] == "cancelled"
+
+
+@pytest.mark.parametrize(
+    ("code", "on_agent_lost", "attempts"),
+    [
+        (1, "rerun", [(1, "failed", "agent_lost"), (2, "failed", "exit_code"), (3, "success", None)]),
+        (1, "fail", [(1, "failed", "agent_lost")]),
+        (0, "rerun", [(1, "failed", "executor_error")]),
+    ],
+)
+@in_loop
+async def test_p13_a_shutdown_uses_up_no_retry_and_work_that_may_have_finished_gets_none(
+    tmp_path: Path, code: int, on_agent_lost: str, attempts: list[tuple[int, str, str | None]]
+) -> None:
+    script = f"""trap 'exit {code}' TERM; echo ready
+    while [ $PRIME_ATTEMPT = 1 ]; do sleep 0.05 & wait; done
+    [ $PRIME_ATTEMPT = 3 ]"""
+    behavior = {"on_agent_lost": on_agent_lost, "retry": {"count": 1, "delay": "1ms"}}
+    task = {"name": "shell", "executor": "process", "config": {"SCRIPT": script}}
+    spec = {"version": 3, "name": "hello", "owner": "someone", "task": task, "behavior": behavior}
+    async with local_agent(tmp_path) as agent:
+        sent = {"specs": [{"path": "job.yaml", "yaml": json.dumps(spec)}]}
+        await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", sent)
+        run = await agent.submit()
+        async with aclosing(follow(agent.logs, run["id"], "shell", 1, ended=lambda: False)) as output:
+            await anext(output)
+        await kill(agent)
+        (record,) = (tmp_path / "attempts-state").glob(f"*/{RECORD}")
+        os.kill(json.loads(record.read_text())["pid"], signal.SIGTERM)
+        await async_until(record.with_name(EXIT).exists)
+        async with ProcessExecutor(tmp_path / "attempts") as executor:
+            start(agent, executor, boot_id="the next boot")
+            assert shown(await agent.ended(run["id"])) == attempts
 
 
 LEAKS = """
