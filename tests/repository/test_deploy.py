@@ -97,7 +97,7 @@ def test_ephemeral_agents_join_the_stateful_set_and_have_time_to_leave() -> None
     template, config = pods["spec"]["template"], pod_settings(pods)
     assert config.ephemeral
     assert (config.join, config.cluster_key) == (pod_settings(lasting).join, pod_settings(lasting).cluster_key)
-    assert template["spec"]["terminationGracePeriodSeconds"] >= config.drain_time_s + 90
+    assert template["spec"]["terminationGracePeriodSeconds"] >= max(config.drain_time_s, 7 * 86_400) + 90
     assert restricted(template) == ""
     # Else the disruption budget would count them, and allow the eviction of too few or too many voters.
     assert not lasting["spec"]["selector"]["matchLabels"].items() <= template["metadata"]["labels"].items()
@@ -131,6 +131,7 @@ def test_systemd_starts_an_agent_again_however_often_it_has_failed() -> None:
     unit.read(DEPLOY / "prime.service")
     assert unit["Unit"]["StartLimitIntervalSec"] == "0"  # in another section it is passed over, with a warning
     assert unit["Service"]["Restart"] == "always"
+    assert unit["Service"]["TimeoutStopSec"] == "infinity"  # nor does it cut a drain short
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="there is no systemd here")

@@ -57,7 +57,10 @@ def comparable(objects: Objects) -> Objects:
         del agent["image"]
         agent["env"] = {one["name"]: one.get("value") or one["valueFrom"] for one in agent["env"]}
         if "PRIME_DRAIN_TIME" in agent["env"]:
-            agent["env"]["PRIME_DRAIN_TIME"] = duration.parse(agent["env"]["PRIME_DRAIN_TIME"])
+            agent["env"]["PRIME_DRAIN_TIME"] = drain = duration.parse(agent["env"]["PRIME_DRAIN_TIME"])
+            assert (
+                pod["spec"].pop("terminationGracePeriodSeconds") >= drain.total_seconds() + 90
+            )  # only Helm can compute it
     return objects
 
 

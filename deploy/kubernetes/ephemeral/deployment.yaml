@@ -22,7 +22,7 @@ spec:  # without `replicas`, which each `kubectl apply` would reset
       serviceAccountName: prime
       enableServiceLinks: false  # the variables PRIME_... of a Service would be read as settings
       shareProcessNamespace: true  # reaps processes that tasks leave behind
-      terminationGracePeriodSeconds: 3720  # PRIME_DRAIN_TIME, and two minutes to hand over the logs and leave
+      terminationGracePeriodSeconds: 604920  # a week and two minutes; the agent exits soon after PRIME_DRAIN_TIME
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
