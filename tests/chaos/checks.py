@@ -14,6 +14,7 @@ from agent.runtable.apply import Applied
 from agent.runtable.rows.model import Origin, Run, RunState, tick_key
 from agent.runtable.table import Table
 from consensus.messages import Entry, EntryKind
+from tests.chaos import check_shutdowns
 from tests.chaos.check_approvals import ApprovalChecks
 from tests.chaos.check_notifications import NotificationChecks
 from tests.chaos.check_replays import ReplayChecks
@@ -116,6 +117,7 @@ class Checks:
         self.schedules.look(table, done)
         self.states.look(table, applied)
         self.approvals.look(done, steps)
+        check_shutdowns.look(self._cluster.world, done, steps)
         self.counts["approved starts"] = len(self.approvals.started)
         if self._cluster.chaos.clocks:
             self.clocks.look(table, done, steps)

@@ -1,7 +1,8 @@
 """The running attempts, and the engine of each host that starts and ends them.
 
 `World` checks P3: no attempt starts twice, no two attempts of an instance run at once, and none starts without a
-durable intent. An engine and its attempts outlive their agent. A reboot ends both.
+durable intent. An engine and its attempts outlive their agent. A reboot ends both, and an orderly shutdown sends the
+attempts SIGTERM first.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import asyncio
 import zlib
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeVar
 
@@ -19,6 +20,7 @@ import msgspec
 from agent.worker.attempt import Intent
 from executors.base import AttemptSpec, LogLine, Outcome, Started
 from executors.errors import EngineUnreachable, StartRefused, StateLost
+from executors.local.process_records import End
 from tests.chaos.journal import MemoryJournal
 from tests.chaos.loop import SimulatedLoop
 from tests.simulator.invariants import Violation
@@ -26,6 +28,7 @@ from tests.simulator.invariants import Violation
 T = TypeVar("T")
 
 ANSWER_S: Final = 5.0  # an engine that takes longer has not answered
+REACTION_S: Final = 0.1  # of work that does not ignore SIGTERM
 DEATH_SHARE: Final = 0.5  # of the terms' kill: what is left of it, is for the detection
 
 
@@ -50,6 +53,8 @@ class Work:
     """One attempt that has begun. kill_s: when it is killed at the latest, by its host's clock.
 
     once: names its instance since the last clear, if that must not run again after a loss.
+    finished: it has run to its end, whatever its exit code.
+    interrupted: it exited after a shutdown's SIGTERM, with `exit_code`. before_shutdown: it had ended by then.
     """
 
     name: str
@@ -61,6 +66,10 @@ class Work:
     once: str = ""
     outcome: Outcome | None = None
     stopped: bool = False  # a stop came while it ran
+    finished: bool = False
+    signalled: bool = False  # by a shutdown, before any stop
+    interrupted: bool = False
+    before_shutdown: bool = False
     kill_s: float = float("inf")
     watchers: list[tuple[SimulatedLoop, asyncio.Future[Outcome]]] = field(default_factory=list)
 
@@ -72,6 +81,7 @@ class World:
         self._fail = fail
         self.begun: set[str] = set()
         self.lost: set[str] = set()
+        self.works: dict[tuple[str, str, int], Work] = {}  # by run, instance and number
         self.running: dict[tuple[str, str], Work] = {}
         self.limits: dict[str, tuple[str, int]] = {}
         self.counts: Counter[str] = Counter()
@@ -91,7 +101,7 @@ class World:
                 Violation(f"intent before start (P3): {work.name} begins on {site.name}, whose journal: {entry}")
             )
         self.begun.add(work.name)
-        self.running[key] = work
+        self.running[key] = self.works[*key, work.intent.number] = work
         self._check_limit(work.intent.run_id)
         self.counts["attempts begun"] += 1
 
@@ -149,7 +159,19 @@ class Engine:
         self.world.begin(self.site, work)
 
     def _ends_by_itself(self, work: Work) -> None:
-        self._ended(work, Outcome(work.exit_code, "exit_code" if work.exit_code else None))
+        work.finished = work.outcome is None
+        self._exits(work, work.exit_code)
+
+    def _exits(self, work: Work, code: int, message: str = "") -> None:
+        """After a shutdown's SIGTERM, the product interprets the record that a supervisor would write."""
+        if work.outcome is not None:
+            return
+        outcome = Outcome(code, "exit_code" if code else None, message)
+        if work.signalled:
+            work.interrupted, work.exit_code = True, code
+            end = End(work.name, code, outcome.reason, message, False, 0, 0, {}, stopped=True, interrupted=True)
+            outcome = end.outcome()
+        self._ended(work, outcome)
 
     # -- ending ------------------------------------------------------------------------------------------------------
 
@@ -168,19 +190,31 @@ class Engine:
             return
         work.kill_s = kill_s
         left_s = max(0.0, kill_s - self.site.boottime_s())
-        takes_s = left_s + self.site.death_ms() / 1000 if work.stubborn else min(left_s, 0.1)
-        self.site.later(takes_s, self._ended, work, Outcome(137, "exit_code", "a signal has ended it"))
+        takes_s = left_s + self.site.death_ms() / 1000 if work.stubborn else min(left_s, REACTION_S)
+        self.site.later(takes_s, self._exits, work, 137, "a signal has ended it")
 
     def _ended(self, work: Work, outcome: Outcome) -> None:
         if work.outcome is not None:
             return
         self.world.end(work, outcome)
-        work.outcome = Outcome(
-            outcome.exit_code, outcome.reason, outcome.message, work.begun_ms, self.site.wall_ms(), {}, work.stopped
+        stopped = outcome.stopped if work.interrupted else work.stopped
+        work.outcome = replace(
+            outcome, started_at_ms=work.begun_ms, finished_at_ms=self.site.wall_ms(), stopped=stopped
         )
         for loop, future in work.watchers:
             loop.call_soon(_tell, future, work.outcome)
         work.watchers.clear()
+
+    def shut_down(self) -> None:
+        """SIGTERM for everything. Work that does not ignore it dies, or traps it and exits with 0, unfinished."""
+        for work in self.works.values():
+            if work.outcome is not None:
+                work.before_shutdown = work.finished
+            elif not work.stopped:
+                work.signalled = True
+                if not work.stubborn:
+                    traps = zlib.crc32(work.name.encode()) >> 16 & 1
+                    self.site.later(REACTION_S, self._exits, work, 0 if traps else 143)
 
     def reboot(self) -> None:
         """The power has failed."""

@@ -28,6 +28,7 @@ from agent.runtable.assignment import planner, pools
 from agent.runtable.handlers import submission
 from agent.runtable.rows.agent_rows import LeaseTerms
 from agent.runtable.rows.gate_rows import TriggerRule
+from agent.runtable.rows.model import Attempt
 from agent.runtable.rows.notification_rows import Event
 from agent.runtable.runs import concurrency, gates, replays
 from agent.runtable.runs.trigger_rules import decide
@@ -36,8 +37,9 @@ from agent.worker.attempt import LocalAttempt
 from agent.worker.recovery.attempt_finder import AttemptFinder
 from agent.worker.recovery.orphans import OrphanCleaner
 from agent.worker.worker import Worker
-from executors.base import Started
-from tests.chaos.plan import Chaos, led_anew, make, tense
+from executors.base import Outcome, Started
+from executors.local.process_records import End
+from tests.chaos.plan import Chaos, led_anew, make, patching, tense
 from tests.chaos.run import run
 
 SEEDS_MAX: Final = 12  # in which each has to be found
@@ -125,6 +127,15 @@ async def _never(*_arguments: object) -> bool:
     return False
 
 
+def _unaware_of_shutdowns(*, code: int) -> Any:
+    outcome = End.outcome
+
+    def mutant(end: End) -> Outcome:
+        return outcome(structs.replace(end, stopped=False, interrupted=False) if end.exit_code == code else end)
+
+    return mutant
+
+
 def _slots_of_all(table: Table) -> int:
     return sum(agent.slots for agent in table.rows.agents.values())
 
@@ -159,7 +170,13 @@ OF_PODS: Final[dict[str, Callable[[], list[Patch]]]] = {
     "who has lost its work to another stops it": lambda: [(OrphanCleaner, "is_adopted_elsewhere", _never)],
 }
 """Those in how another agent goes on with work."""
-ALL: Final = MUTANTS | OF_USERS | OF_PODS
+OF_SHUTDOWNS: Final[dict[str, Callable[[], list[Patch]]]] = {
+    "exit code 0 in a shutdown is a success": lambda: [(End, "outcome", _unaware_of_shutdowns(code=0))],
+    "a shutdown's signal is the task's failure": lambda: [(End, "outcome", _unaware_of_shutdowns(code=143))],
+    "work that may have finished is retried": lambda: [(Attempt, "may_have_finished", False)],
+}
+"""Those in the results of work that a shutdown has interrupted."""
+ALL: Final = MUTANTS | OF_USERS | OF_PODS | OF_SHUTDOWNS
 
 
 @contextmanager
@@ -177,6 +194,8 @@ def plans_of(name: str) -> list[Chaos]:
         return [led_anew(seed, 60.0) for seed in range(SEEDS_MAX)]
     if name in OF_PODS:
         return [replace(tense(seed), pods=1.0) for seed in range(SEEDS_MAX)]
+    if name in OF_SHUTDOWNS:
+        return [patching(seed) for seed in range(SEEDS_MAX)]
     if name == "the intent is not waited for":
         return [make(seed, 200.0) for seed in range(1, 1 + SEEDS_MAX)]
     first = 4 if name == "the watchdog is not told of a start" else 0  # those before it take long, and show nothing

@@ -18,6 +18,7 @@ from tests.simulator.operators import Operators
 
 LATE_WORDS: Final = 8  # at once
 SETTLED_MS: Final = 15_000  # after a cut: every start that was under way is over
+KILL_MS: Final = 1000  # in a shutdown, from SIGTERM until the rest is killed
 _NO_OPERATORS = SimpleNamespace(wipe=None, change_one=None, change_several=None)  # members stay
 
 
@@ -35,6 +36,7 @@ class ChaosNemesis(Nemesis):
             Trouble.SHORT_DEATH: self._short_death,
             Trouble.LEADER_CUT: self._leader_cut,
             Trouble.REBOOT: self._reboot,
+            Trouble.SHUTDOWN: self._shutdown,
             Trouble.WATCHDOG_DEATH: self._watchdog_death,
             Trouble.ENGINE_HANGS: self._engine_hangs,
             Trouble.NEW_TERMS: self._new_terms,
@@ -118,6 +120,23 @@ class ChaosNemesis(Nemesis):
         host.reboot()
         self._chaos.note(f"{host.id} reboots")
         return True
+
+    def _shutdown(self, rng: random.Random) -> bool:
+        """As systemd does it. The agent usually returns before it is declared lost, and reports what it finds."""
+        host = self._host(rng)
+        if host is None or not host.watchdog.alive:
+            return False
+        signal_ms = rng.choice([50, 500, 3000])
+        self._chaos.crash(host, signal_ms + KILL_MS + self._span(rng, 0, 0) * rng.choice([0.05, 0.2, 1]))
+        self._chaos.note(f"{host.id} shuts down")
+        self._chaos.agenda.after(signal_ms, self._while_down, host, host.engine.shut_down)
+        self._chaos.agenda.after(signal_ms + KILL_MS, self._while_down, host, host.reboot)
+        return True
+
+    def _while_down(self, host: Host, step: Callable[[], None]) -> None:
+        """Take a step of a shutdown, unless the end of the faults has started the agent again."""
+        if host.node is None and not host.gone:
+            step()
 
     def _assumed_stop(self, rng: random.Random) -> bool:
         """Its host loses power, or is cut off and has its work ended by hand. It may return within its lease."""

@@ -33,6 +33,7 @@ class Trouble(StrEnum):
     SHORT_DEATH = "short_death"  # and comes back within its lease
     LEADER_CUT = "leader_cut"  # the leader is cut off from all, its own worker with it
     REBOOT = "reboot"  # a host: its work ends, its clock begins again
+    SHUTDOWN = "shutdown"  # an orderly reboot: the agent stops, and later all work gets SIGTERM
     WATCHDOG_DEATH = "watchdog_death"
     ENGINE_HANGS = "engine_hangs"  # what it is asked for is done late
     NEW_TERMS = "new_terms"  # of the leases
@@ -60,6 +61,7 @@ RATES: Final = {  # in an hour, at most
     Trouble.LATE_WORDS: 200.0,
     Trouble.ASSUMED_STOP: 60.0,
 }
+SHUTDOWN_RATE: Final = 150.0
 CLOCK_RATES: Final = {Trouble.CLOCK_JUMP: 300.0, Trouble.WRONG_TIME: 60.0}
 SCALING_RATES: Final = {Trouble.SCALE_OUT: 1200.0, Trouble.SCALE_IN: 700.0, Trouble.HOST_DELETED: 150.0}
 BULK_RATES: Final = {Trouble.BULK_JOIN: 500.0, Trouble.BULK_DEPARTURE: 300.0}
@@ -142,7 +144,7 @@ def make(seed: int, length_s: float = 600.0, *, fleet: bool = False) -> Chaos:
 
     Half of those that scale have delayed learners. With `fleet`, every seed has them.
     """
-    plan = _steady(seed, length_s)
+    plan = with_shutdowns(_steady(seed, length_s))
     plan = replace(plan, state=plan.schedules)  # both need the newest release
     if seed % 5 == 4:
         plan = replace(plan, terms=LONG_TERMS, strikes=plan.strikes[::LONG_SHARE])
@@ -151,6 +153,19 @@ def make(seed: int, length_s: float = 600.0, *, fleet: bool = False) -> Chaos:
     if fleet or seed % 8 == 2:
         return with_delayed_learners(plan)
     return with_scaling(plan) if seed % 4 == 2 else plan
+
+
+def with_shutdowns(plan: Chaos, an_hour: float = SHUTDOWN_RATE) -> Chaos:
+    """A plan in which hosts also reboot in an orderly way."""
+    rng = plan.random("shutdowns")
+    steps = [Strike(at, Trouble.SHUTDOWN, rng.getrandbits(32)) for at in _times(rng, an_hour, plan.core.length)]
+    return replace(plan, strikes=tuple(sorted((*plan.strikes, *steps), key=lambda one: one.at)))
+
+
+def patching(seed: int, length_s: float = 60.0) -> Chaos:
+    """Nothing but frequent shutdowns, with leases that most of them stay within."""
+    plan = replace(tense(seed, length_s), terms=TERMS[2], strikes=())
+    return with_shutdowns(plan, an_hour=2000.0)
 
 
 def with_delayed_learners(plan: Chaos) -> Chaos:

@@ -23,6 +23,7 @@ from tests.chaos.plan import (
     Trouble,
     led_anew,
     make,
+    patching,
     tense,
     with_delayed_learners,
     with_scaling,
@@ -45,6 +46,7 @@ QUICK = (
     "a new run does not end the one before",
     "any answer opens an http gate",
     "an event is given up at once",
+    "exit code 0 in a shutdown is a success",
 )
 SAID = {  # of bugs in what users ask for
     "a job's limit is not asked for": "(R2)",
@@ -58,6 +60,8 @@ SAID = {  # of bugs in what users ask for
     "an event is not sent": "(R23)",
     "an event is given up at once": "(R23)",
     "an event has a new key at each try": "(R23)",
+    "exit code 0 in a shutdown is a success": "(P13)",
+    "a shutdown's signal is the task's failure": "interrupted means lost",
 }
 
 
@@ -149,6 +153,18 @@ def test_work_that_must_not_run_twice_is_not_begun_again_after_a_power_cut_p3() 
     outcome = run(replace(tense(0, 60.0), strikes=cuts, schedules=True))
     assert outcome.failure is None
     assert outcome.counts["losses of work that must not run twice"] > 3
+
+
+def test_a_shutdown_decides_no_result_p13() -> None:
+    told = ("exits with 0 in a shutdown", "failures in a shutdown", "successes reported after a shutdown")
+    met = Counter[str]()
+    for seed in range(12):
+        outcome = run(patching(seed))
+        assert outcome.failure is None
+        met += outcome.counts
+        if all(met[name] for name in told):
+            return
+    pytest.fail(f"not met: {met}")
 
 
 @pytest.mark.parametrize("seed", effort(short=[8], long=[8, 14, 16]))
