@@ -57,8 +57,8 @@ earlier-tests: setup ## the previous release's tests of commands, files and HTTP
 ##@ Simulations and fault injection (see CONTRIBUTING.md)
 simulate: setup ## a whole cluster from each seed: SEEDS=5000 JOBS=2
 	.venv/bin/python -m tests.simulator --seeds $${SEEDS:-5000} --jobs $${JOBS:-2}
-chaos-sim: setup ## whole agents from each seed, for a time: BUDGET=60m JOBS=2 FIRST=0 LENGTH=600
-	.venv/bin/python -m tests.chaos --budget $${BUDGET:-60m} --jobs $${JOBS:-2} --first-seed $${FIRST:-0} --length $${LENGTH:-600}
+chaos-sim: setup ## whole agents from each seed, for a time: BUDGET=60m JOBS=2 FIRST=0 LENGTH=600 COUNT=200
+	.venv/bin/python -m tests.chaos --budget $${BUDGET:-60m} --jobs $${JOBS:-2} --first-seed $${FIRST:-0} --length $${LENGTH:-600} $(if $(COUNT),--count $(COUNT))
 days: setup ## ten shapes of projects with ten incidents, against a build from scratch
 	LONG=1 .venv/bin/pytest -q tests/days/test_*.py
 days-search: setup ## stories of days from seeds, for false greens, false alarms and useless advice: BUDGET=10m FIRST=0 COUNT=2000

@@ -73,6 +73,7 @@ def main() -> int:
     parser.add_argument("--budget", type=seconds, default="60s", help="wall clock: 90s, 60m, 2h")
     parser.add_argument("--jobs", type=int, default=2)
     parser.add_argument("--first-seed", type=int, default=0)
+    parser.add_argument("--count", type=int, help="seeds, at most")
     parser.add_argument("--length", type=float, default=600.0, help="simulated seconds of faults in a run")
     parser.add_argument("--fleet", action="store_true", help="delayed learners and bulk joins in every run")
     parser.add_argument("--replay", type=int, metavar="SEED", help="everything that happens in one run")
@@ -85,7 +86,7 @@ def main() -> int:
         return int(found is None)
     if asked.replay is not None:
         return _show(make(asked.replay, asked.length, fleet=asked.fleet))
-    seeds = itertools.count(asked.first_seed)
+    seeds = itertools.islice(itertools.count(asked.first_seed), asked.count)
     outcomes = many(partial(outcome_of, length_s=asked.length, fleet=asked.fleet), seeds, asked.budget, asked.jobs)
     options = f"--length {asked.length:g}" + (" --fleet" if asked.fleet else "")
     return int(report(outcomes, options) > 0)

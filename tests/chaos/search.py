@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
+from itertools import islice
 from typing import Final, TypeVar
 
 T = TypeVar("T")
@@ -17,13 +18,15 @@ LIFE: Final = 40  # seeds until a process is replaced: what asyncio keeps of kil
 
 
 def many(run: Callable[[int], T], seeds: Iterator[int], budget_s: float, jobs: int) -> Iterator[T]:
-    """Yield the results of seeds as they end, until the budget is used up."""
+    """Yield the results of seeds as they end, until the budget or the seeds are used up."""
     until = time.monotonic() + budget_s
     with ProcessPoolExecutor(jobs, max_tasks_per_child=LIFE) as pool:
         under_way: set[Future[T]] = set()
-        while time.monotonic() < until or under_way:
-            while len(under_way) < jobs and time.monotonic() < until:
-                under_way.add(pool.submit(run, next(seeds)))
+        while True:
+            if time.monotonic() < until:
+                under_way |= {pool.submit(run, seed) for seed in islice(seeds, jobs - len(under_way))}
+            if not under_way:
+                return
             done, under_way = wait(under_way, return_when=FIRST_COMPLETED)
             yield from (one.result() for one in done)
 
