@@ -198,11 +198,16 @@ class ChaosNemesis(Nemesis):
 
     def _late_words(self, rng: random.Random) -> bool:
         """Whoever leads proposes again what earlier leaders and repeated requests have said: it does nothing more."""
-        said = list(self._chaos.checks.said)
+        said = [data for data in self._chaos.checks.said if not self._is_ahead(data)]
         leaders = [host for host in self._chaos.hosts() if host.agent is not None and host.driver.leads]
         for data in rng.sample(said, min(LATE_WORDS, len(said))) if leaders else ():
             leaders[0].driver.submit(data)
         return bool(said and leaders)
+
+    def _is_ahead(self, data: bytes) -> bool:
+        """Whether a command has a wrong time that was mended since. A leader restamps it, but its driver does not."""
+        command, table = codec.decode(data), self._chaos.checks.newest
+        return command is not None and table is not None and command.time_ms > table.rows.time_ms
 
     async def _propose(self, host: Host, command: codec.AnyCommand) -> None:
         assert host.agent is not None
