@@ -88,6 +88,8 @@ class Guest:
         self._shell, theirs = socket.socketpair()
         options = {
             "-accel": "tcg",
+            "-icount": "shift=1",  # its clock counts instructions, so a slow host cannot make it miss deadlines
+            "-rtc": "clock=vm",
             "-m": "1536",
             "-nic": "none",
             "-display": "none",

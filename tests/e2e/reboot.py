@@ -25,7 +25,7 @@ systemctl daemon-reload
 AGENT_READY: Final = """
 until curl --silent --fail 127.0.0.1:9100/readyz; do
   [ "$(systemctl show --value --property NRestarts prime)" = 0 ] || { journalctl --unit prime --lines 50; exit 1; }
-  sleep 10
+  sleep 2
 done
 """
 PROJECT: Final = {
