@@ -88,6 +88,7 @@ def executor_settings(config: AgentConfig) -> dict[str, dict[str, str]]:
             "run_as": config.run_as,
             "nice": str(config.task_nice),
             "warm_starts": str(config.warm_starts).lower(),
+            "memory_guard": str(config.memory_guard).lower(),
             "python_cache": str(config.python_cache_dir),
             "python_cache_bytes": str(config.python_cache_max_bytes),
             "environment": json.dumps(task_environment.passed(config, os.environ)),

@@ -36,7 +36,7 @@ from executors.errors import (
 )
 from executors.exit_waiters import Waiters, readable
 from executors.host import boot_id
-from executors.local import confinement
+from executors.local import confinement, memory_guard
 from executors.local.cgroups import CgroupParent, NoCgroups, find_parent, remove_cgroup
 from executors.local.executor import LocalExecutor, remove_state, start_of, write_stop_file
 from executors.local.fork_servers import remove_left_folders
@@ -87,6 +87,7 @@ class ProcessExecutor(LocalExecutor):
         python: the cache for Python environments. With it, attempts get the variables of `PythonCache.variables`.
         nice: by how much the CPU priority of attempts is lower than the agent's.
         warm_starts: whether attempts may start as copies of fork servers, if their specs allow that.
+        guards_memory: whether the largest attempt is killed when memory is short (`memory_guard.py`).
     """
 
     check_s = CHECK_S
@@ -101,9 +102,11 @@ class ProcessExecutor(LocalExecutor):
         nice: int = 0,
         *,
         warm_starts: bool = True,
+        guards_memory: bool = False,
     ) -> None:
         super().__init__(attempts_root, user, environment, python, nice)
         self._warm_starts = warm_starts
+        self._guards_memory = guards_memory
         # By the user of a namespace. A supervisor counts an orphan without marks as part of each of its attempts.
         self._supervisors: defaultdict[str, SupervisorClient] = defaultdict(SupervisorClient)
         self._cgroups: CgroupParent | None = None
@@ -203,6 +206,7 @@ class ProcessExecutor(LocalExecutor):
             limit_us=self.marks(spec.name, spec.directory).limit_us,
             cgroups=self._cgroups,
             warm=spec.warm if self._warm_starts else None,
+            memory_guard=self._guards_memory,
         )
         return replace(order, umask=confinement.UMASK, processes_max=confinement.processes_max()) if own_user else order
 
@@ -257,7 +261,7 @@ class ProcessExecutor(LocalExecutor):
                     self.marks(name, directory, record),
                     f"the supervisor {what}; the remaining processes have been killed",
                 )
-            return end.outcome()
+            return memory_guard.explained(end.outcome(), self.state(name))
 
     def trouble_with(self, name: str) -> str:
         """See `Troubled.trouble_with`."""
@@ -396,8 +400,8 @@ def create(config: Mapping[str, str]) -> ProcessExecutor:
     """Create the executor; the entry point.
 
     config: {"attempts_root": path}, and optionally "run_as", the name of the user that attempts run as,
-    "environment", a JSON object, "nice", "warm_starts", and "python_cache" with "python_cache_bytes". Raises
-    ExecutorError if the path is missing or that user cannot be used.
+    "environment", a JSON object, "nice", "warm_starts", "memory_guard", and "python_cache" with "python_cache_bytes".
+    Raises ExecutorError if the path is missing or that user cannot be used.
     """
     if "attempts_root" not in config:
         raise ExecutorError("executor process: attempts_root is missing: the directory that holds the attempts")
@@ -410,4 +414,6 @@ def create(config: Mapping[str, str]) -> ProcessExecutor:
     environment = json.loads(config.get("environment", "{}"))
     nice = int(config.get("nice", 0))
     warm_starts = config.get("warm_starts") != "false"
-    return ProcessExecutor(Path(config["attempts_root"]), user, environment, python, nice, warm_starts=warm_starts)
+    guards_memory = config.get("memory_guard") == "true"
+    root = Path(config["attempts_root"])
+    return ProcessExecutor(root, user, environment, python, nice, warm_starts=warm_starts, guards_memory=guards_memory)

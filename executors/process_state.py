@@ -9,6 +9,7 @@ or rewrites all its files therefore cannot destroy the proof that it is running 
     stop.json        {"name", "grace_s": seconds}, written by the agent. If it exists before the start, there is no
     start
     exit.json        `End`: how it ended. Its processes are gone and its output is in the log
+    guarded.json     why `memory_guard.py` killed it, written before the kill
     socket           only while it runs, see `attempt_socket.py`
 
 Within one boot all readers see these files, synced or not. Across a loss of power the agent's journal is the proof: it
@@ -25,9 +26,11 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import fcntl
 import json
 import os
 import threading
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -36,6 +39,7 @@ LOCK: Final = "lock"
 RECORD: Final = "supervisor.json"
 STOP: Final = "stop.json"
 EXIT: Final = "exit.json"
+GUARDED: Final = "guarded.json"
 SOCKET: Final = "socket"
 
 NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
@@ -62,6 +66,18 @@ def _write_whole(fd: int, data: bytes) -> None:
     view = memoryview(data)
     while view:
         view = view[os.write(fd, view) :]
+
+
+@contextlib.contextmanager
+def locked(file: Path) -> Iterator[None]:
+    """Hold the lock of a file, which is created if needed. Raises OSError."""
+    fd = os.open(file, os.O_RDWR | os.O_CREAT, 0o600)
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        yield
+    finally:
+        fcntl.flock(fd, fcntl.LOCK_UN)  # a task that is being forked may have a copy of the descriptor
+        os.close(fd)
 
 
 def sync_files(state: Path) -> None:

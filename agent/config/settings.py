@@ -189,6 +189,11 @@ class AgentConfig:
         kinds.SIZE_OR_ZERO,
         "Memory that process and Docker tasks may reserve in total, such as 28Gi: docs/cluster.md. 0: no limit.",
     )
+    memory_guard: bool = _setting(
+        False,
+        kinds.YES,
+        "Kill the largest local task before the host or container runs out of memory: docs/cluster.md.",
+    )
     executors: tuple[str, ...] = _setting(
         ("process", "docker"),
         kinds.LIST,

@@ -67,14 +67,21 @@ def find_parent(proc: Path = Path("/proc/self"), *, enable: bool = True) -> Cgro
 def process_limits(proc: Path = Path("/proc/self")) -> dict[Path, int]:
     """Return the limits for processes and threads of the agent's cgroup and those above it, by their files."""
     limits = {}
-    with contextlib.suppress(OSError):  # a kernel without cgroups
-        groups, mounts = _groups_and_mounts(proc)
-        own = _directory(mounts, groups.get("pids"), "cgroup", "pids") or _directory(mounts, groups.get(""), "cgroup2")
-        directories = (own, *own.parents) if own else ()
-        for file in (directory / "pids.max" for directory in directories):
-            with contextlib.suppress(OSError, ValueError):  # the controller is not enabled, or the limit is "max"
-                limits[file] = int(file.read_text(encoding="ascii"))
+    for file in (directory / "pids.max" for directory in own_and_above("pids", proc)):
+        with contextlib.suppress(OSError, ValueError):  # the controller is not enabled, or the limit is "max"
+            limits[file] = int(file.read_text(encoding="ascii"))
     return limits
+
+
+def own_and_above(controller: str, proc: Path) -> tuple[Path, ...]:
+    """Return the directory of a process's cgroup for a controller, followed by all directories above it."""
+    try:
+        groups, mounts = _groups_and_mounts(proc)
+    except OSError:  # a kernel without cgroups
+        return ()
+    legacy = _directory(mounts, groups.get(controller), "cgroup", controller)
+    own = legacy or _directory(mounts, groups.get(""), "cgroup2")
+    return (own, *own.parents) if own else ()
 
 
 def _groups_and_mounts(proc: Path) -> tuple[dict[str, str], str]:

@@ -28,6 +28,7 @@ _CHECK_MAX_S = 1.0
 _SLOWER: Final = 1.5
 _GROWTH: Final = 0.01  # of the limit: less growth between two checks does not count
 _LOAD_MAX: Final = 0.05  # part of a processor that the checks of one attempt may use
+_DOMINANT: Final = 1.1  # while all processes use at most this multiple of the largest, they cannot share much
 _RSS: Final = re.compile(rb"^(?:RssAnon|RssShmem|VmSwap):\s+(\d+) kB", re.MULTILINE)
 _PSS: Final = re.compile(rb"^(?:Pss_Anon|Pss_Shmem|SwapPss):\s+(\d+) kB", re.MULTILINE)
 
@@ -117,6 +118,15 @@ class WatchedLimit:
 
     def close(self) -> None:
         """See `MemoryLimit.close`."""
+
+
+def used_together(pids: Iterable[int]) -> int:
+    """Return the memory that some processes use. The slow PSS is read only if it can make much of a difference."""
+    sizes = {pid: _measure(pid, "status", _RSS) or 0 for pid in pids}
+    largest_bytes = max(sizes.values(), default=0)
+    if sum(sizes.values()) <= _DOMINANT * largest_bytes:
+        return sum(sizes.values())
+    return max(largest_bytes, sum(map(_proportional, sizes)))
 
 
 def _proportional(pid: int) -> int:

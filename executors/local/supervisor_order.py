@@ -36,6 +36,7 @@ class Order:
         masked: the values that its log must not show. No file gets them.
         nice: by how much its CPU priority is lower than the agent's.
         warm: None = it starts cold.
+        memory_guard: the supervisor runs `memory_guard.py` from now on.
     """
 
     name: str
@@ -58,6 +59,7 @@ class Order:
     masked: list[str] = field(default_factory=list, repr=False)
     nice: int = 0
     warm: WarmStart | None = None
+    memory_guard: bool = False
 
     def encode(self) -> bytes:
         """Return the length and the JSON, as sent over the socket."""
