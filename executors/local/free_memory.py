@@ -11,18 +11,15 @@ import contextlib
 import os
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from executors.local.cgroups import own_and_above
 
 _COUNTER: Final = re.compile(r"^(\w+):? +(\d+)", re.MULTILINE)  # a line of /proc/meminfo or memory.stat
-_NO_LIMIT_BYTES: Final = 2**60  # version 1 writes "no limit" as a number above this
 
 
-@dataclass(frozen=True, slots=True)
-class MemorySupply:
+class MemorySupply(NamedTuple):
     """The memory of the host or of one cgroup. owner: which of them, for messages."""
 
     owner: str
@@ -63,7 +60,7 @@ def held_bytes(stat: Mapping[str, int]) -> int:
 
 
 def _of_cgroup(directory: Path) -> MemorySupply | None:
-    """Return the supply of a cgroup; None if it has no limit."""
+    """Return the supply of a cgroup; None if it has no limit. Version 1 has a huge limit instead."""
     if (directory / "memory.limit_in_bytes").exists():
         stat = _counters(directory / "memory.stat")
         limit_bytes = stat["hierarchical_memory_limit"]
@@ -74,8 +71,6 @@ def _of_cgroup(directory: Path) -> MemorySupply | None:
         cached_bytes = stat["active_file"] + stat["inactive_file"] + stat.get("slab_reclaimable", 0)
         used_bytes = int((directory / "memory.current").read_bytes()) - cached_bytes
     else:
-        return None
-    if limit_bytes >= _NO_LIMIT_BYTES:
         return None
     return MemorySupply(f"the agent's container or service ({directory})", limit_bytes, limit_bytes - used_bytes)
 
