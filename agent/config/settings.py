@@ -186,8 +186,8 @@ class AgentConfig:
     slots: int = _setting(0, kinds.NUMBER, "Maximum concurrent attempts. 0: four per core.")
     task_memory_bytes: int = _setting(
         0,
-        kinds.SIZE_OR_ZERO,
-        "Memory that process and Docker tasks may reserve in total, such as 28Gi: docs/cluster.md. 0: no limit.",
+        kinds.MEMORY,
+        "Total memory that process and Docker tasks may reserve, such as 28Gi or 80%: docs/cluster.md. 0: no limit.",
     )
     memory_guard: bool = _setting(
         False,

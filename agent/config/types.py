@@ -11,6 +11,7 @@ from typing import Any, Final
 from agent.jobspec.quantity import size_bytes
 from agent.jobspec.timing import duration
 from agent.util import booleans
+from executors.local.free_memory import FreeMemory
 
 _UNITS: Final = ("Gi", "Mi", "Ki")
 
@@ -87,8 +88,13 @@ def _size(text: str) -> int:
     return found
 
 
-def _size_or_zero(text: str) -> int:
-    return 0 if text == "0" else _size(text)
+def _memory(text: str) -> int:
+    """Parse a size, 0, or a percentage of the memory of this host or container, which is rounded down to whole Mi."""
+    if not text.endswith("%"):
+        return 0 if text == "0" else _size(text)
+    if not (text[:-1].isdecimal() and 1 <= int(text[:-1]) <= 100):
+        raise ValueError("expected a whole percentage from 1% to 100%")
+    return FreeMemory().total_bytes() * int(text[:-1]) // 100 // 2**20 * 2**20
 
 
 def _size_text(value: int) -> str:
@@ -119,7 +125,7 @@ STORE: Final = Kind("FOLDER|URL")
 YES: Final = Kind("true|false", booleans.parse, text_of, (bool, str, int))  # type: ignore[arg-type]
 NUMBER: Final = Kind("NUMBER", _number, types=(int,))
 SIZE: Final = Kind("SIZE", _size, _size_text, (str, int))
-SIZE_OR_ZERO: Final = Kind("SIZE", _size_or_zero, _size_text, (str, int))
+MEMORY: Final = Kind("SIZE|PERCENT", _memory, _size_text, (str, int))
 TIME: Final = Kind("TIME", _time, lambda value_s: duration.short(timedelta(seconds=value_s)))
 LIST: Final = Kind("A,B,...", parts, ",".join, (list, str))
 ADDRESSES: Final = Kind("HOST:PORT,...", parts, ",".join, (list, str))

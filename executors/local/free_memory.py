@@ -50,7 +50,7 @@ class FreeMemory:
     def total_bytes(self) -> int:
         """Return the memory of the host, or the lowest limit of a cgroup if that is less."""
         physical_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-        return min((supply.total_bytes for supply in self.supplies()), default=physical_bytes)
+        return min([physical_bytes, *(supply.total_bytes for supply in self.supplies())])
 
 
 def held_bytes(stat: Mapping[str, int]) -> int:

@@ -61,7 +61,7 @@ def test_every_setting_of_these_types_reads_all_spellings() -> None:
     spellings = {
         types.TIME: ("30d", 30 * 86400),
         types.SIZE: ("20GB", 20 * 10**9),
-        types.SIZE_OR_ZERO: ("20GiB", 20 * 2**30),
+        types.MEMORY: ("20GiB", 20 * 2**30),
         types.YES: ("N", False),
     }
     for setting in SETTINGS.values():

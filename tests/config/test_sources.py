@@ -10,6 +10,7 @@ import pytest
 
 from agent.config.settings import SETTINGS, Setting
 from agent.config.sources import BY_KEY, LoadedSettings, choose_file, gather, sample
+from executors.local.free_memory import FreeMemory
 from tests.cli.terminal import prime
 
 ROOT = Path(__file__).parents[2]
@@ -205,3 +206,15 @@ def test_config_check_finds_a_server_that_nobody_could_log_in_to(tmp_path: Path)
     (data / "identity.json").touch()  # its cluster may have tokens
     found = prime("config", "check", "--offline", file, "-o", "json").json()
     assert (found["errors"], [one["area"] for one in found["warnings"]]) == ([], ["data"])
+
+
+@pytest.mark.parametrize("percent", [1, 80, 100])
+def test_task_memory_can_be_a_percentage_of_the_host_or_container(file: Path, percent: int) -> None:
+    found = gather({}, {"PRIME_TASK_MEMORY": f"{percent}%"}, file)
+    assert places(found) == []
+    assert 0 <= FreeMemory().total_bytes() * percent / 100 - found.config.task_memory_bytes < 2**20
+
+
+@pytest.mark.parametrize("text", ["0%", "101%", "-5%", "0.8%", "%", "80 %", "8Gi%"])
+def test_other_percentages_are_rejected(file: Path, text: str) -> None:
+    assert places(gather({}, {"PRIME_TASK_MEMORY": text}, file)) == [f'PRIME_TASK_MEMORY "{text}"']

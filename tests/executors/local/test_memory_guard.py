@@ -20,6 +20,8 @@ from tests.executors.local.kernel_memory import GIB, Kernel
 from tests.executors.processes import Processes, left_of, record_of, state_of
 from tests.framework.waiting import async_until, until
 
+PHYSICAL_BYTES = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+
 
 @pytest.fixture
 def kernel(tmp_path: Path) -> Kernel:
@@ -42,11 +44,11 @@ def test_the_limit_of_an_ancestor_counts_and_its_cache_is_available(kernel: Kern
     kernel.cgroup(version, "pods/pod", limit=4 * GIB, held=3 * GIB, cached=GIB)
     kernel.cgroup(version, "pods/pod/agent", limit=2 * GIB, held=GIB // 2, cached=GIB)
     assert supplies(kernel)[:3] == [(16 * GIB, 8 * GIB), (2 * GIB, 3 * GIB // 2), (4 * GIB, GIB)]
-    assert FreeMemory(kernel.proc).total_bytes() == 2 * GIB
+    assert FreeMemory(kernel.proc).total_bytes() == min(2 * GIB, PHYSICAL_BYTES)
 
 
 def test_a_system_without_procfs_still_has_a_total(tmp_path: Path) -> None:
-    assert FreeMemory(tmp_path).total_bytes() == os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    assert FreeMemory(tmp_path).total_bytes() == PHYSICAL_BYTES
 
 
 async def holding(processes: Processes, executor: ProcessExecutor, size_mib: int, copies: int = 1) -> AttemptSpec:
