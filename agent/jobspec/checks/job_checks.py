@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final, Protocol
 
@@ -29,6 +30,7 @@ from agent.jobspec.jobspec import (
 )
 from agent.jobspec.limits import argument_problem, asset_problems
 from agent.jobspec.python_calls import is_dag
+from agent.jobspec.quantity import size_bytes
 from agent.jobspec.render import notifications
 from agent.jobspec.render.launch import OWN_VARIABLES
 from agent.jobspec.render.text_assets import encoding_warnings
@@ -105,6 +107,7 @@ def check_job(
     _check_dependencies(job, positions or {}, report)
     _check_inputs(job, report)
     _check_store(job, report)
+    _check_memory(job.metadata.resource.request.memory, report)
     for key, message, severity in notifications.problems(job):
         report(key, message, severity)
     if cycle := _cycle(job, known):
@@ -353,6 +356,13 @@ def _check_store(job: JobSpec, report: _Report) -> None:
                 "use a URL, or an absolute path that all agents share"
             )
             report(f"{path}.config.{STORE}", message, Severity.WARNING)
+
+
+def _check_memory(request: str, report: _Report) -> None:
+    with suppress(OverflowError):  # hundreds of digits
+        if 0 < (size := size_bytes(request) or 0) < 2**20:
+            message = f"this requests only {size} bytes of memory; use a unit such as Mi or Gi, as in 512Mi"
+            report("metadata.resource.request.memory", message, Severity.WARNING)
 
 
 def _check_dependencies(job: JobSpec, positions: Mapping[str, Position], report: _Report) -> None:

@@ -19,10 +19,10 @@ async def declare(agent, size_gi):
     await agent.replica.propose(c.AgentUp(agent.replica.clock_ms(), row))
 
 
-async def apply_and_run(agent, executor, memory):
+async def apply_and_run(agent, executor, memory, limit=""):
     """Return the apply's notes about memory, and the bytes that a run reserves."""
     task = {"name": "container", "executor": executor, "config": {"IMAGE": "none"}}
-    metadata = {"resource": {"request": {"memory": memory}}}
+    metadata = {"resource": {"request": {"memory": memory}, "limit": {"memory": limit}}}
     text = json.dumps({"version": 3, "name": "hello", "owner": "me", "task": task, "metadata": metadata})
     sent = {"specs": [{"path": "job.yaml", "yaml": text}]}
     applied = await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", sent)
@@ -62,3 +62,23 @@ async def test_a_request_is_also_stored_as_a_mark_until_every_agent_is_upgraded(
         assert await apply_and_run(agent, "docker", "1Gi") == ([], GI)
         (run,) = agent.replica.table.rows.runs.values()
         assert run.instances[0].plan.skip_exit_codes == marks
+
+
+@pytest.mark.parametrize(
+    ("declared_gi", "executor", "memory", "note_count"),
+    [
+        (4, "docker", "", 1),
+        (4, "docker", "1Gi", 0),
+        (4, "docker", "0", 0),
+        (0, "docker", "", 0),
+        (4, "kubernetes", "", 0),
+    ],
+)
+@in_loop
+async def test_apply_notes_a_limit_without_a_request_where_agents_reserve_memory(
+    tmp_path, *, declared_gi, executor, memory, note_count
+):
+    async with prime(tmp_path) as agent:
+        await declare(agent, declared_gi)
+        notes, _planned = await apply_and_run(agent, executor, memory, limit="2Gi")
+        assert len(notes) == note_count
