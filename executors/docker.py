@@ -34,13 +34,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from weakref import WeakValueDictionary
 
 from executors.base import PULL_POLICIES, AttemptSpec, LogLine, Outcome, Started
 from executors.container_common import REORDER_NS, Reader, ReadPosition
 from executors.container_paths import DATA_DIRECTORY
 from executors.docker_engine.docker_parse import REMOVED, Container, Frames, Image, outcome_of
+from executors.docker_engine.docker_usage import with_usage
 from executors.errors import (
     EngineUnreachable,
     ExecutorError,
@@ -65,6 +66,7 @@ NAME_TAKEN_S = 0.5  # another caller took the name: wait so long for its start b
 NAME_TRIES = 60  # a busy engine shows a container only seconds after it has reserved the name
 THREADS_MIN = 3
 PULLS_MAX = 8  # at a time
+SAMPLES_MAX = 2  # at a time, because an engine before 25.0 keeps the thread waiting for up to a second
 REGISTRY_S = 300.0  # how long to retry a pull that the registry has not refused
 # between tries
 AGAIN_S_MIN = 1.0
@@ -137,6 +139,7 @@ class DockerExecutor:
         self._settings = settings or Settings()
         self._pool = ThreadPoolExecutor(self._settings.threads, thread_name_prefix="docker")
         self._pulls = asyncio.Semaphore(PULLS_MAX)
+        self._samples = asyncio.Semaphore(SAMPLES_MAX)
         self._waits: dict[str, str] = {}  # name -> why the attempt has not begun
         self._fetched: set[str] = set()  # attempts whose image was fetched: their start needs no registry
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -331,6 +334,13 @@ class DockerExecutor:
 
     async def wait(self, name: str, directory: Path) -> Outcome:  # noqa: ARG002  as above
         """Return when the container has ended, however long the engine is away in between."""
+        return await with_usage(self._end_of(name), lambda: self._stats(name))
+
+    async def _stats(self, name: str) -> dict[str, Any]:
+        async with self._samples:
+            return await self._call(self._client.stats, name)
+
+    async def _end_of(self, name: str) -> Outcome:
         watched = False
         with self._watch.waiting(name) as wake_up:
             while True:

@@ -166,6 +166,7 @@ def _instance(row: Instance, provisional: str | None) -> r.InstanceView:
         cleared_attempts=row.clears,
         after=list(row.plan.after),
         decides=row.plan.decides,
+        memory_request_bytes=row.plan.memory_bytes or None,
         item_of=row.plan.item_of or None,
         item=msgspec.json.decode(row.plan.item) if row.plan.item else None,
     )
@@ -188,6 +189,7 @@ def _attempt(row: Attempt) -> r.AttemptView:
         waited=row.waited,
         lends_slot=row.open and row.slot is not Slot.TAKEN,
         lends_pool=row.open and row.lends_pool,
+        usage=r.UsageView(**msgspec.structs.asdict(row.usage)) if row.usage else None,
     )
 
 

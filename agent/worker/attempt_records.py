@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from agent.errors import AgentStopped
-from agent.runtable.rows.model import Reason
+from agent.runtable.rows.model import Reason, Usage
 from agent.store.errors import JournalError
 from agent.store.journal import Journal, JournalEntry
 from agent.worker.attempt import EndNote, Intent, LocalAttempt, StartNote
@@ -135,6 +135,7 @@ class AttemptRecords:
             {**(started.facts if started else {}), **outcome.facts},
             attempt.compiled,
             by_itself=outcome.stopped is False and reason == outcome.reason,
+            usage=msgspec.convert(outcome.usage, Usage | None, from_attributes=True),
         )
 
 

@@ -490,6 +490,12 @@ class DockerClient:
             params["since"] = format_time(since_ns)
         return self._get(f"containers/{name}/logs", params, self._timeout[1])
 
+    def stats(self, name: str) -> dict[str, Any]:
+        """Return the current resource counters of a container."""
+        response = self._get(f"containers/{name}/stats", {"stream": "0", "one-shot": "1"}, CONNECT_TIMEOUT_S)
+        with response, self._engine_errors("reading statistics"):
+            return dict(response.json())
+
     def read_some(self, response: requests.Response) -> bytes:
         """Return the next bytes of a stream; empty at its end. Raises EngineUnreachable."""
         with self._engine_errors("reading a log"):

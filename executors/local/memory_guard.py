@@ -111,4 +111,7 @@ def explained(outcome: Outcome, state: Path) -> Outcome:
         f"{note['owner']} had almost used up its {note['total_bytes'] >> 20}Mi. "
         "Reduce the task's memory use, or request enough memory for it"
     )
-    return replace(outcome, reason="oom", message=message)
+    usage = outcome.usage
+    if usage is not None and (usage.peak_memory_bytes or 0) < note["used_bytes"]:
+        usage = replace(usage, peak_memory_bytes=note["used_bytes"], memory_source="sampled")
+    return replace(outcome, reason="oom", message=message, usage=usage)

@@ -107,7 +107,7 @@ class WatchedLimit:
         """See `MemoryLimit.exceeded`."""
         begun_s = time.thread_time()
         pids = [pid for root in self._roots() for pid in (root, *descendants_of(root))]
-        used_bytes = sum(_measure(pid, "status", _RSS) or 0 for pid in pids)
+        used_bytes = sum(measure(pid, "status", _RSS) or 0 for pid in pids)
         if used_bytes > self._memory_bytes:
             used_bytes = sum(_proportional(pid) for pid in pids)
         grows = used_bytes - self._used_bytes > _GROWTH * self._memory_bytes
@@ -122,7 +122,7 @@ class WatchedLimit:
 
 def used_together(pids: Iterable[int]) -> int:
     """Return the memory that some processes use. The slow PSS is read only if it can make much of a difference."""
-    sizes = {pid: _measure(pid, "status", _RSS) or 0 for pid in pids}
+    sizes = {pid: measure(pid, "status", _RSS) or 0 for pid in pids}
     largest_bytes = max(sizes.values(), default=0)
     if sum(sizes.values()) <= _DOMINANT * largest_bytes:
         return sum(sizes.values())
@@ -131,11 +131,11 @@ def used_together(pids: Iterable[int]) -> int:
 
 def _proportional(pid: int) -> int:
     """Return the PSS of a process; its RSS if the kernel does not show the PSS: before 5.4, or of another user."""
-    measured = (_measure(pid, "status", _RSS), _measure(pid, "smaps_rollup", _PSS))
+    measured = (measure(pid, "status", _RSS), measure(pid, "smaps_rollup", _PSS))
     return min((size for size in measured if size is not None), default=0)
 
 
-def _measure(pid: int, file: str, fields: re.Pattern[bytes]) -> int | None:
+def measure(pid: int, file: str, fields: re.Pattern[bytes]) -> int | None:
     """Return the sum of some fields in bytes; None if the file has none of them or cannot be read."""
     found = fields.findall(read_file(pid, file))
     return 1024 * sum(map(int, found)) if found else None

@@ -12,7 +12,9 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
+from collections.abc import Callable
 from pathlib import Path
+from resource import struct_rusage
 from typing import Final, Protocol
 
 from executors.privileges import PR_SET_CHILD_SUBREAPER, prctl
@@ -46,7 +48,7 @@ class Reaper:
         self._lock = threading.Lock()  # while it is held, no orphan disappears from the list and no pid is used again
         self._attempts: dict[str, Attempt] = {}
         self._owners: dict[int, str] = {}  # the names of orphans' attempts, by pid; "" = no mark
-        self._adopted: dict[int, int | None] = {}  # orphans that have become tasks, with their wait status
+        self._adopted: dict[int, tuple[int, struct_rusage] | None] = {}  # orphans that became tasks, and their ends
 
     def add(self, attempt: Attempt) -> None:
         """Add an attempt before its task begins."""
@@ -71,23 +73,27 @@ class Reaper:
                 self._adopted[pid] = None
             return pid in self._adopted
 
-    def status_of(self, task: int) -> int | None:
+    def status_of(self, task: int, on_end: Callable[[struct_rusage], None]) -> int | None:
         """Return the wait status of a task, once; None while it runs. Call this in the thread of its attempt."""
         with self._lock:
-            if task in self._adopted:
-                return None if self._adopted[task] is None else self._adopted.pop(task)
-        pid, status = os.waitpid(task, os.WNOHANG)
-        return status if pid else None
+            if task in self._adopted and self._adopted[task] is None:
+                return None
+            end = self._adopted.pop(task, None)
+        pid, status, used = os.wait4(task, os.WNOHANG) if end is None else (task, *end)
+        if not pid:
+            return None
+        on_end(used)
+        return status
 
     def reap(self) -> None:
         """Collect the orphans that have ended, and wake the attempts. Call this after each SIGCHLD."""
         ended = []
         with self._lock:
             with contextlib.suppress(ChildProcessError):
-                while (found := os.waitpid(-1, os.WNOHANG | _WNOTHREAD))[0]:
-                    pid, status = found
+                while (found := os.wait4(-1, os.WNOHANG | _WNOTHREAD))[0]:
+                    pid, status, used = found
                     if pid in self._adopted:
-                        self._adopted[pid] = status
+                        self._adopted[pid] = (status, used)
                     ended.append(self._owners.pop(pid, None))
             if ended:
                 for attempt in self._attempts.values():

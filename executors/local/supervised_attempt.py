@@ -24,7 +24,7 @@ import signal
 import socket
 import time
 from collections.abc import Collection
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Final
 
@@ -40,6 +40,7 @@ from executors.local.supervisor_order import Order
 from executors.local.task_output import TaskOutput
 from executors.local.task_start import NotInCgroup, TooLate, exit_of, start_task, why_not_run
 from executors.local.termination import Termination
+from executors.local.usage_meter import UsageMeter
 from executors.log_writer import SegmentWriter
 from executors.masking import mask_text
 from executors.pidfd import open_pidfd
@@ -94,6 +95,7 @@ class SupervisedAttempt:
         self._limit_check_s = 0.0  # CLOCK_MONOTONIC time
         self._lower_at_s: float | None = None  # CLOCK_MONOTONIC time at which its session gets its priority
         self._memory_used: int | None = None  # in bytes, once that was more than the limit
+        self._meter = UsageMeter(self._roots)
         self._output: TaskOutput | None = None
         self._socket: AttemptSocket | None = None
         self._cgroup: Cgroup | None = None  # which the task has to enter
@@ -308,6 +310,7 @@ class SupervisedAttempt:
         while self._is_running():
             duties = (
                 self._await_copy,
+                self._meter.sample_if_due,
                 self._check_memory,
                 self._lower_session,
                 self._await_reaction,
@@ -370,7 +373,7 @@ class SupervisedAttempt:
 
     def _task_runs(self) -> bool:
         if self._task and self._status is None:
-            self._status = self._reaper.status_of(self._task)
+            self._status = self._reaper.status_of(self._task, self._meter.task_ended)
             if self._status is not None:
                 self._finished_at_ms = time.time_ns() // 10**6
                 self._interrupted = self._termination.has_arrived and not self._stopped
@@ -467,6 +470,7 @@ class SupervisedAttempt:
             "reason": reason,
             "message": message,
             "refused": refused,
+            "usage": None if code is None else asdict(self._meter.usage(self._memory_used)),
             "started_at_ms": self._started_at_ms,
             # Not before the start, though the clock may be set back.
             "finished_at_ms": max(self._started_at_ms, self._finished_at_ms or time.time_ns() // 10**6),

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 import prime as package
+from agent.util.sizes import memory_text
 from executors import procfs
 from tests.cli.functions import client, folder, free_places, ok, servers
 from tests.cli.project import Prime
@@ -87,6 +88,36 @@ def test_a_warm_function_has_the_process_of_a_cold_one_and_its_own_random_number
     apply(ask, folder, {"programs.py": "OWN = 'edited'"})
     edited = run(agent, client, "look")
     assert (edited["start"], servers(agent), "edited" in client.value(edited["id"])[0]) == ("warm", [server], True)
+
+
+KNOWN_SIZE = """\
+import time
+import numpy
+import prime
+
+@prime.job(memory="64Mi")
+def train():
+    data = b"x" * (300 << 20)
+    while time.process_time() < 1.5: pass
+    return time.process_time()
+"""
+
+
+@pytest.mark.system
+def test_a_warm_function_has_its_own_usage_and_the_commands_show_it(
+    agent: AgentProcess, ask: Prime, folder: Path, client: package.Client
+) -> None:
+    apply(ask, folder, {"jobs/jobs.py": KNOWN_SIZE})
+    assert "# memory" not in ok(ask, "job", "show", "train").out
+    cold, warm = (run(agent, client, "train") for _ in range(2))
+    assert warm["start"] == "warm"
+    assert warm["usage"]["peak_memory_bytes"] == pytest.approx(300 * 2**20, rel=0.25)
+    assert warm["usage"]["cpu_ms"] == pytest.approx(1000 * client.value(warm["id"]), rel=0.25)
+    shown = ok(ask, "run", "show", warm["id"])
+    assert f"{memory_text(warm['usage']['peak_memory_bytes'])} (kernel)" in shown.out
+    assert "64Mi" in shown.err
+    highest = max(one["usage"]["peak_memory_bytes"] for one in (cold, warm))
+    assert f"{memory_text(highest)}, request 64Mi" in ok(ask, "job", "show", "train").out
 
 
 ENDS = {

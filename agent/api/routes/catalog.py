@@ -28,6 +28,7 @@ from agent.service.jobs.dependency_plans import DependencyPlanView
 from agent.service.jobs.environments import environment_of, refuse_first
 from agent.service.jobs.job_choice import JobChoice
 from agent.service.jobs.notes.warning_plans import WarningPlan
+from agent.service.jobs.recent_usage import recent_peak_bytes
 from agent.service.jobs.unchanged_jobs import unchanged_jobs
 from agent.service.tests import owns
 from agent.util.pacing import in_slices
@@ -184,6 +185,8 @@ async def _show_job(request: web.Request, _parameters: s.ReadQuery) -> c.JobDeta
         config_names=sorted(names.config),
         variables=sorted(names.variables or ()),
         schedule=views.schedule(status, service.context.now_ms()) if status is not None else None,
+        peak_memory_bytes=await recent_peak_bytes(service.context.replica, project, name),
+        memory_request=blob.job.metadata.resource.request.memory or None,
     )
 
 

@@ -242,6 +242,7 @@ class JobDetailView(View, frozen=True):
     - `variables`: further names that the task's scripts read. A run can set both kinds with `config`.
     - `schedule`: null if the job has none.
     - `files`: for each entry of the key `files`, the hash of its archive.
+    - `peak_memory_bytes`: the highest peak of any attempt in its last 20 finished runs, null if unknown.
     """
 
     job: JobView
@@ -252,6 +253,8 @@ class JobDetailView(View, frozen=True):
     variables: list[str] = []
     schedule: ScheduleView | None = None
     files: dict[str, str] = {}
+    peak_memory_bytes: int | None = None
+    memory_request: str | None = None
 
 
 class PluginView(View, frozen=True):

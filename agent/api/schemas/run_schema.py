@@ -212,6 +212,18 @@ class ReportBody(Request, frozen=True):
     state: Literal["success", "failed", "skipped"]
 
 
+class UsageView(View, frozen=True):
+    """What an attempt's processes used together. Both memory fields are null if the peak is unknown.
+
+    A source is `kernel` if the kernel counted the figure, or `sampled` if it was read at intervals and may be too low.
+    """
+
+    cpu_ms: int
+    cpu_source: str
+    peak_memory_bytes: int | None
+    memory_source: str | None
+
+
 class AttemptView(View, frozen=True):
     """One try of an instance.
 
@@ -239,6 +251,7 @@ class AttemptView(View, frozen=True):
     waited: bool
     lends_slot: bool
     lends_pool: bool = False
+    usage: UsageView | None = None
 
 
 class InstanceView(View, frozen=True):
@@ -275,6 +288,7 @@ class InstanceView(View, frozen=True):
     cleared_attempts: int = 0
     after: list[str] = []
     decides: bool = True
+    memory_request_bytes: int | None = None
 
 
 class GateView(View, frozen=True):

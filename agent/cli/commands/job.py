@@ -72,6 +72,7 @@ from agent.cli.project.environment import (
 from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.progress import Progress
 from agent.util.collector import rare_collections
+from agent.util.sizes import memory_text
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -363,6 +364,8 @@ def _show_job(response: api.JobDetailView) -> None:
         click.echo(f"# schedule {status['state']}: {formatting.cell(more)}")
     if pause := response["job"].get("paused"):
         click.echo(f"# the DAG is paused: {reason_of(pause)}; it ignores assets, and requested runs wait")
+    if peak := response.get("peak_memory_bytes"):
+        click.echo(f"# memory: recent peak {memory_text(peak)}, request {response['memory_request'] or 'none'}")
     formatting.exact(response["yaml"].rstrip())
     for asset, digest in response["assets"].items():
         click.echo(f"# asset {asset} {digest[:12]}")

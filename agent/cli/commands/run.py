@@ -45,6 +45,7 @@ from agent.cli.families import member_option
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import TICK_TIME, TIME, Time, moment, resolved
 from agent.cli.terminal import formatting
+from agent.cli.terminal.usage import show_usage
 from agent.cli.terminal.values import show_values
 from agent.client.errors import Refused
 from prime._contract import STATE_LOAD, STATE_SAVE
@@ -176,6 +177,7 @@ def show(client: api.Client, run_id: str) -> None:
 
 def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
     formatting.show_run(response["run"], response["params"], response.get("window"))
+    show_usage(response["run"])
     if any(attempt["outputs"] for instance in response["run"]["instances"] for attempt in instance["attempts"]):
         try:
             show_values(client.get(("runs", response["run"]["id"], "outputs"), brief=True)["outputs"])

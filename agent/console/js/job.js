@@ -9,6 +9,7 @@ import {
   DAY,
   HOUR,
   ZONE,
+  bytes,
   clock,
   clockIn,
   count,
@@ -141,7 +142,7 @@ export default function job(project, name) {
             ...(row.family ? [el("a", { href: jobPath({ project, name: row.family }) }, row.family)] : []),
           ],
           [el("h1", {}, jobName(row)), badge(row.state)],
-          [row.description && el("p", { class: "soft" }, row.description), facts(row)],
+          [row.description && el("p", { class: "soft" }, row.description), facts(row, detail)],
           el(
             "div",
             { class: "row" },
@@ -224,8 +225,8 @@ export const source = (code, detail) => [
   ),
 ];
 
-/** @param {Job} row */
-export function facts(row) {
+/** @param {Job} row @param {Schemas["JobDetailView"]} [detail] */
+export function facts(row, detail) {
   const { schedule } = row;
   return el(
     "div",
@@ -245,6 +246,14 @@ export function facts(row) {
         `, in ${rough(Date.parse(schedule.next_tick) - now())}`,
       ),
     row.median_seconds !== null && el("span", {}, "Typical duration ", el("b", {}, span(row.median_seconds))),
+    detail?.peak_memory_bytes &&
+      el(
+        "span",
+        {},
+        "Recent peak memory ",
+        el("b", {}, bytes(detail.peak_memory_bytes)),
+        detail.memory_request && `, request ${detail.memory_request}`,
+      ),
     row.owner && el("span", {}, row.owner),
     Object.entries(row.labels).map(([name, value]) =>
       el("a", { class: "label", href: `/ui/jobs?label=${part(`${name}=${value}`)}` }, `${name}=${value}`),

@@ -3,7 +3,7 @@ import { LoggedOut, download, follow, get, part, query } from "./api.js";
 import { pieces } from "./ansi.js";
 import { say } from "./dialogs.js";
 import { actionButton, draw, el, own } from "./dom.js";
-import { SECOND, clipped, count, seconds } from "./format.js";
+import { SECOND, bytes, clipped, count, seconds, span } from "./format.js";
 import { hasLog, label } from "./items.js";
 import { ERROR, INFO, WARNING, levelReader } from "./levels.js";
 import { byTime, mergedLog } from "./merged-log.js";
@@ -495,7 +495,7 @@ export function logView(choose) {
      */
     show(run, instance, attempt) {
       const open = attempt.state === "running" || attempt.state === "assigned";
-      draw(where, attempt.lends_slot && "waiting (slot released) ", `on ${attempt.agent}`);
+      draw(where, attempt.lends_slot && "waiting (slot released) ", `on ${attempt.agent}`, usage(attempt));
       const next = `${run}/${instance}/${attempt.number}`;
       if (next === shown) {
         if (live && !open) {
@@ -559,6 +559,16 @@ function collect(path) {
 
 /** @param {Line} line */
 const plain = (line) => pieces(line.text).reduce((all, piece) => all + piece.text, "");
+
+/** An attempt's peak memory and CPU time, if they were measured. @param {Schemas["AttemptView"]} attempt */
+function usage({ usage: used }) {
+  /** @param {string} text @param {string | null} source */
+  const figure = (text, source) => [" · ", el("span", { "data-hint": `Source: ${source}` }, text)];
+  return [
+    used?.peak_memory_bytes ? figure(`peak ${bytes(used.peak_memory_bytes)}`, used.memory_source) : null,
+    used && figure(`CPU ${span(used.cpu_ms / SECOND)}`, used.cpu_source),
+  ];
+}
 
 /** Return the end of an attempt's output as one text; "" = it is not available. @param {string} path of its log */
 export async function lastOutput(path) {

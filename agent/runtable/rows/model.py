@@ -303,6 +303,15 @@ class InstancePlan(FrozenRow, frozen=True):
         return self.on_agent_lost is OnAgentLost.RERUN
 
 
+class Usage(FrozenRow, frozen=True):
+    """What an attempt used. The fields are those of `executors.base.Usage`."""
+
+    cpu_ms: Count
+    cpu_source: str
+    peak_memory_bytes: Count | None = None
+    memory_source: str | None = None
+
+
 class Attempt(Row):
     """One try of an instance on one agent.
 
@@ -344,6 +353,7 @@ class Attempt(Row):
     waited: bool = False
     slot: Slot = Slot.TAKEN
     lends_pool: bool = False
+    usage: Usage | None = None
 
     @property
     def open(self) -> bool:

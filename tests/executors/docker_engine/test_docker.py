@@ -357,6 +357,21 @@ async def test_an_agent_killed_in_the_middle_finds_its_work_and_each_line_once(
 
 
 @in_loop
+async def test_a_container_of_known_size_has_its_usage(under_test: DockerUnderTest) -> None:
+    script = """head -c 50000000 /dev/zero > /data/out/cached
+        dd if=/dev/zero bs=100M count=1 2> /dev/null | sleep 6 &
+        (ulimit -t 2; while :; do :; done)
+        wait; cut -d ' ' -f 14-17 /proc/$$/stat; sleep 4"""
+    spec = under_test.spec(Work(script))
+    async with opened(under_test) as executor:
+        usage = (await run(executor, spec)).usage
+        ticks = content(await lines_of(executor, spec), Stream.STDOUT).split()
+    assert usage is not None
+    assert (usage.peak_memory_bytes, usage.cpu_ms) == pytest.approx((100 * MIB, 10 * sum(map(int, ticks))), rel=0.25)
+    assert (usage.memory_source, usage.cpu_source) == ("sampled", "sampled")
+
+
+@in_loop
 async def test_work_that_needs_more_than_its_memory_ends_with_oom(
     under_test: DockerUnderTest, monkeypatch: pytest.MonkeyPatch
 ) -> None:

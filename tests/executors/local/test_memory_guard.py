@@ -77,6 +77,8 @@ async def test_only_the_largest_task_of_all_supervisors_is_killed(processes: Pro
         outcome = await executor.wait(largest.name, largest.directory)
         assert (outcome.reason, outcome.exit_code, left_of(largest)) == ("oom", 137, [])
         assert "1024Mi" in outcome.message
+        assert outcome.usage is not None
+        assert outcome.usage.peak_memory_bytes == pytest.approx(90 * MIB, rel=0.25)
         await executor.stop(sharing.name, sharing.directory, 0)
         assert (await executor.wait(sharing.name, sharing.directory)).stopped
 
