@@ -176,8 +176,7 @@ def show(client: api.Client, run_id: str) -> None:
 
 
 def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
-    formatting.show_run(response["run"], response["params"], response.get("window"))
-    show_usage(response["run"])
+    formatting.show_run(response["run"], response["params"], response.get("window"), show_usage)
     if any(attempt["outputs"] for instance in response["run"]["instances"] for attempt in instance["attempts"]):
         try:
             show_values(client.get(("runs", response["run"]["id"], "outputs"), brief=True)["outputs"])

@@ -307,7 +307,10 @@ def explained(response: api.ExplainAnswer) -> list[tuple[str | None, ...]]:
 
 
 def show_run(
-    run: api.RunView, params: Mapping[str, Any] | None = None, window: api.RunWindowView | None = None
+    run: api.RunView,
+    params: Mapping[str, Any] | None = None,
+    window: api.RunWindowView | None = None,
+    show_details: Callable[[api.RunView], None] = lambda _run: None,
 ) -> None:
     """Print a run with its instances, their attempts and the audit entries."""
     reason = f" ({run['reason']})" if run["reason"] else ""
@@ -347,6 +350,7 @@ def show_run(
         remarks.setdefault(text.partition(": warning: ")[2] or text, []).append(text)
     for text, *repeated in remarks.values():
         sentence(f"{text} ({len(repeated) + 1} times in all)" if repeated else text)
+    show_details(run)
     show_audit(run["audit"])
 
 
