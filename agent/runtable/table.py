@@ -148,6 +148,12 @@ class Table:
         """Return the earliest deadline, or None if there is none."""
         return self.deadlines.due_ms()
 
+    def instance(self, key: tuple[str, str]) -> Instance:
+        """Return an instance that one of the indexes lists."""
+        instance = self.rows.runs[key[0]].instance(key[1])
+        assert instance is not None
+        return instance
+
     def need(self, run: Run, instance: Instance) -> SchedulingKey:
         """Return what an instance requires."""
         return need_of(run, instance, self.rows.access)

@@ -21,6 +21,7 @@ from agent.runtable.apply import REFUSALS, apply
 from agent.runtable.assignment.placement import may_run
 from agent.runtable.assignment.planner import plan
 from agent.runtable.assignment.pools import PoolCapacity
+from agent.runtable.assignment.suspects import is_delayed
 from agent.runtable.handlers.ledgers import version_of
 from agent.runtable.rows.access_rows import Issuer
 from agent.runtable.rows.agent_rows import LeaseTerms
@@ -794,7 +795,7 @@ class RunTableMachine(RuleBasedStateMachine):
             return
         agents = [agent for agent in table.rows.agents.values() if agent.slots]
         needs = [need for need in table.waiting.needs if PoolCapacity(table).full(need) is None]
-        can_start = any(may_run(agent, need) for need in needs for agent in agents)
+        can_start = any(may_run(agent, need) for need in needs for agent in agents if not is_delayed(table, need))
         assert any(isinstance(command, c.Assign) for command in plan(table, self.driver.now_ms)) is can_start
 
     @invariant()

@@ -175,8 +175,17 @@ def show(client: api.Client, run_id: str) -> None:
     formatting.output(client.get(("runs", run_id)), lambda response: _show_run(client, response))
 
 
+def _show_reruns(client: api.Client, run: api.RunView) -> None:
+    """Print why each instance that has lost its agent is not running again yet."""
+    lost = {one["name"] for one in run["instances"] if (one["state"], one["reason"]) == ("scheduled", "agent_lost")}
+    for one in client.get(("runs", run["id"], "explain"))["explanations"] if lost else ():
+        if one["instance"] in lost:
+            formatting.sentence(f"{one['instance']}: {one['why']}")
+
+
 def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
     formatting.show_run(response["run"], response["params"], response.get("window"), show_usage)
+    _show_reruns(client, response["run"])
     if any(attempt["outputs"] for instance in response["run"]["instances"] for attempt in instance["attempts"]):
         try:
             show_values(client.get(("runs", response["run"]["id"], "outputs"), brief=True)["outputs"])

@@ -16,7 +16,7 @@ from collections.abc import Container, Iterable, Iterator
 from itertools import chain, islice
 from typing import Final
 
-from agent.runtable.assignment import lent_slots
+from agent.runtable.assignment import lent_slots, suspects
 from agent.runtable.assignment.placement import able, adopts, lasts_for
 from agent.runtable.assignment.reservations import Reservations
 from agent.runtable.codec import AnyCommand
@@ -40,7 +40,7 @@ def plan(table: Table, now_ms: int, silent: Container[int] = frozenset(), led_ms
         led_ms: how long this leader has led (`TableImage.hold_ms`).
     """
     commands: list[AnyCommand] = []
-    due_ms = table.due_ms()
+    due_ms = next_deadline_ms(table)
     if due_ms is not None and due_ms <= now_ms:
         commands.append(AdvanceTime(now_ms))
     if led_ms >= table.rows.hold_ms:
@@ -51,7 +51,8 @@ def plan(table: Table, now_ms: int, silent: Container[int] = frozenset(), led_ms
 
 def next_deadline_ms(table: Table) -> int | None:
     """Return when `plan` has work even if nothing is applied: the only timer for everything that waits (P10)."""
-    return table.due_ms()
+    deadlines = (table.due_ms(), *suspects.delay_ends_ms(table))
+    return min((due_ms for due_ms in deadlines if due_ms is not None), default=None)
 
 
 def _adoptions(table: Table, now_ms: int, silent: Container[int]) -> Iterator[Adopt]:
@@ -103,14 +104,14 @@ def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[
                 if not candidates[other] or not _has_room(reservations, other):
                     queue.drop(other)
             continue
-        roomy = (agent for agent in candidates[need] if memory.has_room(agent, need))
+        roomy = (agent for agent in candidates[need] if reservations.admits(agent, need))
         agent = _choose(table, roomy, free, key) if _has_room(reservations, need) else None
         if agent is None:  # the instances behind it need the same
             queue.drop(need)
             continue
         if _places_workspace(table, key):
             agent = placed.setdefault(key[0], agent)
-        if not free[agent.id] or not memory.has_room(agent, need):
+        if not free[agent.id] or not reservations.admits(agent, need):
             reservations.skip(need)
             continue
         free[agent.id] -= 1
@@ -121,8 +122,7 @@ def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[
 def _places_workspace(table: Table, key: InstanceKey) -> bool:
     """Return whether the assignment of an instance decides which agent gets the workspace of its run."""
     run = table.rows.runs[key[0]]
-    instance = run.instance(key[1]) if run.workspace is not None and not run.workspace.agent else None
-    return instance is not None and instance.plan.needs_files
+    return run.workspace is not None and not run.workspace.agent and table.instance(key).plan.needs_files
 
 
 def _has_room(reservations: Reservations, need: SchedulingKey) -> bool:
@@ -130,10 +130,7 @@ def _has_room(reservations: Reservations, need: SchedulingKey) -> bool:
 
 
 def _assign(table: Table, now_ms: int, key: InstanceKey, agent: Agent) -> Assign:
-    run_id, name = key
-    instance = table.rows.runs[run_id].instance(name)
-    assert instance is not None
-    return Assign(now_ms, run_id, name, instance.number + 1, agent.id, agent.epoch)
+    return Assign(now_ms, *key, table.instance(key).number + 1, agent.id, agent.epoch)
 
 
 def _free_slots(table: Table, silent: Container[int]) -> dict[str, int]:
@@ -156,9 +153,7 @@ def _choose(table: Table, candidates: Iterable[Agent], free: dict[str, int], key
     usable = [agent for agent in candidates if free[agent.id]]
     if not usable:
         return None
-    run_id, name = key
-    instance = table.rows.runs[run_id].instance(name)
-    assert instance is not None
+    instance = table.instance(key)
     if instance.attempts:
         tried = {attempt.agent: attempt.number for attempt in instance.attempts}
         first = min(tried.get(agent.id, 0) for agent in usable)

@@ -27,6 +27,7 @@ from agent.runtable.assignment.fair_queue import FairQueue
 from agent.runtable.assignment.memory import MemoryCapacity, can_make_room, is_declared
 from agent.runtable.assignment.placement import able
 from agent.runtable.assignment.pools import PoolCapacity, limits_of, share_of, slots_of
+from agent.runtable.assignment.suspects import Suspects
 from agent.runtable.indexes.ready_queue import InstanceKey, PoolKey, SchedulingKey
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
@@ -46,12 +47,14 @@ class Reservations:
     Attributes:
         queue: the instances that still wait.
         capacity: the free slots, kept or not.
+        suspects: the instances that may be killing their agents. One that is held back keeps nothing.
     """
 
     def __init__(self, table: Table, silent: Container[int] = frozenset()) -> None:
         """Start from the current table, which is not changed. silent: nodes of agents that get no work."""
         self.queue = FairQueue(table)
         self.capacity = PoolCapacity(table)
+        self.suspects = Suspects(table)
         self._table = table
         self._silent = silent
         self._possible: dict[SchedulingKey, bool] = {}
@@ -129,9 +132,14 @@ class Reservations:
         """Return whether slots of the pool that a need names are kept for its next instance."""
         return any(self._turn_in_pool(key) == need for key, _slots in need.pools)
 
+    def admits(self, agent: Agent, need: SchedulingKey) -> bool:
+        """Return whether an agent with a free slot may get the next instance of a need."""
+        return self.memory.has_room(agent, need) and self.suspects.allows(agent, need)
+
     def take(self, need: SchedulingKey, agent: Agent) -> None:
         """Record that the next instance of a need was assigned."""
         self.memory.take(agent, need)
+        self.suspects.take(agent, need)
         self.capacity.take(need)
         self.skip(need)
 
@@ -177,5 +185,6 @@ class Reservations:
         """Yield the agents that are worth waiting for. One with the need's workspace must have a free slot."""
         busy = self._table.busy(need.agent)
         for agent in able(self._table.rows.agents, need):
-            if agent.node not in self._silent and agent.slots > busy and can_make_room(self._table, agent, need):
+            is_available = agent.node not in self._silent and agent.slots > busy
+            if is_available and can_make_room(self._table, agent, need) and self.suspects.allows(agent, need):
                 yield agent

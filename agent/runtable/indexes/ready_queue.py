@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.access_rows import Access, scope_of
-from agent.runtable.rows.model import Instance, Origin, Run
+from agent.runtable.rows.model import Instance, Origin, Reason, Run
 from agent.util.pod_templates import named_by
 
 TEST_WEIGHT = -1  # below every `priority_weight`
@@ -30,6 +30,7 @@ InstanceKey = tuple[str, str]  # run id, instance
 PoolKey = tuple[str, str]  # project, pool
 Labels = tuple[tuple[str, str], ...]
 MEMO_MAX = 4096  # needs whose policy is remembered
+SUSPECT_DEATHS = 3  # after so many `agent_deaths`, an instance is a suspect
 
 
 class SchedulingKey(NamedTuple):
@@ -49,6 +50,7 @@ class SchedulingKey(NamedTuple):
         user: the `run_as` of the policy.
         step, step_max: of a step with `max_active`: a name for it that has no slash, and that number.
         memory_bytes: the memory that it reserves on its agent.
+        suspect: the instance itself, if it may be killing its agents (`assignment/suspects.py`).
     """
 
     executor: str
@@ -66,6 +68,20 @@ class SchedulingKey(NamedTuple):
     step: str = ""
     step_max: int = 0
     memory_bytes: int = 0
+    suspect: InstanceKey | None = None
+
+
+def agent_deaths(instance: Instance) -> int:
+    """Return how many times in a row the agent died unexpectedly while an instance was running on its host."""
+    count = 0
+    for attempt in reversed(instance.current):
+        if attempt.open or attempt.started_at_ms is None:
+            continue
+        was_stopped = attempt.exit_code is not None or attempt.facts.get("agent") == "draining"
+        if attempt.reason is not Reason.AGENT_LOST or was_stopped or attempt.engine:
+            break
+        count += 1
+    return count
 
 
 def need_of(run: Run, instance: Instance, access: Access) -> SchedulingKey:
@@ -103,6 +119,8 @@ def _planned_need(run: Run, instance: Instance) -> SchedulingKey:
     need = SchedulingKey(plan.executor, plan.constraints, pools, weight, replay, test, durable=durable)
     if plan.memory_bytes:
         need = need._replace(memory_bytes=plan.memory_bytes)
+    if len(instance.attempts) >= SUSPECT_DEATHS and agent_deaths(instance) >= SUSPECT_DEATHS:
+        need = need._replace(suspect=(run.id, plan.name))
     if most := plan.step_limit:  # each test has its own count
         need = need._replace(step=f"{run.id if test else run.project} {run.job} {plan.in_job}", step_max=most)
     if workspace is None or plan.sensor is not None:

@@ -8,6 +8,7 @@ from types import MappingProxyType
 from typing import Final
 
 from agent.runtable.assignment.placement import adopts, fits, lasts_for, may_run, takes, user_refusal
+from agent.runtable.assignment.suspects import Suspects
 from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
 from agent.runtable.rows.agent_rows import Agent, Pause
 from agent.runtable.rows.audit import Action
@@ -30,7 +31,7 @@ from agent.runtable.ticks.claims import will_be_replaced
 from agent.runtable.views.explain_gates import gate_sentence, why_dag_paused
 from agent.runtable.views.explain_kept import why_no_folder
 from agent.runtable.views.explain_limits import why_held, why_no_room
-from agent.runtable.views.explain_memory import why_no_memory, why_too_large
+from agent.runtable.views.explain_memory import why_no_memory, why_suspected, why_too_large
 from agent.runtable.views.explain_past import why_behind
 from agent.runtable.views.tick_names import BY_TIME, TickWords
 from agent.util.pod_templates import named_by
@@ -407,9 +408,9 @@ def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey, silen
             "waiting for old leases to expire, because agents from before the recovery or restore may still be running "
             f"tasks; a new leader assigns nothing for {table.rows.hold_ms / 1000:g} s"
         )
-    no_room = why_no_room(table, need, key)
-    if no_room is not None:
-        return no_room
+    if why := why_suspected(table, able, need) or why_no_room(table, need, key):
+        return why
+    able = [agent for agent in able if Suspects(table).allows(agent, need)]
     if with_slot := [agent for agent in able if table.busy(agent.id) < agent.slots]:
         return why_no_memory(table, with_slot, need, key) or "about to be assigned"
     full = f"all {len(able)} agents {_with(need)} are full" if len(able) > 1 else f"agent {able[0].id} is full"

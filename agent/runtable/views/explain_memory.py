@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from agent.runtable.assignment import suspects
 from agent.runtable.assignment.memory import can_make_room
 from agent.runtable.assignment.placement import fits
-from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
+from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey, agent_deaths
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
 from agent.runtable.views.explain_limits import HOLDERS_MAX, reservations_of, visible_name
 from agent.util.sizes import memory_text
 from agent.util.text import listed
+from agent.util.timestamps import timestamp
 
 
 def why_too_large(agents: Sequence[Agent], need: SchedulingKey) -> str:
@@ -24,6 +26,22 @@ def why_too_large(agents: Sequence[Agent], need: SchedulingKey) -> str:
         f"it requests {memory_text(need.memory_bytes)} of memory, but the largest suitable agent has "
         f"{memory_text(max(sizes))} (task-memory); waiting for a larger agent"
     )
+
+
+def why_suspected(table: Table, agents: Sequence[Agent], need: SchedulingKey) -> str:
+    """Explain why none of these agents may start an instance that keeps losing its agent; "" = one may."""
+    running = suspects.Suspects(table)
+    if need.suspect is None or any(running.allows(agent, need) for agent in agents):
+        return ""
+    cause = (
+        f"its agent died during each of its last {agent_deaths(table.instance(need.suspect))} attempts, possibly "
+        "because the task used too much memory; if so, set a memory limit or use a larger agent"
+    )
+    other = running.running_on(agents[0])
+    if other is None or suspects.is_delayed(table, need):
+        return f"waiting until {timestamp(suspects.rerun_ms(table, need.suspect) // 1000 * 1000)}: {cause}"
+    name = visible_name(table, other, table.rows.runs[need.suspect[0]].project)
+    return f"waiting for {name} on agent {agents[0].id}, which reruns such tasks one at a time: {cause}"
 
 
 def why_no_memory(table: Table, agents: Sequence[Agent], need: SchedulingKey, key: InstanceKey) -> str:
@@ -54,11 +72,9 @@ def why_no_memory(table: Table, agents: Sequence[Agent], need: SchedulingKey, ke
 def _usage(table: Table, agent: Agent, project: str) -> str:
     """Describe an agent's reserved memory and its holders, the largest first."""
     sizes = {}
-    for run_id, name in sorted(table.assigned.get(agent.id, ())):
-        instance = table.rows.runs[run_id].instance(name)
-        assert instance is not None
-        if instance.plan.memory_bytes:
-            sizes[run_id, name] = instance.plan.memory_bytes
+    for key in sorted(table.assigned.get(agent.id, ())):
+        if size_bytes := table.instance(key).plan.memory_bytes:
+            sizes[key] = size_bytes
     holders = []
     for key in sorted(sizes, key=lambda key: -sizes[key]):
         waiting = ", waiting" if key in table.lenders.get(agent.id, ()) else ""

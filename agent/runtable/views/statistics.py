@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from agent.runtable.assignment import memory
+from agent.runtable.assignment import memory, suspects
 from agent.runtable.assignment.placement import able, fits, lasts_for, takes
 from agent.runtable.assignment.pools import ALL_REPLAYS, PoolCapacity, is_held_by_policy, slots_of
 from agent.runtable.assignment.reservations import Reservations
@@ -109,8 +109,10 @@ def ephemeral_demand(table: Table) -> tuple[int, int]:
     capacity = PoolCapacity(table)
     ready = 0
     for need, queues in table.waiting.needs.items():
+        if need.barred or suspects.is_delayed(table, need):
+            continue
         suits = any(fits(agent, need) and lasts_for(agent, need) for agent in agents)
-        if not need.barred and (suits or not (agents or need.durable or need.constraints)):
+        if suits or not (agents or need.durable or need.constraints):
             for _ in range(sum(len(queue.keys) for queue in queues.values())):
                 if capacity.full(need) is not None:
                     break
