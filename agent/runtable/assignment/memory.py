@@ -8,13 +8,17 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Sequence
 from functools import cached_property
+from itertools import islice
+from typing import Final
 
 from agent.runtable.assignment.fair_queue import IN_TURN_EVERY, FairQueue
 from agent.runtable.indexes.ready_queue import SchedulingKey
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
+
+LONG_MS: Final = 15 * 60_000  # a younger attempt is expected to end soon
 
 
 def is_declared(table: Table) -> bool:
@@ -48,7 +52,8 @@ class MemoryCapacity:
         self._queue = queue
         self._placements = Counter[str]()
         self._keepers: dict[str, list[SchedulingKey]] = {}
-        self._kept_on: dict[SchedulingKey, Agent] = {}
+        self._kept_on: dict[SchedulingKey, list[Agent]] = {}
+        self._holders: dict[str, list[tuple[int, int]]] = {}  # by agent, the time and size of each assignment
 
     @cached_property
     def _free(self) -> dict[str, float]:
@@ -66,17 +71,37 @@ class MemoryCapacity:
         """Return an agent's free bytes, kept or not."""
         return self._free[agent.id]
 
-    def keep(self, need: SchedulingKey, agents: Iterable[Agent]) -> None:
-        """Keep memory for a need's next instance on the one agent that is closest to fitting it."""
-        agent = max(agents, key=lambda agent: self._unkept[agent.id])
-        self._unkept[agent.id] -= need.memory_bytes
-        self._keepers.setdefault(agent.id, []).append(need)
-        self._kept_on[need] = agent
+    def keep(self, need: SchedulingKey, agents: Sequence[Agent]) -> None:
+        """Keep memory for a need's next instance on the agent that is closest to fitting it.
+
+        If long attempts are in the way there, also keep memory on an agent where they are not. Giving up the first
+        agent instead could starve the instance, because the attempts on the second one may turn out to be long too.
+        """
+        closest = max(agents, key=lambda agent: self._unkept[agent.id])
+        self._unkept[closest.id] -= need.memory_bytes
+        kept_on = self._kept_on[need] = [closest]
+        if self.free(closest) < need.memory_bytes:
+            now_ms = self._table.rows.time_ms
+            waited_ms = now_ms - self._table.instance(self._queue.head(need)).since_ms
+            long_before_ms = now_ms - max(LONG_MS, waited_ms // 2)
+            if not self._fits_beside(closest, need, long_before_ms):
+                emptiest_first = sorted(agents, key=self.free, reverse=True)
+                kept_on += islice((one for one in emptiest_first if self._fits_beside(one, need, long_before_ms)), 1)
+        for agent in kept_on:
+            self._keepers.setdefault(agent.id, []).append(need)
+
+    def _fits_beside(self, agent: Agent, need: SchedulingKey, before_ms: int) -> bool:
+        """Return whether a request fits beside the attempts that an agent received before a time."""
+        if agent.id not in self._holders:
+            instances = map(self._table.instance, self._table.assigned.get(agent.id, ()))
+            self._holders[agent.id] = [(one.attempts[-1].assigned_at_ms, one.plan.memory_bytes) for one in instances]
+        held_bytes = sum(size for assigned_ms, size in self._holders[agent.id] if assigned_ms < before_ms)
+        return held_bytes + need.memory_bytes <= agent.memory_bytes
 
     def awaited_agent(self, need: SchedulingKey) -> Agent | None:
         """Return the agent that keeps memory for a need and does not have enough yet, or None."""
-        agent = self._kept_on.get(need)
-        return agent if agent is not None and self.free(agent) < need.memory_bytes else None
+        kept_on = self._kept_on.get(need)
+        return kept_on[0] if kept_on and self.free(kept_on[0]) < need.memory_bytes else None
 
     def has_room(self, agent: Agent, need: SchedulingKey) -> bool:
         """Return whether a need's next instance may take its memory on an agent now."""
@@ -100,7 +125,7 @@ class MemoryCapacity:
 
     def release(self, need: SchedulingKey) -> None:
         """Stop keeping memory for a need until the next step."""
-        if (agent := self._kept_on.pop(need, None)) is not None:
+        for agent in self._kept_on.pop(need, ()):
             self._keepers[agent.id].remove(need)
 
     def _is_ahead(self, agent: Agent, keeper: SchedulingKey, need: SchedulingKey) -> bool:

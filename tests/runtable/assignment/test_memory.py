@@ -69,6 +69,52 @@ def overtakers(driver, running, run_id, seed=0):
     return order.index(run_id)
 
 
+def minutes_until_large_starts(sizes_gi, long_gi, small_minutes, seed):
+    """Keep agents busy with 1Gi tasks, beside some that never end. Return how long a 6Gi task then waits."""
+    random = Random(seed)
+    driver = cluster(*sizes_gi)
+    for number, size_gi in enumerate(long_gi):
+        ask(driver, f"long{number}-", size_gi)
+        assert assigned(driver)
+    ask(driver, "small", 1, 400)
+    ends = {}
+    for minute in range(-60, 300):
+        driver.now_ms += 60_000
+        driver.say(c.AdvanceTime(driver.now_ms), checked=False)
+        if minute == 0:
+            ask(driver, "large", 6)
+        started = assigned(driver)
+        for run_id in [run_id for run_id, end in ends.items() if end == minute]:
+            started += finish(driver, run_id)
+        if "large0" in started:
+            return minute
+        ends |= {run_id: minute + random.randint(*small_minutes) for run_id in started}
+    return None
+
+
+@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize(
+    ("long_gi", "small_minutes", "at_most"),
+    [
+        pytest.param([3], (2, 9), 9, id="short tasks drain beside a long one"),
+        pytest.param([3], (30, 40), 3 * 40, id="the backlog is slow too"),
+        pytest.param([], (30, 40), 40, id="slow tasks do not move the reservation"),
+    ],
+)
+def test_a_large_task_does_not_wait_behind_a_long_one(long_gi, small_minutes, at_most, seed):
+    assert minutes_until_large_starts((8, 8), long_gi, small_minutes, seed) in range(at_most + 1)
+
+
+def test_only_one_agent_stays_idle_if_long_tasks_are_in_the_way_everywhere():
+    driver = cluster(8, 8)
+    ask(driver, "long", 5, 2)
+    assert len(assigned(driver)) == 2
+    driver.now_ms += HOUR_MS
+    ask(driver, "large", 6)
+    ask(driver, "small", 1, 6)
+    assert len(assigned(driver)) == 3
+
+
 def test_requests_fill_an_agent_and_other_tasks_need_only_a_slot():
     driver = cluster(8)
     ask(driver, "load", 3, 3)
