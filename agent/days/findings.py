@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from agent.days.problems.absent_agents import absence_notes, needs_agents
+from agent.days.problems.deadlocks import deadlocks
 from agent.days.problems.failed_callbacks import FailedCallbacks
 from agent.days.problems.failed_events import FailedEvent, FailedEvents
 from agent.days.problems.lost_upstreams import upstream_notes
@@ -165,6 +166,13 @@ async def _failed_callbacks(sources: Sources, question: Question, report: Proble
     return Found(report, count=len(callbacks), entries=len(callbacks), shown=len(views))
 
 
+async def _deadlocks(sources: Sources, question: Question, report: ProblemReport) -> Found:
+    visible = (one for one in deadlocks(sources.table) if question.reach.has(one.project, one.namespace))
+    found = [one for one in visible if any(question.scope.has(sources.table, job) for job in one.jobs)]
+    views = found[: question.limit]
+    return Found(replace(report, deadlocks=views), count=len(found), entries=len(found), shown=len(views))
+
+
 async def _outdated_models(sources: Sources, question: Question, report: ProblemReport) -> Found:
     outdated = await sources.outdated_models.of(question.scope, question.limit, question.reach)
     notes = report.notes + outdated.notes
@@ -213,6 +221,12 @@ KINDS: Final = (  # the most urgent first
         words=counted("failed event", "failed events"),
         verdict="Some events have failed",
         fails_check=True,
+    ),
+    Kind(
+        name="deadlocks",
+        find=_deadlocks,
+        words=counted("deadlock", "deadlocks"),
+        verdict="Some tasks are deadlocked",
     ),
     Kind(
         name="failed_callbacks",

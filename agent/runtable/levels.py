@@ -21,5 +21,6 @@ EXCEPTIONS: Final = 23  # problems are grouped by their exception, and their ann
 MIRROR_OWNER: Final = 23  # the mirror database records which cluster and restore it belongs to
 ALERT_NEWS: Final = 24  # announcements record which days of which jobs they cover
 USAGE: Final = 24  # attempts record their peak memory and CPU time
+DEADLOCKS: Final = 24  # the `stale` event reports deadlocks
 PLAN_FIELDS: Final = 24  # instance plans need no marks among their exit codes
 PARTITIONS: Final = 24  # job families and partition sets

@@ -14,6 +14,8 @@ tests:
       - {series: 'prime_problems{cluster="PrimeRowCountsLow",kind="doubtful"}', values: 1+0x400}
       - {series: 'prime_problems{cluster="well",kind="failed_events"}', values: 0+0x390 1+0x9}
       - {series: 'prime_problems{cluster="PrimeEventRunsFailed",kind="failed_events"}', values: 1+0x400}
+      - {series: 'prime_problems{cluster="well",kind="deadlocks"}', values: 0+0x390 1+0x9}
+      - {series: 'prime_problems{cluster="PrimeTasksDeadlocked",kind="deadlocks"}', values: 1+0x400}
       - {series: 'prime_problems{cluster="well",kind="failed_callbacks"}', values: 0+0x390 1+0x9}
       - {series: 'prime_problems{cluster="PrimeCallbacksFailed",kind="failed_callbacks"}', values: 1+0x400}
       - {series: 'prime_problems{cluster="well",kind="ending_schedules"}', values: 0+0x390 1+0x9}
@@ -29,6 +31,7 @@ tests:
           - {labels: '{alertname="PrimeDataGaps",cluster="PrimeDataGaps"}', value: 1}
           - {labels: '{alertname="PrimeRowCountsLow",cluster="PrimeRowCountsLow"}', value: 1}
           - {labels: '{alertname="PrimeEventRunsFailed",cluster="PrimeEventRunsFailed"}', value: 1}
+          - {labels: '{alertname="PrimeTasksDeadlocked",cluster="PrimeTasksDeadlocked"}', value: 1}
           - {labels: '{alertname="PrimeCallbacksFailed",cluster="PrimeCallbacksFailed"}', value: 1}
           - {labels: '{alertname="PrimeSchedulesEnding",cluster="PrimeSchedulesEnding"}', value: 1}
           - {labels: '{alertname="PrimeJobsStranded",cluster="PrimeJobsStranded"}', value: 1}

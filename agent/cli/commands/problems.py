@@ -167,7 +167,10 @@ def show_unrepairable(response: api.ProblemsAnswer) -> None:
 
 
 def _without_ticks(response: api.ProblemsAnswer, names: _Names) -> Iterator[str]:
-    """Yield a paragraph for each failed event, failed callback and ending schedule. Older agents send none."""
+    """Yield a paragraph for each problem that has no tick. Older agents send none."""
+    for deadlock in response.get("deadlocks", []):
+        yield from ("", f"{first_of(deadlock['jobs'], NAMES_MAX)}: {deadlock['why']}")
+        yield from (_line("note", advice) for advice in deadlock["advice"])
     for event in response.get("failed_events", []):
         yield from ("", *_event(event, names))
     for callback in response.get("failed_callbacks", []):

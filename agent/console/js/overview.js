@@ -204,6 +204,10 @@ function verdict(data, problems, all, more, paused) {
     ),
     shown.length + (problems?.problems.length ?? 0) > 0 &&
       el("ul", { class: "attention" }, problems && problemLines(problems), shown.map(trouble)),
+    problems?.deadlocks?.map(({ project, namespace, why, advice }) => {
+      const text = `${project}/${namespace}: ${why}; ${advice.join("; ")}.`;
+      return el("p", { class: "more", key: `deadlock ${project}/${namespace}` }, withCode(text));
+    }),
     problems?.notes?.map((note) => el("p", { class: "more", key: note }, withCode(note))),
     problems?.ending_schedules?.map(({ project, job, why, advice }) =>
       el("p", { class: "more", key: `ends ${project}/${job}` }, `${project}/${job}: ${why}; ${advice}.`),

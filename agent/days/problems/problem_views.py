@@ -331,6 +331,20 @@ class UncoveredView(msgspec.Struct, frozen=True, kw_only=True):
     members: list[str] = []
 
 
+class DeadlockView(msgspec.Struct, frozen=True, kw_only=True):
+    """The tasks of a namespace whose child runs cannot start, because waiting tasks hold their memory or pool slots.
+
+    `jobs` lists the parents and children as `project/job`, and `run` is the oldest child that cannot start.
+    """
+
+    project: str
+    namespace: str
+    jobs: list[str]
+    run: str
+    why: str
+    advice: list[str]
+
+
 class FindingView(msgspec.Struct, frozen=True, kw_only=True):
     """A kind of problem that a report lists.
 
@@ -366,12 +380,14 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
     - `failed_callbacks`: the newest of the `failed_callback_count` failed callbacks of the selected DAGs, on any day.
     - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
+    - `deadlocks`: those that involve the selected jobs, on any day.
     - `asking_runs`: how many runs of the selected jobs are waiting for approval, on any day. That is no problem.
     - `doubtful_ticks`: the newest of the `doubtful_tick_count` doubtful ticks of the selected jobs.
     - `outdated_models`: of the `outdated_model_count` that the selected jobs build or read, at most 50 for each job.
     - `uncovered`: the first of the `uncovered_count` entries about gaps that the selected jobs have or have read.
     - `counts`: a number for each kind. `missing`, `stale` and `doubtful` count ticks. `uncovered`, `outdated_models`,
-      `failed_events`, `failed_callbacks` and `ending_schedules` count the entries of these lists, before the limit.
+      `failed_events`, `failed_callbacks`, `deadlocks` and `ending_schedules` count the entries of these lists, before
+      the limit.
     - `findings`: the kinds that are listed, the most urgent first. If it is empty, nothing is wrong.
     - `offers_repair_all`: several problems are listed, and a repair with `all` can mend some of them.
     """
@@ -407,6 +423,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     grouped_stale_count: int = 0
     grouped_doubtful: list[DoubtfulTickView] = []
     grouped_uncovered: list[UncoveredView] = []
+    deadlocks: list[DeadlockView] = []
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):

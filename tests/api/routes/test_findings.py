@@ -24,6 +24,7 @@ NOTHING = {
     "uncovered": 0,
     "outdated_models": 0,
     "failed_events": 0,
+    "deadlocks": 0,
     "failed_callbacks": 0,
     "ending_schedules": 0,
 }

@@ -48,6 +48,15 @@ groups:
           description: >-
             No schedule will repeat them. `prime problems` shows how to retry or dismiss them.
           runbook: docs/reference/metrics.md#alerts
+      - alert: PrimeTasksDeadlocked
+        expr: max without (instance, pod) (prime_problems{kind="deadlocks"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Waiting tasks hold the memory or pool slots that their child runs need ({{ $value }})"
+          description: >-
+            They will wait until they time out. `prime problems` shows how to free them.
+          runbook: docs/reference/metrics.md#alerts
       - alert: PrimeCallbacksFailed
         expr: max without (instance, pod) (prime_problems{kind="failed_callbacks"}) > 0
         for: 15m
