@@ -149,7 +149,7 @@ class Table:
         return self.deadlines.due_ms()
 
     def instance(self, key: tuple[str, str]) -> Instance:
-        """Return an instance that one of the indexes lists."""
+        """Return an instance that is known to exist, such as one from an index."""
         instance = self.rows.runs[key[0]].instance(key[1])
         assert instance is not None
         return instance

@@ -462,6 +462,7 @@ class TestDeaths:
             outcomes.append(await executor.wait(spec.name, spec.directory))
             await executor.stop(spec.name, spec.directory, 1)
             assert [(outcome.exit_code, outcome.reason) for outcome in outcomes] == [(None, "agent_lost")] * 3
+            assert [outcome.facts["lost"] for outcome in outcomes] == ["abruptly"] * 3
             assert await executor.start(spec) == await executor.attach(spec.name, spec.directory)
             assert shell_starts(spec) == 1
 

@@ -28,7 +28,7 @@ class FairQueue:
 
     def __init__(self, table: Table) -> None:
         """Create the queue. The table must not change while it is used."""
-        self._runs = table.rows.runs
+        self._table = table
         self._waiting = table.waiting
         self._queues: dict[SchedulingKey, Iterator[tuple[int, InstanceKey]]] = {}
         self._heads: dict[SchedulingKey, tuple[int, InstanceKey]] = {}
@@ -102,8 +102,7 @@ class FairQueue:
         if heavy.weight <= in_turn.weight:
             return in_turn
         run_id, name = self.head(heavy)
-        instance = self._runs[run_id].instance(name)
-        assert instance is not None
+        instance = self._table.instance((run_id, name))
         again = (str(instance.number),) if instance.number else ()  # a sensor returns with the same name, for hours
         passed = "/".join((run_id, name, *self.head(in_turn), *again))
         return heavy if zlib.crc32(passed.encode()) % IN_TURN_EVERY else in_turn

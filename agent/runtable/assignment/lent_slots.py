@@ -48,10 +48,7 @@ def returns(table: Table, now_ms: int, free: dict[str, int], capacity: PoolCapac
     for (run_id, name), attempt in table.wanting.items():
         if not free.get(attempt.agent):
             continue
-        run = table.rows.runs[run_id]
-        instance = run.instance(name)
-        assert instance is not None
-        need = _lent(table, run, instance, attempt)
+        need = _lent(table, table.rows.runs[run_id], table.instance((run_id, name)), attempt)
         if capacity.full(need) is None:
             free[attempt.agent] -= 1
             capacity.take(need)

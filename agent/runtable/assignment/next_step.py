@@ -20,10 +20,8 @@ def next_step(table: Table, ended: InstanceEnded) -> Assign | None:
     run = table.rows.runs[run_id]
     if run_id != ended.run_id or run.replay or run.catching_up:
         return None
-    step = run.instance(name)
-    before = run.instance(ended.instance)
-    assert step is not None
-    assert before is not None
+    step = table.instance((run_id, name))
+    before = table.instance((run_id, ended.instance))
     follows = {step.plan.kind, before.plan.kind} == {InstanceKind.TASK} and ended.instance in step.plan.after
     is_hook_of_prime = step.plan.is_generated or before.plan.is_generated
     if step.attempts or not (follows or is_hook_of_prime):

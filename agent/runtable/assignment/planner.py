@@ -68,10 +68,8 @@ def _adoptions(table: Table, now_ms: int, silent: Container[int]) -> Iterator[Ad
         if not candidates:
             continue
         for run_id, name in keys:
-            run = table.rows.runs[run_id]
-            instance = run.instance(name)
-            assert instance is not None
-            need = table.need(run, instance)
+            instance = table.instance((run_id, name))
+            need = table.need(table.rows.runs[run_id], instance)
             lasting = (agent for agent in candidates if lasts_for(agent, need))
             agent = min(lasting, key=lambda agent: load[agent.id], default=None)
             if agent is None:

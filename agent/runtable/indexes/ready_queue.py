@@ -16,12 +16,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
-from operator import itemgetter
+from itertools import takewhile
+from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.access_rows import Access, scope_of
-from agent.runtable.rows.model import Instance, Origin, Reason, Run
+from agent.runtable.rows.model import Instance, Origin, Run
 from agent.util.pod_templates import named_by
 
 TEST_WEIGHT = -1  # below every `priority_weight`
@@ -72,16 +73,9 @@ class SchedulingKey(NamedTuple):
 
 
 def agent_deaths(instance: Instance) -> int:
-    """Return how many times in a row the agent died unexpectedly while an instance was running on its host."""
-    count = 0
-    for attempt in reversed(instance.current):
-        if attempt.open or attempt.started_at_ms is None:
-            continue
-        was_stopped = attempt.exit_code is not None or attempt.facts.get("agent") == "draining"
-        if attempt.reason is not Reason.AGENT_LOST or was_stopped or attempt.engine:
-            break
-        count += 1
-    return count
+    """Return how many times in a row the agent died while an instance was running."""
+    ran = (attempt for attempt in reversed(instance.current) if attempt.started_at_ms is not None and not attempt.open)
+    return sum(1 for _attempt in takewhile(attrgetter("was_lost_abruptly"), ran))
 
 
 def need_of(run: Run, instance: Instance, access: Access) -> SchedulingKey:

@@ -370,6 +370,11 @@ class Attempt(Row):
         """Whether its executor cannot tell if it was interrupted or completed its work."""
         return self.facts.get("result") == "unknown"
 
+    @property
+    def was_lost_abruptly(self) -> bool:
+        """Whether its agent or supervisor died while it ran, without a drain or an orderly shutdown."""
+        return self.reason is Reason.AGENT_LOST and self.facts.get("lost") == "abruptly"
+
 
 class Kept(FrozenRow, frozen=True):
     """The work of an earlier run of the tick, which a repair has not repeated.

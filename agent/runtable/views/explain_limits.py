@@ -121,8 +121,7 @@ def _holders(table: Table, pool: PoolKey) -> str:
     for keys in table.assigned.values():
         for run_id, name in keys:
             run = table.rows.runs[run_id]
-            instance = run.instance(name)
-            assert instance is not None
+            instance = table.instance((run_id, name))
             attempt = instance.open_attempt
             assert attempt is not None
             if pool in dict(required_slots(table.held(run, instance))):

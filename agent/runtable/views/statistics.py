@@ -140,10 +140,8 @@ def _lacks_memory(table: Table, reservations: Reservations, need: SchedulingKey)
 
 def longest_wait_ms(table: Table, now_ms: int) -> int:
     """Return how long the longest waiting instance has waited for a slot; 0 = none waits."""
-    for run_id, name in table.ready:
-        instance = table.rows.runs[run_id].instance(name)
-        assert instance is not None
-        return max(0, now_ms - instance.since_ms)
+    for key in table.ready:
+        return max(0, now_ms - table.instance(key).since_ms)
     return 0
 
 

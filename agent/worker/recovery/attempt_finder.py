@@ -68,7 +68,8 @@ class AttemptFinder:
         not_after_s = entry.not_after_s if same_boot and entry.not_after_s is not None else float("-inf")
         absent = "the agent ended before the start; nothing was started"
         if not same_boot and executor.kind == "process" and not await self._has_state(attempt, executor):
-            return self._records.ended(attempt, Outcome(None, Reason.AGENT_LOST, RESTARTED, self._began_ms(attempt)))
+            lost = Outcome(None, Reason.AGENT_LOST, RESTARTED, self._began_ms(attempt), facts={"lost": "abruptly"})
+            return self._records.ended(attempt, lost)
         failed = await self.find(attempt, executor, not_after_s, absent)
         if failed is None:
             log.info("attempt found again", extra=attempt.fields())

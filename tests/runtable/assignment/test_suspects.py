@@ -108,7 +108,7 @@ def test_a_shutdown_a_drain_or_a_failure_ends_the_series(reason):
     for _ in range(3):
         crash(driver, 2)
         start_all(driver)
-        driver.end("bq2bq", reason, exit_code=143)
+        driver.end("bq2bq", reason)
     assert start_all(driver) == ["r1"]
 
 
@@ -134,14 +134,13 @@ def test_an_attempt_that_never_started_neither_counts_nor_ends_the_series():
     assert start_all(driver) == []
 
 
-def test_an_evicted_pod_cannot_have_killed_its_agent():
+def test_an_agent_that_returns_in_time_reports_the_death_itself():
     driver = Driver().found()
-    driver.up(adoptable={"mock": "cluster"})
     submit(driver, "r1")
-    for number in range(1, 5):
+    for _ in range(3):
         assert start_all(driver) == ["r1"]
-        lost = (Reason.AGENT_LOST, None, "", driver.now_ms, driver.now_ms, None, {})
-        assert driver.say(c.InstanceEnded(driver.now_ms, "r1", "bq2bq", number, "a1", 1, 99, *lost)).ok
+        driver.end("bq2bq", Reason.AGENT_LOST, facts={"lost": "abruptly"})
+    assert start_all(driver) == []
 
 
 def test_a_suspect_gives_up_at_its_queue_timeout_and_a_clear_starts_afresh_p1():
