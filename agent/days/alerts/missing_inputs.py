@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator
 
 from agent.days.problems.census.open_kinds import OpenKind
 from agent.days.problems.census.open_ticks import OpenTickFinder
@@ -10,7 +10,8 @@ from agent.days.problems.census.queued_ticks import is_of_backfill
 from agent.days.problems.tick_ranges import Ticks
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of, path_of, record_of
-from agent.lineage.partitions import are_paired, fans_in
+from agent.lineage.partitions import fans_in
+from agent.runtable.rows.base_row import NEVER
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.util.time_sets import Periods, overlaps
@@ -21,11 +22,19 @@ def inputs_of(table: Table, job: str) -> Iterator[str]:
     return map(path_of, job_links.across_builds(table, job_of(job), job_links.upstreams))
 
 
-def awaits_first_rebuild(table: Table, job: str) -> bool:
-    """Return whether a member reads its key's full rebuild, which has yet to run. For a first key, none is missing."""
-    key = job_of(job)
-    builds = (other for other in job_links.upstreams(table, key) if job_links.may_be_build(table, other))
-    return any(are_paired(table, key, build) and not record_of(table, build).builds for build in builds)
+def lacks_input(finder: OpenTickFinder, job: str, days: Periods, stale_builds: Container[str] = ()) -> bool:
+    """Return whether a repair would leave out some days, because an input is missing or a rebuild is behind."""
+    is_behind = (one in stale_builds or _is_unbuilt(finder, one) for one in inputs_of(finder.table, job))
+    return any(is_behind) or reads_any(finder, job, days, _missing_ticks)
+
+
+def _is_unbuilt(finder: OpenTickFinder, job: str) -> bool:
+    """Return whether a full rebuild has yet to read the data that it has upstream. No tick of it need be missing."""
+    record = record_of(finder.table, job_of(job))
+    if record.builds or not job_links.may_be_build(finder.table, job_of(job)):
+        return False
+    is_in_command = not record.dismissed.is_empty
+    return not is_in_command and any(finder.succeeded_ms(source) > NEVER for source in inputs_of(finder.table, job))
 
 
 def backfilled_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
@@ -36,7 +45,7 @@ def backfilled_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
             yield ticks
 
 
-def missing_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
+def _missing_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
     """Yield the open ticks of a job, except those that are merely late or already running again."""
     return (ticks for ticks in finder.open_ticks(job) if ticks.kind not in (OpenKind.OVERDUE, OpenKind.REPAIRING))
 
@@ -48,16 +57,13 @@ def repaired_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
 
 
 def reads_any(
-    finder: OpenTickFinder,
-    days_by_job: Mapping[str, Periods],
-    ticks_of: Callable[[OpenTickFinder, str], Iterable[Ticks]],
+    finder: OpenTickFinder, job: str, days: Periods, ticks_of: Callable[[OpenTickFinder, str], Iterable[Ticks]]
 ) -> bool:
     """Return whether some days read any of the upstream ticks that `ticks_of` selects."""
-    for job, days in days_by_job.items():
-        for upstream in inputs_of(finder.table, job):
-            for ticks in ticks_of(finder, upstream):
-                if ticks.state is TickState.NEW_PARTITION and fans_in(finder.table, job_of(job), ticks.key):
-                    continue  # a fan-in runs without a new key's history
-                if finder.needs(upstream).kind.closes_earlier or overlaps(days, ticks.first_ms - 1, ticks.last_ms):
-                    return True
+    for upstream in inputs_of(finder.table, job):
+        for ticks in ticks_of(finder, upstream):
+            if ticks.state is TickState.NEW_PARTITION and fans_in(finder.table, job_of(job), ticks.key):
+                continue  # a fan-in runs without a new key's history
+            if finder.needs(upstream).kind.closes_earlier or overlaps(days, ticks.first_ms - 1, ticks.last_ms):
+                return True
     return False

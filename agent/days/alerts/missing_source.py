@@ -5,13 +5,13 @@ An endpoint hears of the roots that affect a job which names it, and sees them a
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
 from agent.days.alerts import day_sets
 from agent.days.alerts.announcements import Subscribers, announcement_key
-from agent.days.alerts.missing_inputs import backfilled_ticks, inputs_of, missing_ticks, reads_any, repaired_ticks
+from agent.days.alerts.missing_inputs import backfilled_ticks, lacks_input, reads_any, repaired_ticks
 from agent.days.alerts.open_alerts import told_of
 from agent.days.alerts.problem_messages import oldest_root, problem_facts
 from agent.days.alerts.source import PATIENCE_MS, Draft, Finding, Source, needs_of
@@ -71,7 +71,7 @@ class MissingSource(Source[_Missing]):
             days = {root: day_sets.of_ticks(self._finder.timelines, graph.ticks_of(nodes))}
             finding = _Missing(cause=cause, root=root, jobs=jobs, wrong=days, idle=days, group=group.id, nodes=nodes)
             never_ran = group.kind in (OpenKind.UPSTREAM_FAILED, OpenKind.MISSED)
-            awaits_input = never_ran and reads_any(self._finder, days, repaired_ticks)
+            awaits_input = never_ran and reads_any(self._finder, root, days[root], repaired_ticks)
             if awaits_input or all(map(self._finder.superseding_repair, graph.ticks_of(nodes))):
                 finding.patience_ms = PATIENCE_MS
             found.append(finding)
@@ -103,10 +103,9 @@ class MissingSource(Source[_Missing]):
         missing = day_sets.of_ticks(self._finder.timelines, self._survey.census.open.get(job, ()))
         return union(missing, self.in_progress(job, days))
 
-    def is_blocked(self, days_by_job: Mapping[str, Periods]) -> bool:
+    def is_blocked(self, job: str, days: Periods) -> bool:
         """Return whether an input of the days is missing, or is a stale build that needs an operator."""
-        inputs = (upstream for job in days_by_job for upstream in inputs_of(self._finder.table, job))
-        return not self._stale_builds.isdisjoint(inputs) or reads_any(self._finder, days_by_job, missing_ticks)
+        return lacks_input(self._finder, job, days, self._stale_builds)
 
     @cached_property
     def _stale_builds(self) -> set[str]:

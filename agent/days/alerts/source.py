@@ -84,7 +84,7 @@ class Source(ABC, Generic[F]):
         """
         return set()
 
-    def is_blocked(self, _days_by_job: Mapping[str, Periods], /) -> bool:
+    def is_blocked(self, _job: str, _days: Periods, /) -> bool:
         """Return whether a command would leave out some of these days, because their input is missing."""
         return False
 

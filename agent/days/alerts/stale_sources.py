@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import chain
 
 from agent.days.alerts import day_sets, stale_messages
 from agent.days.alerts.alert_causes import reach_of_alerts
 from agent.days.alerts.announcements import announcement_key
-from agent.days.alerts.missing_inputs import awaits_first_rebuild, missing_ticks, reads_any
+from agent.days.alerts.missing_inputs import lacks_input
 from agent.days.alerts.open_alerts import told_of
 from agent.days.alerts.pending_work import PendingWork
 from agent.days.alerts.source import NAMED_MAX, TEXT_MAX, Draft, Source
@@ -97,10 +97,9 @@ class _StaleTicks(StaleSource):
         finder = self._finder
         return self._work.days_of(job, [*finder.stale_ticks(job), *finder.ended(job), *finder.unfinished_ticks(job)])
 
-    def is_blocked(self, days_by_job: Mapping[str, Periods]) -> bool:
-        """Return whether an input of the days is missing."""
-        lacks_rebuild = any(awaits_first_rebuild(self._finder.table, job) for job in days_by_job)
-        return lacks_rebuild or reads_any(self._finder, days_by_job, missing_ticks)
+    def is_blocked(self, job: str, days: Periods) -> bool:
+        """Ignore stale rebuilds, because their own commands also run the stale days that they hold up."""
+        return lacks_input(self._finder, job, days)
 
     async def needs(self, findings: Sequence[Cause]) -> set[str]:
         """Return the options of the repair, and the jobs whose dismissed ticks it must name."""
