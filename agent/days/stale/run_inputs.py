@@ -77,7 +77,7 @@ class RunInputs:
         return roots
 
     async def overlooked_keys(self) -> Roots:
-        """Return the members that have data for a skipped fan-in.
+        """Return the members that have data for a run that was skipped for lack of it.
 
         They were added after its gates were made, or a full rebuild in between has yet to read them.
         """

@@ -260,7 +260,7 @@ class TickResult(FrozenRow, frozen=True):
         end_index: the log index of the end; 0 = that was before feature level 22.
         unchanged_since: of an unchanged run: the log index at which it began. `changed` then says that it has written.
         lost_input: no run ended, but the ticks of this span read a member whose key was forgotten.
-        had_no_key: a fan-in was skipped, and none of the members that it had gates for has data.
+        had_no_key: the run was skipped, and none of the members that it had gates for has data.
     """
 
     key: str

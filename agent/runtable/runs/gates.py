@@ -227,11 +227,12 @@ def settle(table: Table, run: Run) -> None:
 
 
 def _skip_without_keys(table: Table, run: Run) -> None:
-    """Skip a fan-in whose gates have all opened, if it has omitted every key."""
+    """Skip a run whose gates have all opened, if it has omitted every key or its own key has no data yet."""
     if any(gate.state is not GateState.OPEN for gate in reversed(run.gates)):
         return
-    if (number := _gate_without_keys(table, run.gates)) is not None:
-        set_gate_state(table, run, number, GateState.SKIPPED)
+    for number in (_gate_without_keys(table, run.gates), fan_in.gate_before_key(table, run)):
+        if number is not None:
+            set_gate_state(table, run, number, GateState.SKIPPED)
 
 
 def would_open(table: Table, plans: Sequence[GatePlan]) -> bool:

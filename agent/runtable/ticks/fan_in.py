@@ -6,11 +6,12 @@ from msgspec.structs import replace
 
 from agent.runtable.indexes import families
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import Run, RunState
+from agent.runtable.rows.model import Origin, Run, RunState
 from agent.runtable.rows.tick_rows import FOR_EVER, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states
+from agent.runtable.ticks.tick_record import withheld
 
 
 def awaits_history(table: Table, plan: GatePlan) -> bool:
@@ -36,6 +37,35 @@ def lacks_first_rebuild(table: Table, plan: GatePlan) -> bool:
     return any(span.state is TickState.NEW_PARTITION for span in later) and record.dismissed.is_empty
 
 
+def gate_before_key(table: Table, run: Run) -> int | None:
+    """Return the position of a gate that skips a member's scheduled run, if all its key's inputs predate the key.
+
+    A first key misses nothing, so these ticks count as met. But the run, which may be an email, would have no data.
+    Backfills and catch-ups are not skipped, because another scheduler may have loaded their days.
+    """
+    schedule = table.rows.schedules.get(f"{run.project}/{run.job}") if run.partition else None
+    if schedule is None or run.origin is not Origin.SCHEDULE:
+        return None
+    own = {number: gate.plan for number, gate in enumerate(run.gates) if _is_on_own_key(table, gate.plan)}
+    lacks_data = all(_predates_key(table, run, plan, is_rebuild=schedule.terms.can_build) for plan in own.values())
+    return min(own, default=None) if lacks_data else None
+
+
+def _is_on_own_key(table: Table, plan: GatePlan) -> bool:
+    is_direct = bool(plan.ticks_ms) and not (plan.fan_in or plan.on_source)
+    return is_direct and bool(families.partition_of(table.rows, plan.project, plan.job))
+
+
+def _predates_key(table: Table, run: Run, plan: GatePlan, *, is_rebuild: bool) -> bool:
+    """Return whether a gate's ticks were due before their member began. For a rebuild, any other tick would do."""
+    upstream = f"{plan.project}/{plan.job}"
+    if any(awaited_tick(table, plan, tick_ms)[1] is not NoRun.EARLIER for tick_ms in reversed(plan.ticks_ms)):
+        return False
+    is_catching_up = run.scheduled_at_ms <= table.rows.schedules[upstream].since_ms
+    has_data = (is_rebuild or plan.on_build) and TickState.SUCCESS in table.rows.records[upstream].states.states
+    return not (is_catching_up or has_data) and withheld(table, upstream).is_empty
+
+
 def note_skip(table: Table, run: Run, plan: GatePlan) -> None:
     """Note that a gate skipped a run, if the cause is a key without data. That day may still be loaded."""
     records = table.rows.records
@@ -48,8 +78,10 @@ def note_skip(table: Table, run: Run, plan: GatePlan) -> None:
 
 
 def had_no_key(table: Table, run: Run) -> bool:
-    """Return whether a fan-in's gates skipped a run, and none of the members that they waited for has data."""
-    if run.state is not RunState.SKIPPED or run.shut_by is None or not run.shut_by.plan.fan_in:
+    """Return whether its gates skipped a run, and none of the members that they waited for has data."""
+    if run.state is not RunState.SKIPPED or run.shut_by is None:
         return False
+    if not run.shut_by.plan.fan_in:
+        return gate_before_key(table, run) is not None
     plans = (gate.plan for gate in run.gates if gate.plan.fan_in and not gate.plan.on_source)
     return not any(RunState.SUCCESS in awaited_tick_states(table, plan) for plan in plans)

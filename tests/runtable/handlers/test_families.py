@@ -11,7 +11,7 @@ from agent.runtable.indexes import families
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job, JobResources, TableRead
 from agent.runtable.rows.gate_rows import TriggerRule, WhenDisabled
-from agent.runtable.rows.model import RunState
+from agent.runtable.rows.model import Origin, RunState
 from agent.runtable.rows.partition_rows import FamilyChange, KeyDates, Member, PartitionChanges
 from agent.runtable.rows.schedule_rows import OnStale, ScheduleTerms, TickLimits, Timetable
 from agent.runtable.rows.tick_rows import TickState
@@ -137,6 +137,36 @@ def test_a_new_keys_older_reports_do_not_run_before_its_first_rebuild(shop):
     assert shop.run(shop.total(1, "ac", on_build=True)).begun
     shop.ran("load.c", 6)
     assert shop.run(shop.accept("report.c", 2, scheduled("load.c", 2, on_build=True))).begun
+
+
+@pytest.mark.parametrize(
+    ("loaded", "hour", "origin", "is_skipped"),
+    [
+        ([("load.a", 8)], 11, Origin.SCHEDULE, True),
+        ([("load.a", 9)], 11, Origin.SCHEDULE, False),
+        ([("rates.a", 9)], 11, Origin.SCHEDULE, False),
+        ([], 11, Origin.REPLAY, False),
+        ([], 9, Origin.SCHEDULE, False),  # it catches up
+    ],
+)
+def test_a_scheduled_run_is_skipped_if_all_its_inputs_predate_its_key(shop, loaded, hour, origin, is_skipped):
+    shop.define("rates")
+    shop.define("report", terms=CATCHING_UP, needs=["load", "rates"])
+    for tick in loaded:
+        shop.ran(*tick)
+    shop.now_ms = at(11)
+    shop.accept("report.a", hour, scheduled("load.a", 9), scheduled("rates.a", 9), origin=origin)
+    assert shop.state("report.a", hour) is (TickState.SKIPPED if is_skipped else TickState.RUNNING)
+    assert any(result.had_no_key for result in shop.table.rows.results.values()) is is_skipped
+
+
+def test_a_first_keys_rebuild_runs_once_any_day_is_loaded(shop):
+    shop.define("build", terms=replace(HOURLY, supersedes=True), needs=["load"])
+    shop.ran("load.a", 1)
+    shop.now_ms = at(11)
+    for key in "ab":
+        shop.accept(f"build.{key}", 11, scheduled(f"load.{key}", 9), origin=Origin.SCHEDULE)
+    assert [shop.state(f"build.{key}", 11) for key in "ab"] == [TickState.RUNNING, TickState.SKIPPED]
 
 
 def test_removal_cancels_later_runs_and_releases_the_fan_in_until_the_key_returns(shop):
