@@ -23,7 +23,9 @@ RELOADED = replace(LOAD, lookback=1)
 BUILD = KeyJob("build", "build", 3, ("load",))
 REPORT = KeyJob("report", "report", 4, ("load",))
 FOLLOWER = KeyJob("report", "report", 2, ("load",), after=True)
+MAIL = KeyJob("mail", "mail", 6, ("load",))
 REBUILT = (LOAD, BUILD, replace(REPORT, above=("build",)))
+FIRST_KEY = (KeyAction(40, "forget", "k0"), KeyAction(52.5, "add", "new"))
 
 
 def total(upstream="load", **keys):
@@ -65,6 +67,43 @@ FOUND = {
     ),
     "a later last day needs another rebuild": KeyStory(
         (LOAD, BUILD), (KeyAction(40, "remove", "k0", day=0), KeyAction(87, "remove", "k0", day=1)), nights=2
+    ),
+    "a first key that is added between its load and its email gets no email": KeyStory(
+        (LOAD, MAIL), (*FIRST_KEY, KeyAction(56, "backfill", "new")), keys=1
+    ),
+    "a first key's skipped report and total are stale once the day is loaded": KeyStory(
+        (LOAD, replace(REPORT, at=5), replace(total("report"), at=6)),
+        (*FIRST_KEY, KeyAction(56, "reload", "new", "load", day=1)),
+        keys=1,
+    ),
+    "a first key's skipped rebuild and report are stale once the day is loaded": KeyStory(
+        REBUILT,
+        (FIRST_KEY[0], KeyAction(50.5, "add", "new"), KeyAction(56, "reload", "new", "load", day=1)),
+        keys=1,
+        on_call=True,
+    ),
+    "a report that was skipped before its first key's rebuild is stale if the load has caught up": KeyStory(
+        REBUILT, (FIRST_KEY[0], KeyAction(51.5, "add", "new")), keys=1, catches_up=True, on_call=True
+    ),
+    "a rebuild is skipped if the last active key is forgotten": KeyStory(
+        (LOAD, KeyJob("total", "build", 5, ("load",), shared=True)),
+        (KeyAction(45.25, "remove", "k0", day=0), KeyAction(53.5, "forget", "k1")),
+    ),
+    "a member that overtakes its source behind an all_done rebuild is stale": KeyStory(
+        (
+            LOAD,
+            REPORT,
+            KeyJob("total", "build", 5, ("report",), shared=True, all_done=True),
+            KeyJob("share", "report", 6, ("load", "total")),
+        ),
+        (KeyAction(58, "add", "new"),),
+        catches_up=True,
+    ),
+    "a revision's alert still repairs the other keys after one is forgotten": KeyStory(
+        (LOAD, REPORT, total("report")),
+        (KeyAction(55, "revise", job="load"), KeyAction(58, "forget", "k1")),
+        on_call=True,
+        channel="webhook",
     ),
 }
 

@@ -64,9 +64,11 @@ class RunOracle:
             raise Broken(WRONG_RUN, f"{tick} is sent for a new key's history")
         if tick in self.succeeded and tick.key not in self.touched and self._is_independent(job):
             raise Broken(NEEDLESS_WORK, f"{tick} runs again, although nothing happened to its key")
-        for upstream in self._inputs(tick):
+        for upstream in self._inputs(tick, only_awaited=True):
             if upstream not in self.succeeded and not self._may_omit(tick, upstream):
                 raise Broken(WRONG_RUN, f"{tick} starts before {upstream} has succeeded")
+            if job.kind == "mail" and upstream not in self.succeeded and self._is_history(upstream):
+                raise Broken(WRONG_RUN, f"{tick} is sent without data")
 
     def check_night(self, now: float) -> None:
         """Raise Broken if one of last night's ticks has its inputs, but never started."""
@@ -93,9 +95,14 @@ class RunOracle:
         if last != expected:
             raise Broken(WRONG_KEYS, f"{key} ends on day {last}, not {expected}")
 
-    def _inputs(self, tick: Tick) -> Iterator[Tick]:
-        """Yield the upstream ticks that overlap a tick's window and their key's dates, looking through builds."""
+    def _inputs(self, tick: Tick, *, only_awaited: bool = False) -> Iterator[Tick]:
+        """Yield the upstream ticks that overlap a tick's window and their key's dates, looking through builds.
+
+        No job waits for the sources of a build that accepts failures. It becomes stale when they arrive.
+        """
         for job in self._warehouse.upstream(tick.job):
+            if only_awaited and job.kind == "build" and job.all_done:
+                continue
             keys = self._keys.of(job) if job.shared or tick.job.shared else [tick.key]
             ticks = [Tick(job, key, job.tick_of(day)) for key in keys for day in tick.days]
             for upstream in ticks:

@@ -81,10 +81,17 @@ class KeyWarehouse:
     def check(self, now: float, listed: Listed) -> None:
         """Raise Broken unless each row follows from its inputs or is listed. Call it only if all runs have finished."""
         for job in self.jobs.values():
-            for day in job.due_days(now):
+            for day in () if self._is_skipped_rebuild(job, now) else job.due_days(now):
                 for key in self.keys.of(job):
                     if self.keys.has_day(job, key, day):
                         self._check_day(job, key, day, listed)
+
+    def _is_skipped_rebuild(self, job: KeyJob, now: float) -> bool:
+        """Return whether a fan-in rebuilds nothing, and so keeps its old rows, because no key has its latest day."""
+        if not job.fans_in or job.kind != "build":
+            return False
+        (upstream,) = self.upstream(job)
+        return not any(self.keys.has_day(upstream, key, job.due_days(now)[-1]) for key in self.keys.of(upstream))
 
     def _check_day(self, job: KeyJob, key: str, day: int, listed: Listed) -> None:
         table = self.tables[job.name]
@@ -102,7 +109,12 @@ class KeyWarehouse:
 
     def _may_differ(self, job: KeyJob, key: str, day: int, found: str | None) -> bool:
         if job.kind == "mail":
-            return found is not None or (key, day) in self.skipped or (job.name, key, day) in self.keys.history
+            is_history = (job.name, key, day) in self.keys.history or (
+                "load",
+                key,
+                day,
+            ) in self.keys.history & self.keys.optional
+            return found is not None or (key, day) in self.skipped or is_history
         return job.kind == "load" and found in self._allowed_loads(job, key, day)
 
     def _allowed_loads(self, job: KeyJob, key: str, day: int) -> list[str]:
