@@ -89,6 +89,12 @@ FOUND = {
         (LOAD, KeyJob("total", "build", 5, ("load",), shared=True)),
         (KeyAction(45.25, "remove", "k0", day=0), KeyAction(53.5, "forget", "k1")),
     ),
+    "a key that is removed during its first backfill misses its last rebuild": KeyStory(
+        (LOAD, BUILD), (KeyAction(60.025, "remove", "k1", day=0),), begin=2
+    ),
+    "the report below that rebuild is not lost either": KeyStory(
+        REBUILT, (KeyAction(60.025, "remove", "k1", day=0),), begin=2, on_call=True
+    ),
     "a member that overtakes its source behind an all_done rebuild is stale": KeyStory(
         (
             LOAD,

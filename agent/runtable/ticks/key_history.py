@@ -56,7 +56,9 @@ def gain(table: Table, path: str, before: TickLimits | None, history: History, n
     needs_rebuild = needed_after_ms > NEVER and history.recorded  # even if the other keys have ended since
     wanted = union(*history, [(needed_after_ms, rows.time_ms)] if needs_rebuild else ())
     if before is not None:
-        gained = without(gained, union([before]))
+        last_ms = schedule.terms.ticks.through_ms
+        lost_rebuild = needs_rebuild and last_ms < before.through_ms and last_success_ms(rows.records[path]) == NEVER
+        gained = without(gained, union([(before.after_ms, last_ms - 1) if lost_rebuild else before]))
         wanted = union(wanted, [(max(before.through_ms, schedule.since_ms), rows.time_ms)])  # while it was removed
     is_withheld = schedule.terms.on_stale is OnStale.IGNORE
     unloaded = gained if is_withheld else common(gained, wanted)
