@@ -26,6 +26,7 @@ from agent.days.problems.survey.root_causes import general_cause
 from agent.days.problems.survey.survey import Survey, total
 from agent.days.problems.survey.wait_graph import WaitGraph, open_below
 from agent.days.problems.tick_ranges import Ticks
+from agent.lineage.job_keys import job_of, record_of
 from agent.runtable.rows.notification_rows import Announcement, Told
 from agent.runtable.ticks import job_names
 from agent.service.data_days import JobWindows
@@ -109,9 +110,11 @@ class MissingSource(Source[_Missing]):
 
     @cached_property
     def _stale_builds(self) -> set[str]:
-        """The full rebuilds in open `stale` alerts. Others can be stale for a moment every night."""
-        rows = (row for row in self._finder.table.rows.announced.values() if row.facts.kind == "stale")
-        return {told.job for row in rows for told in row.told if told.days == day_sets.ALL_DAYS}
+        """The full rebuilds in open `stale` alerts that are still stale. Others are stale for a moment every night."""
+        table = self._finder.table
+        rows = (row for row in table.rows.announced.values() if row.facts.kind == "stale")
+        builds = {told.job for row in rows for told in row.told if told.days == day_sets.ALL_DAYS}
+        return {job for job in builds if not record_of(table, job_of(job)).stale.is_empty}
 
     def follows_up(self, job: str) -> bool:
         """Return whether the job has `on: stale`. Other receivers have never seen a key opened twice."""
