@@ -223,6 +223,33 @@ FOUND = {
         (Action(72, "fail", "load", hours=8, how="old"), Action(81, "repair")),
         on_call=True,
     ),
+    "an unchanged reload's alert need not repair an earlier revision": Story(
+        (Job("load", "load", 2, lookback=2, compares=True), DAILY),
+        (Action(88.1, "revise", "report"),),
+        nights=2,
+        on_call=True,
+    ),
+    "a blocked command may come again once its input is being repaired": Story(
+        (Job("load", "load", 2, lookback=2), BUILD, Job("report", "report", 4, ("build",), on_stale="run")),
+        (
+            Action(72, "fail", "report", hours=32),
+            Action(96, "fail", "build", hours=20, how="new"),
+            Action(105, "dismiss", "build", how="oldest"),
+            Action(106, "mark", "load", 1),
+        ),
+        nights=2,
+        on_call=True,
+    ),
+    "a rebuild whose alert is about to be resolved blocks no command": Story(
+        (
+            Job("load", "load", 2, shape="steps", lookback=2),
+            BUILD,
+            Job("report", "report", 3, ("build",), after=True, on_stale="run", namespace="team"),
+        ),
+        (Action(96, "slow", "load", how="store"), Action(114, "mark", "load", 2)),
+        nights=3,
+        on_call=True,
+    ),
     "a report that waits for two pruned jobs gets a command": Story(
         (
             LOAD,

@@ -232,6 +232,8 @@ class AlertOracle:
         days = self._days
         if alert.named - alert.days or alert.named & days.closed or alert.blockers - self._missing:
             return True
+        if any(days.is_running(one) or one in days.promised for one in alert.blockers):
+            return True  # a repair waits for an input that another one runs
         if any(days[one].ran_at > alert.last.at for one in alert.stale_builds):
             return True  # a repair leaves out the readers of a stale rebuild
         rerun = (day for day in alert.days if days[day].ran_at > alert.last.at and not days.has_failed(day))
@@ -311,6 +313,9 @@ class AlertOracle:
         untouched = {day for day in named if days.is_wrong(day) and days[day].ran_at < message.at}
         if message.kind == "failed_events" and untouched != named:  # the command retries one event
             return
+        if message.kind == STALE and all(days.jobs[root].compares for root in message.roots):
+            # An unchanged reload is not to blame for a day that another job has made stale.
+            untouched = {day for day in untouched if self._stale.get(day, set()).issubset(message.roots)}
         for day in sorted(untouched):
             was_blocked = days.prerequisites(day) & (days.missing_at_command - named)
             if not (was_blocked or self._blockers([day])) and days.upstream(day).isdisjoint(self._stale):
