@@ -332,7 +332,10 @@ def cancel(client: api.Client, run_id: str, teardown: bool, reason: str, assume_
             client.post(("pipelines", run_id, "cancel"), with_reason(body, reason)), "is being cancelled"
         )
         return
-    _after(client.post(("runs", run_id, "cancel"), with_reason(body, reason)), "is being cancelled")
+    response = client.post(("runs", run_id, "cancel"), with_reason(body, reason))
+    _after(
+        response, "is being cancelled with its whole batch" if response["run"].get("batch") else "is being cancelled"
+    )
 
 
 @run.command(epilog=IDS)

@@ -207,6 +207,7 @@ function open(action, run, result) {
           : `Starts a new run of all instances: ${listed(all, NAMED)}.`;
       return [
         el("p", {}, wantsApplied(form) ? anew : effectOf(plan, run)),
+        action === "cancel" && run.batch && el("p", {}, "All runs in its batch will be cancelled."),
         bad && el("p", {}, "Downstream runs that read its data will become stale."),
         unapproved &&
           el(

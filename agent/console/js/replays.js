@@ -8,6 +8,7 @@ import {
   dataText,
   date,
   during,
+  inExecutions,
   listed,
   MINUTE,
   now,
@@ -152,6 +153,7 @@ function detail(replay, runs, grid) {
   const spent = now() - Date.parse(replay.created_at);
   const left = !ended(replay) && finished && replay.round === 1 ? (spent / finished) * (replay.ticks - finished) : null;
   const failed = replay.counts.failed ?? 0;
+  const executions = inExecutions(replay.executions, replay.made);
   const missing = lacks("operator", ...runs, ...replay.jobs); // only its runs have a namespace
   return sheet(
     crown(
@@ -171,6 +173,7 @@ function detail(replay, runs, grid) {
             `: ${told(replay).toLowerCase()}`,
             replay.blocked ? `; ${replay.blocked} of these could not run` : "",
           ),
+          executions && el("span", {}, `${replay.made} started${executions}`),
           el("span", {}, `${replay.parallel} in parallel${replay.reverse ? ", newest first" : ""}`),
           el("span", {}, `Started by ${replay.requested_by} `, time(replay.created_at)),
           ended(replay)
@@ -218,7 +221,7 @@ function cancel(replay) {
     title: `Cancel ${called(replay)}`,
     word: `Cancel ${kindOf(replay)}`,
     effect: () =>
-      `Cancels ${count(replay.runs.length, "unfinished run")} and starts no new ones. ` +
+      `Cancels ${count(replay.made + replay.passed - done(replay), "unfinished run")} and starts no new ones. ` +
       `${count(replay.ticks - done(replay), "run")} will be left undone. You can resume later.`,
     act: async () => {
       await post(`/replays/${replay.id}/cancel`);

@@ -28,7 +28,18 @@ import { expected as toldEnd, rootCauses } from "./problems.js";
 import { repair } from "./repair.js";
 import { guardedButton, lacksAll, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { asks, attemptState, badge, fullName, jobName, jobPath, originOf, runPath, word } from "./states.js";
+import {
+  asks,
+  attemptState,
+  badge,
+  fullName,
+  isPassenger,
+  jobName,
+  jobPath,
+  originOf,
+  runPath,
+  word,
+} from "./states.js";
 import { MANY, stepGraph, stepsOf, urgentSteps } from "./steps.js";
 import { PAGE, showMore, tabsView } from "./tabs.js";
 import { drawTimeline } from "./timeline.js";
@@ -177,7 +188,9 @@ export default function run(id) {
   /** Return the error of a failed instance and its place in the code, once they are read. @param {string} name */
   function outputOf(name) {
     const instance = explained.run.instances.find((one) => one.name === name);
-    if (!instance || !hasLog(instance) || instance.reason === "marked") return "";
+    const exception = explained.explanations.find((one) => one.instance === name)?.exception;
+    if (!instance || instance.reason === "marked") return "";
+    if (!hasLog(instance)) return exception && el("samp", {}, exception); // from the lead of its batch
     const path = `/runs/${id}/instances/${part(name)}/logs?attempt=${instance.attempts.at(-1)?.number}`;
     if (!lastLines.has(path)) {
       lastLines.set(path, "");
@@ -187,7 +200,6 @@ export default function run(id) {
       });
       findPlace(path);
     }
-    const exception = explained.explanations.find((one) => one.instance === name)?.exception;
     const [line, place] = [exception || lastLines.get(path), places.get(path)];
     const at = place?.line ? `, line ${place.line}` : "";
     const click = async () => {
@@ -224,7 +236,7 @@ export default function run(id) {
     if (explained.outlook?.expected_end)
       return explained.run.started_at ? Date.parse(explained.outlook.expected_end) : null;
     const start = explained.run.started_at;
-    return !explained.run.finished_at && start && job?.median_seconds
+    return !explained.run.finished_at && !explained.run.batch && start && job?.median_seconds
       ? Date.parse(start) + job.median_seconds * SECOND
       : null;
   }
@@ -295,6 +307,7 @@ export default function run(id) {
         deletedFiles(run),
         graph.view(run.instances),
         run.instances.length > 0 &&
+          !isPassenger(run) &&
           titledSection(
             { title: "Timeline", titleId: "timeline-title", remark: estimate(expected()) },
             filter(),
@@ -351,7 +364,7 @@ function facts({ run, outlook }, detail, job) {
         {},
         end || run.instances.some(asks) ? "Duration " : "Running for ",
         el("b", {}, span(((end || now()) - start) / SECOND)),
-        job?.median_seconds ? `, usually ${span(job.median_seconds)}` : "",
+        job?.median_seconds && !run.batch ? `, usually ${span(job.median_seconds)}` : "",
       ),
     !start && outlook?.expected_end && el("span", { class: "capital" }, toldEnd(outlook)),
     end && el("span", {}, "Finished ", time(end, seconds(end))),
@@ -367,7 +380,7 @@ function facts({ run, outlook }, detail, job) {
     run.data && run.origin !== "schedule" && el("span", {}, "Scheduled for ", dated(run.scheduled_at)),
     run.repeats && el("a", { href: runPath(run.repeats) }, "Replaces an earlier run"),
     run.batch_size && el("span", {}, `Executes a batch of ${run.batch_size} runs`),
-    run.batch && run.batch !== run.id && el("a", { href: runPath(run.batch) }, "Part of a batch: see its logs"),
+    isPassenger(run) && el("a", { href: runPath(run.batch ?? "") }, "Part of a batch"),
     run.unchanged && el("span", {}, "Data unchanged"),
     params.length > 0 && el("span", {}, params.map(([name, value]) => `${name} = ${asText(value)}`).join(", ")),
   );

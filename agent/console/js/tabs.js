@@ -8,7 +8,7 @@ import { readRunState, runState, stateHooks } from "./job-state.js";
 import { asText, stringify } from "./json.js";
 import { guarded, lacks, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { runPath } from "./states.js";
+import { isPassenger, runPath } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {import("./dom.js").Child} Child */
@@ -31,6 +31,7 @@ const TITLES = {
 const tabsOf = (run) => Object.entries(TITLES).filter(([tab]) => tab !== "state" || stateHooks(run).length);
 /** Where the data of a tab is, below the run. @type {Record<string, string>} */
 const PATHS = { files: "assets", outputs: "outputs", diff: "diff?success=true" };
+const OF_ATTEMPTS = new Set(["log", "files", "outputs"]);
 
 /** @param {() => void} extend */
 export const showMore = (extend) =>
@@ -63,6 +64,10 @@ export function tabsView(log, code) {
    * @param {Schemas["InstanceView"][]} visible the instances in the timeline, whose entries come before other items'
    */
   function content(tab, explained, visible) {
+    if (isPassenger(explained.run) && OF_ATTEMPTS.has(tab)) {
+      const lead = el("a", { href: `${runPath(explained.run.batch ?? "")}?tab=${tab}` }, "the batch's lead run");
+      return el("p", { class: "quiet" }, "This run shares its execution with other days. See ", lead, ".");
+    }
     if (tab === "log") return [log, log.hidden && quiet("No instance has started, so there is no log.")];
     if (tab === "code") return code.view();
     if (tab === "notes") return notes(explained);

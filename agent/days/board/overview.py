@@ -250,9 +250,9 @@ class Overviews:
         return counts
 
     def _running(self, part: _Part, board: Board) -> list[tuple[Run, int | None]]:
-        """Return the newest runs at work. Those that only wait for approval have their own list."""
+        """Return the newest runs at work, with one for each batch. Waits for approval have their own list."""
         table = self._context.replica.table
-        begun = unfinished_runs(table, part.runs(RunState.RUNNING))
+        begun = (run for run in unfinished_runs(table, part.runs(RunState.RUNNING)) if not run.is_passenger)
         at_work = (run for run in begun if run.id not in table.asking or any(one.open_attempt for one in run.instances))
         runs = list(islice(at_work, LISTED_MAX))
         rows = [board.get((run.project, run.job)) for run in runs]
