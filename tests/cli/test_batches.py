@@ -8,6 +8,7 @@ import subprocess
 import sys
 from contextlib import closing
 from datetime import date
+from urllib.request import urlopen
 
 import pytest
 
@@ -151,6 +152,19 @@ def test_an_empty_batch_makes_all_its_days_doubtful_and_a_full_one_is_no_baselin
     project.backfill("copied", "2024-04-01", "2024-05-10")
     assert project("problems")["doubtful_tick_count"] == 40
     assert project("repair --all --dry-run")["plan"]["executions"] == 40
+
+
+def test_the_metrics_count_each_run_and_each_execution_once(project):
+    def finished(what):
+        with urlopen(f"{project.host}/metrics") as response:
+            lines = response.read().decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(f"prime_{what}_finished_total"))
+
+    project.job("totals", f"sqlite:///{project.root}/shop.db", TOTALS % "GROUP BY day", 3)
+    project("job apply")
+    runs, executions = finished("runs"), finished("executions")
+    project.backfill("totals", "2024-03-01", "2024-03-04")
+    assert (finished("runs") - runs, finished("executions") - executions) == (4, 2)
 
 
 def test_no_batch_starts_after_an_old_copy_of_the_python_plugin_is_applied(project):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import re
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
 
 from tests.cli.terminal import prime
 from tests.framework.waiting import until
@@ -50,6 +52,16 @@ CONSUMER = """
 @prime.job(after=orders)
 def report(orders):
     note("report", orders)
+"""
+SALES = """
+@prime.job(times={times}, start="{start}", timezone="{zone}", window="1d", lookback="2d", batch_size=30)
+def sales(run):
+    rows = (FOLDER / "source").read_text().split()
+    note("sales", " ".join(map(str, run.days)))
+    while len(run.days) > 1 and (FOLDER / "slow").exists():
+        time.sleep(0.05)
+    for day in run.days:
+        (FOLDER / str(day)).write_text(str(rows.count(str(day))))
 """
 THREE_DAYS = "--from 2024-03-01 --to 2024-03-03"
 
@@ -155,7 +167,7 @@ def test_a_cancelled_batch_resumes_within_the_size_of_the_new_definition(three, 
     for reading in (f"run show {oldest}", f"run explain {oldest}", f"backfill show {backfill}", "days"):
         shop.command(reading)
     shop.command(f"run mark {oldest} success", code=4)
-    shop.command(f"run cancel {oldest}")
+    assert "whole batch" in shop.command(f"run cancel {oldest}").out
     shop.command(f"backfill wait {backfill}", code=1)
     assert [run["state"] for run in shop.runs()] == ["cancelled"] * 3
 
@@ -163,6 +175,39 @@ def test_a_cancelled_batch_resumes_within_the_size_of_the_new_definition(three, 
     shop.apply(2, "")
     shop.command(f"backfill resume {backfill} --latest --wait")
     assert shop.notes("orders") == ["1-2", "3-3"]
+
+
+def test_a_late_row_that_arrives_during_a_batch_is_loaded_by_that_nights_lookback(three, tmp_path):
+    now = datetime.now(UTC).replace(microsecond=0)
+    zone = ZoneInfo(f"Etc/GMT{now.hour - 12:+}")  # it is noon there, so the date cannot change during the test
+    past_ticks = [now - timedelta(days=ago) for ago in (4, 3, 2, 1)]
+    days = [str(now.astimezone(zone).date() - timedelta(days=ago)) for ago in (5, 4, 3, 2, 1)]
+
+    def sales(*ticks):
+        return SALES.format(times=[tick.isoformat() for tick in ticks], start=days[0], zone=zone)
+
+    shop = Shop(three, tmp_path, "late-batch", more=sales(*past_ticks))
+    write(tmp_path, {"source": " ".join(days), "slow": ""})
+    backfill = shop.read(f"backfill sales --from {days[0]} --to {days[3]} --yes")["repair"]["id"]
+    assert until(lambda: shop.notes("sales"), "the batch has read its rows") == [" ".join(days[:4])]
+
+    write(tmp_path, {"source": " ".join([*days, days[2]])})
+    for notice_s in (4, 16, 64):  # a tick only runs if it is applied before it is due
+        tonight = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=notice_s)
+        shop.apply(3, sales(*past_ticks, tonight))
+        if datetime.now(UTC) < tonight:
+            break
+    until(lambda: shop.read("run list --job sales --state success")["runs"], "that night's tick succeeds", 120)
+    (tmp_path / "slow").unlink()
+    shop.command(f"backfill wait {backfill}")
+
+    def is_reloaded():
+        found = shop.read(f"problems -p {shop.name}")
+        return (tmp_path / days[2]).read_text() == "2" and not found["stale_ticks"]
+
+    until(is_reloaded, "the automatic repair loads the late row", 120)
+    assert [(tmp_path / day).read_text() for day in days] == ["1", "1", "2", "1", "1"]
+    assert set(shop.notes("sales")) == set(days[2:])
 
 
 def test_killing_the_leader_during_a_batch_leaves_one_run_per_tick(three, tmp_path):
