@@ -41,7 +41,7 @@ def _finish_with_new_time(table, lead):
 
 
 def _skip(table, run, task):
-    if run.state is RunState.FAILED:
+    if task.final:  # the run is finishing
         run.state = RunState.SKIPPED
     else:
         lifecycle.set_state(table, run, task, InstanceState.SKIPPED, None, "")

@@ -21,7 +21,7 @@ class BatchPlayer:
     def __init__(self, story: BatchStory) -> None:
         self._story = story
         self._warehouse = BatchWarehouse(story)
-        self._tasks = BatchTasks(self._warehouse)
+        self._tasks = BatchTasks(self._warehouse, grows=story.grows)
         self.simulation = self._tasks.simulation = Simulation(story.begin * DAY + NOON, self._tasks.begin)
         self._sizes = dict(zip(JOBS, story.sizes, strict=True))
         self._minutes = dict.fromkeys(JOBS, 0)

@@ -44,6 +44,7 @@ class BatchStory(Plain):
         follows: `clean` runs after the load instead of on a schedule.
         reruns: the downstream jobs have `on_stale: run`.
         repairs_all: the user runs `prime repair --all` instead of each problem's command.
+        grows: later days take longer, so the inputs of a batch finish at different times.
     """
 
     sizes: tuple[int, ...]
@@ -57,11 +58,13 @@ class BatchStory(Plain):
     follows: bool = False
     reruns: bool = False
     repairs_all: bool = False
+    grows: bool = False
 
     def smaller(self) -> Iterator[BatchStory]:
         """Yield the stories that lack one part of this one."""
         yield from (replace(self, actions=without(self.actions, action)) for action in self.actions)
-        yield from self.with_defaults("keys", "lookback", "absent", "has_steps", "follows", "reruns", "repairs_all")
+        yield from self.with_defaults("keys", "lookback", "absent", "has_steps", "follows", "reruns")
+        yield from self.with_defaults("repairs_all", "grows")
         for position, size in enumerate(self.sizes):
             if size > 1:
                 yield replace(self, sizes=(*self.sizes[:position], 1, *self.sizes[position + 1 :]))
@@ -84,6 +87,8 @@ def batch_story_of(seed: int) -> BatchStory:
     begin, nights = draw.randint(5, 10), draw.randint(1, 3)
     bursts = [begin * DAY + NOON, *((begin + night + 1) * DAY + draw.choice((1, 1.95, 10)) for night in range(nights))]
     actions = draw.choice(_openings(begin * DAY + NOON, draw.randrange(begin)))
+    opening = {action.what for action in actions}
+    is_overnight = "late_rows" in opening
     for _ in range(draw.choice((0, 0, 3, 5, 8, 12))):
         at = round(draw.choice(bursts) + draw.choice((0, 0, 0.5, 1.5, 2.5, 4, 30)) * MINUTE, 3)
         job = draw.choice(("load", *JOBS))
@@ -96,10 +101,11 @@ def batch_story_of(seed: int) -> BatchStory:
         begin=begin,
         nights=nights,
         keys=("a", "b") if draw.random() < 0.25 else (),
-        lookback=draw.choice((0, 3, 4)),
+        lookback=draw.choice((3, 4) if is_overnight else (0, 3, 4)),
         absent=absent,
-        has_steps=draw.random() < 0.3,
+        has_steps=draw.random() < (0.7 if "fail" in opening else 0.3),
         follows=draw.random() < 0.4,
-        reruns=draw.random() < 0.4,
+        reruns=draw.random() < (0.8 if is_overnight else 0.4),  # else the next lookback hides a missed reload
         repairs_all=draw.random() < 0.3,
+        grows=draw.random() < 0.7,
     )

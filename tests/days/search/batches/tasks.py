@@ -65,7 +65,8 @@ class BatchTasks:
 
     simulation: Simulation
 
-    def __init__(self, warehouse: BatchWarehouse) -> None:
+    def __init__(self, warehouse: BatchWarehouse, *, grows: bool) -> None:
+        self._grows = grows
         self._warehouse = warehouse
         self._staged: dict[tuple[str, range], Rows] = {}
         self.failures: list[BatchAction] = []
@@ -100,7 +101,8 @@ class BatchTasks:
 
         skips = step != "publish" and len(rows) < len(days)
         exit_code = SKIPPED if skips else int(step != "stage" and self._fails(job, days))
-        return Attempt(round(self.delays.pop(job, MINUTE) * HOUR), exit_code, ended=end)
+        usual = MINUTE * (1 + days[-1] / 10) if self._grows else MINUTE
+        return Attempt(round(self.delays.pop(job, usual) * HOUR), exit_code, ended=end)
 
     def _fails(self, job: str, days: range) -> bool:
         now = self.simulation.now
