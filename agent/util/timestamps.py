@@ -6,16 +6,17 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MILLISECOND: Final = timedelta(milliseconds=1)
 
 
 def moment(at_ms: int) -> datetime:
     """Return an aware time in UTC."""
-    return _EPOCH + timedelta(milliseconds=at_ms)
+    return _EPOCH + at_ms * _MILLISECOND
 
 
 def milliseconds(at: datetime) -> int:
     """Return milliseconds since the epoch. at: an aware time."""
-    return (at - _EPOCH) // timedelta(milliseconds=1)
+    return (at - _EPOCH) // _MILLISECOND
 
 
 def timestamp(at_ms: int) -> str:

@@ -369,8 +369,9 @@ def _local(at: datetime, zone: ZoneInfo) -> datetime:
 
 def on_clock(at: datetime, zone: ZoneInfo) -> datetime:
     """Return a time as the clocks of `zone` show it, at a fixed offset, so that lengths are elapsed time."""
-    offset = _resolve(at, zone).astimezone(zone).utcoffset()
-    return _resolve(at, zone).astimezone(timezone(offset) if offset else UTC)
+    instant = _resolve(at, zone)
+    offset = instant.astimezone(zone).utcoffset()
+    return instant.astimezone(timezone(offset) if offset else UTC)
 
 
 def _resolve(at: datetime, zone: ZoneInfo) -> datetime:
