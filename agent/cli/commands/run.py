@@ -333,9 +333,8 @@ def cancel(client: api.Client, run_id: str, teardown: bool, reason: str, assume_
         )
         return
     response = client.post(("runs", run_id, "cancel"), with_reason(body, reason))
-    _after(
-        response, "is being cancelled with its whole batch" if response["run"].get("batch") else "is being cancelled"
-    )
+    others = " with its whole batch" if response["run"].get("batch") else ""
+    _after(response, f"is being cancelled{others}")
 
 
 @run.command(epilog=IDS)
