@@ -17,7 +17,6 @@ ConsensusError
     ├── LogForeign    the directory belongs to another node or another cluster
     ├── LogFailed     a write, sync or read failed: the log is unusable until it is opened again
     ├── LogFull       the disk is full: nothing of the call was stored; the log stays readable and usable
-    ├── LogCompacted  the requested entry was dropped, because a snapshot covers it
     └── LogClosed     the caller's: used after close
 """
 
@@ -101,10 +100,6 @@ class LogFailed(LogError):
 
 class LogFull(LogError):
     """The disk is full. Nothing of the call was stored. The log stays readable, and a later call may succeed."""
-
-
-class LogCompacted(LogError):
-    """The entry was dropped, because a snapshot covers it."""
 
 
 class LogClosed(LogError):

@@ -8,9 +8,8 @@ from typing import Final
 
 from consensus.disk import wal_format as form
 from consensus.disk.filesystem import LogDisk
-from consensus.disk.wal_scan import SnapshotReport, read_snapshot, snapshot_name
+from consensus.disk.wal_scan import SnapshotReport, snapshot_name
 from consensus.disk.wal_snapshot import seal
-from consensus.errors import LogDamaged
 
 KEPT: Final = 2
 
@@ -57,17 +56,3 @@ class SnapshotFiles:
             if name.endswith(".snap") and name not in kept:
                 self._disk.discard(self._directory / name)
         self._disk.fsync_dir(self._directory)
-
-    def read(self) -> tuple[int, bytes] | None:
-        """Return the newest snapshot as (index, state); None = there is none. Raises LogDamaged if it has changed."""
-        if not self._snapshots:
-            return None
-        newest = self._snapshots[-1]
-        checked = read_snapshot(self._disk, newest.path, self._log_id)
-        if checked.problem is not None:
-            raise LogDamaged(newest.path, 0, checked.problem)
-        file = self._disk.open(newest.path, write=False)
-        try:
-            return newest.index, self._disk.pread(file, checked.size, form.SNAPSHOT_HEADER_BYTES)
-        finally:
-            self._disk.close(file)

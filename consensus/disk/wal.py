@@ -23,7 +23,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -43,7 +43,7 @@ from consensus.disk.wal_scan import (
     inspect,
     survey,
 )
-from consensus.errors import LogClosed, LogCompacted, LogDamaged, LogFailed
+from consensus.errors import LogClosed, LogFailed
 
 __all__ = ["MARK_INTERVAL_S", "SEGMENT_BYTES", "Inspection", "Recovery", "Wal", "inspect"]
 
@@ -76,8 +76,8 @@ class _Segment:
 class Wal(Closeable):
     """The log of one agent, with entries numbered from 1.
 
-    `append`, `sync`, `mark`, `compact` and `close` belong to one thread. Another thread may call `prepare`,
-    `save_snapshot`, `snapshot` and `read` at the same time. After `LogFailed` every call except `close` is refused.
+    `append`, `sync`, `mark`, `compact` and `close` belong to one thread. Another thread may call `prepare` and
+    `save_snapshot` at the same time. After `LogFailed` every call except `close` is refused.
     """
 
     def __init__(
@@ -186,7 +186,7 @@ class Wal(Closeable):
         if self._durable > self._mark.index:
             self.mark()
 
-    # -- reading -------------------------------------------------------------------------------------------------------
+    # -- state ---------------------------------------------------------------------------------------------------------
 
     @property
     def first_index(self) -> int:
@@ -221,46 +221,6 @@ class Wal(Closeable):
     @property
     def _active(self) -> _Segment:
         return self._segments[-1]
-
-    def read(self, from_index: int) -> Iterator[tuple[int, bytes]]:
-        """Yield the entries from `from_index` to the last one appended so far, in order. Checks each one again.
-
-        Raises LogCompacted for an index before `first_index`, LogDamaged at a record that has changed since.
-        """
-        self._check_open()
-        if from_index < self.first_index:
-            raise LogCompacted(
-                f"{self._directory}: entry {from_index} was dropped; the log begins at {self.first_index}"
-            )
-        return self._read(from_index, self._last, list(self._segments))
-
-    def _read(self, from_index: int, to_index: int, segments: list[_Segment]) -> Iterator[tuple[int, bytes]]:
-        for segment in segments:
-            if segment.last < from_index or segment.first > to_index:
-                continue
-            upto = min(segment.last, to_index)
-            buffer = self._read_file(segment.path, segment.end)
-            index = segment.first - 1
-            end = form.SEGMENT_HEADER_BYTES
-            for record in form.walk(buffer, form.decode_segment_header(buffer)):
-                index = record.index
-                end = record.end
-                if index > upto:
-                    break
-                if index >= from_index:
-                    yield index, buffer[record.data_start : record.data_end]
-            if index < upto:
-                raise LogDamaged(segment.path, end, f"record {index + 1} is damaged")
-
-    def _read_file(self, path: Path, length: int) -> bytes:
-        try:
-            file = self._disk.open(path, write=False)
-        except FileNotFoundError as error:
-            raise LogCompacted(f"{path}: was deleted before it was read") from error
-        try:
-            return self._disk.pread(file, length, 0)
-        finally:
-            self._disk.close(file)
 
     # -- appending -----------------------------------------------------------------------------------------------------
 
@@ -428,15 +388,6 @@ class Wal(Closeable):
             raise ValueError(f"the index of a snapshot must be from {least} to {self._durable}, not {index}")
         if index > self._mark.index:
             self.mark()
-
-    def snapshot(self) -> tuple[int, bytes] | None:
-        """Return the newest sound snapshot as (index, the bytes given to `save_snapshot`); None = there is none.
-
-        Raises LogDamaged if it has changed since the log was opened.
-        """
-        self._check_open()
-        with self._snapshot_lock:
-            return self._snapshots.read()
 
     def compact(self, index: int) -> int:
         """Delete segments whose entries are all at or below `index` and the newest durable snapshot.

@@ -18,6 +18,7 @@ from consensus.disk.wal_identity import IDENTITY_MAGIC, IDENTITY_NAME, Identity
 from consensus.disk.wal_scan import place_of, read_mark, snapshot_name
 from consensus.errors import LogDamaged, LogError, LogForeign, LogLocked, LogTooNew
 from consensus.messages import Entry, HardState, SnapshotMeta
+from tests.consensus.disk.contents import records_of
 from tests.consensus.durable_model import (
     CONF,
     DIRECTORY,
@@ -317,7 +318,7 @@ def record(tail: list[bytes]) -> FaultyDisk:
 
 def place_of_last(disk: FaultyDisk, found: Callable[[bytes], bool]) -> tuple[Path, int]:
     with Wal.open(DIRECTORY, segment_bytes=SEGMENT_BYTES, io=disk) as wal:
-        seq = max(seq for seq, data in wal.read(1) if found(data))
+        seq = max(seq for seq, data in records_of(wal, 1) if found(data))
     return place_of(LogDisk(disk), DIRECTORY, seq)
 
 

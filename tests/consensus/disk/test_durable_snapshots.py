@@ -25,6 +25,7 @@ from consensus.errors import (
 )
 from consensus.messages import ConfState, HardState, Snapshot, SnapshotMeta
 from consensus.storage import entry_bytes
+from tests.consensus.disk.contents import records_of
 from tests.consensus.durable_model import (
     CONF,
     DIRECTORY,
@@ -298,7 +299,7 @@ def test_p9_a_full_disk_after_a_snapshot_has_its_name_takes_nothing_back(run: Ru
     run.log.save(None, entries(2, 101, 103), 100)
     run.log.close()
     with Wal.open(DIRECTORY, segment_bytes=SEGMENT_BYTES, io=run.disk) as wal:
-        kinds = [decode_record(data) for _, data in wal.read(wal.snapshots[-1])]
+        kinds = [decode_record(data) for _, data in records_of(wal, wal.snapshots[-1])]
         assert kinds[:2] == [Marker(100, 2), Installed(wal.snapshots[-1])]
         assert len(kinds) == 5
     log = DurableLog.open(DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, io=run.disk)

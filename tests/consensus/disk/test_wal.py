@@ -17,7 +17,6 @@ from consensus.disk import wal_format as form
 from consensus.disk.wal import Wal, inspect
 from consensus.errors import (
     LogClosed,
-    LogCompacted,
     LogDamaged,
     LogError,
     LogFailed,
@@ -25,6 +24,7 @@ from consensus.errors import (
     LogLocked,
     LogTooNew,
 )
+from tests.consensus.disk.contents import records_of, snapshot_of
 from tests.consensus.faulty_disk import FaultyDisk, PowerLoss, ticking
 from tests.framework.effort import examples
 
@@ -69,14 +69,14 @@ class Ledger:
         """Everything acknowledged is there, in order; nothing is invented. What is there now stays from now on."""
         assert wal.last_index >= self.acknowledged
         assert wal.durable_index == wal.last_index
-        snapshot = wal.snapshot()
+        snapshot = snapshot_of(wal)
         index = 0
         if snapshot is not None:
             index, data = snapshot
             assert data == self.snapshots[index]
         assert index >= self.snapshot
         assert wal.first_index <= index + 1
-        entries = list(wal.read(wal.first_index))
+        entries = list(records_of(wal, wal.first_index))
         assert [index for index, _ in entries] == list(range(wal.first_index, wal.last_index + 1))
         for index, data in entries:
             assert data in self.tried[index], index
@@ -224,9 +224,9 @@ def test_p9_no_flipped_bit_of_a_marked_log_loses_or_changes_an_entry(disk: Fault
             except (LogDamaged, LogTooNew):
                 refused += 1
                 continue
-            last, snapshot = wal.last_index, wal.snapshot()
+            last, snapshot = wal.last_index, snapshot_of(wal)
             assert last == ledger.acknowledged
-            assert {index: {entry} for index, entry in wal.read(wal.first_index)}.items() <= ledger.tried.items()
+            assert {index: {entry} for index, entry in records_of(wal, wal.first_index)}.items() <= ledger.tried.items()
             assert snapshot is not None
             assert snapshot[1] == ledger.snapshots[snapshot[0]]
             assert snapshot[0] == ledger.snapshot or wal.recovery.damaged_snapshots
@@ -283,12 +283,12 @@ def test_a_hole_in_a_batch_that_was_never_synced_is_a_torn_tail_and_is_cut() -> 
     disk.flip(path, hole * 8)
     disk.kill()
     again = open_log(disk)
-    assert [data for _, data in again.read(1)] == [b"durable"]
+    assert [data for _, data in records_of(again, 1)] == [b"durable"]
     assert again.recovery.torn_path == path
     assert again.recovery.torn_bytes > 400
     assert b"arrived" not in disk.content(path)
     again.append([b"next"])
-    assert [data for _, data in again.read(2)] == [b"next"]
+    assert [data for _, data in records_of(again, 2)] == [b"next"]
 
 
 @pytest.mark.parametrize("which", [0, 1, -1])
@@ -401,9 +401,7 @@ def refusals(wal: Wal) -> list[Callable[[], object]]:
         wal.sync,
         wal.mark,
         wal.prepare,
-        wal.snapshot,
         lambda: wal.append([b"x"]),
-        lambda: wal.read(1),
         lambda: wal.compact(1),
         lambda: wal.save_snapshot(1, b"x"),
     ]
@@ -480,16 +478,16 @@ def test_p9_an_append_that_finds_the_disk_full_is_refused_whole_and_the_log_goes
         fill_up()
     last = wal.last_index
     assert last == ledger.acknowledged > 3
-    assert [index for index, _ in wal.read(1)] == list(range(1, last + 1))
+    assert [index for index, _ in records_of(wal, 1)] == list(range(1, last + 1))
     with pytest.raises(LogFull):
         wal.save_snapshot(last, b"s" * 5000)
-    assert wal.snapshot() is None
+    assert snapshot_of(wal) is None
     assert not [path for path in disk.names() if path.suffix == ".tmp"]
     disk.capacity = None
     assert wal.append([b"y" * 100]) == last + 1
     assert wal.sync() == last + 1
     disk.lose_power(0.0)
-    assert [data for _, data in open_log(disk).read(last)] == [b"x" * 100, b"y" * 100]
+    assert [data for _, data in records_of(open_log(disk), last)] == [b"x" * 100, b"y" * 100]
 
 
 def test_a_write_cut_short_by_a_full_disk_leaves_nothing_behind_that_is_taken_for_an_entry() -> None:
@@ -506,7 +504,7 @@ def test_a_write_cut_short_by_a_full_disk_leaves_nothing_behind_that_is_taken_fo
         ledger.sync(wal)
         disk.lose_power(0.5)
         again = open_log(disk)
-        assert [data for _, data in again.read(1)][:2] == [b"one", b"two"]
+        assert [data for _, data in records_of(again, 1)][:2] == [b"one", b"two"]
         ledger.check(again)
 
 
@@ -520,13 +518,11 @@ def test_compaction_drops_whole_segments_and_never_more_than_the_durable_snapsho
     wal.save_snapshot(20, b"twenty")
     first = wal.compact(40)
     assert 1 < first <= 21
-    with pytest.raises(LogCompacted):
-        wal.read(first - 1)
-    assert next(wal.read(first)) == (first, bytes([first]) * 40)
+    assert next(records_of(wal, 1)) == (first, bytes([first]) * 40)
     wal.close()
     disk.lose_power(0.0)
     again = open_log(disk)
-    assert (again.first_index, again.last_index, again.snapshot()) == (first, 40, (20, b"twenty"))
+    assert (again.first_index, again.last_index, snapshot_of(again)) == (first, 40, (20, b"twenty"))
 
 
 def test_p9_a_damaged_newest_snapshot_falls_back_on_the_older_one_and_says_so() -> None:
@@ -540,7 +536,7 @@ def test_p9_a_damaged_newest_snapshot_falls_back_on_the_older_one_and_says_so() 
     path = DIRECTORY / f"{30:016x}.snap"
     disk.flip(path, disk.content(path).index(b"thirty") * 8)
     again = open_log(disk)
-    assert again.snapshot() == (20, b"twenty")
+    assert snapshot_of(again) == (20, b"twenty")
     assert [report.path for report in again.recovery.damaged_snapshots] == [path]
     again.save_snapshot(40, b"forty")
     again.close()
@@ -583,7 +579,7 @@ def test_a_snapshot_whose_source_fails_leaves_nothing_behind() -> None:
 
     with pytest.raises(KeyError):
         wal.save_snapshot(3, chunks())
-    assert wal.snapshot() is None
+    assert snapshot_of(wal) is None
     assert not [path for path in disk.names() if path.suffix in {".tmp", ".snap"}]
 
 
@@ -598,7 +594,7 @@ def test_a_batch_larger_than_a_segment_gets_one_of_its_own_size() -> None:
     wal.sync()
     wal.close()
     again = open_log(disk)
-    assert [(index, data[:1], len(data)) for index, data in again.read(3)] == [
+    assert [(index, data[:1], len(data)) for index, data in records_of(again, 3)] == [
         (3, b"a", 3000),
         (4, b"b", 3000),
         (5, b"c", 1),
@@ -612,7 +608,7 @@ def test_an_empty_record_is_an_entry_and_an_empty_batch_is_none() -> None:
     assert wal.append([b"", b""]) == 2
     wal.sync()
     wal.close()
-    assert list(open_log(disk).read(1)) == [(1, b""), (2, b"")]
+    assert list(records_of(open_log(disk), 1)) == [(1, b""), (2, b"")]
 
 
 def test_a_batch_past_the_bound_is_the_callers_error() -> None:
@@ -689,8 +685,8 @@ def test_the_real_file_system_holds_a_log_over_reopening(tmp_path: Path) -> None
         first = wal.first_index
         assert first > 1
     with Wal.open(directory, segment_bytes=8192) as wal:
-        assert list(wal.read(first)) == [(index, bytes([index - 1]) * 100) for index in range(first, 201)]
-        assert wal.snapshot() == (100, b"hundred")
+        assert list(records_of(wal, first)) == [(index, bytes([index - 1]) * 100) for index in range(first, 201)]
+        assert snapshot_of(wal) == (100, b"hundred")
     assert inspect(directory).problems == ()
 
 
