@@ -10,8 +10,8 @@ import fcntl
 import os
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Protocol, Self, TypeVar
@@ -228,6 +228,15 @@ class LogDisk:
     def open(self, path: Path, *, create: bool = False, write: bool = True) -> int:
         """Open a file; `create` creates or empties it. Raises FileNotFoundError, LogFull, LogFailed."""
         return self._open("open", path, lambda: self._io.open(path, create=create, write=write))
+
+    @contextmanager
+    def opened(self, path: Path, *, write: bool = False) -> Iterator[int]:
+        """Open a file for the duration of a block. Raises the same errors as `open`."""
+        file = self.open(path, write=write)
+        try:
+            yield file
+        finally:
+            self.close(file)
 
     def _open(self, what: str, path: Path, operation: Callable[[], int]) -> int:
         file = self._call(what, path, operation)

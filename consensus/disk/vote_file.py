@@ -70,11 +70,8 @@ def read_slots(disk: LogDisk, path: Path, magic: bytes, log_id: bytes) -> list[t
 
     Raises FileNotFoundError, LogTooNew, LogFailed, and LogDamaged if both are damaged or contradict each other.
     """
-    file = disk.open(path, write=False)
-    try:
+    with disk.opened(path) as file:
         data = disk.pread(file, 2 * SLOT_BYTES, 0)
-    finally:
-        disk.close(file)
     slots: list[tuple[int, bytes] | None] = []
     problems: list[str] = []
     for at in (0, SLOT_BYTES):

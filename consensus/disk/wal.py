@@ -24,6 +24,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -294,13 +295,9 @@ class Wal(Closeable):
 
     def _prepare(self, size: int) -> bool:
         path = self._directory / SPARE_NAME
-        try:
-            file = self._disk.open(path, write=False)
-        except FileNotFoundError:
-            pass  # the usual case: the last one has become a segment
-        else:
+        # Usually it is missing, because the last one has become a segment.
+        with suppress(FileNotFoundError), self._disk.opened(path) as file:
             size_bytes = self._disk.size(file)
-            self._disk.close(file)
             if size_bytes >= size:
                 self._spare_bytes = size_bytes
                 return False

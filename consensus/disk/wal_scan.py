@@ -168,11 +168,8 @@ def _noting(errors: list[LogError]) -> Iterator[None]:
 
 def read_mark(disk: LogDisk, path: Path) -> form.Mark:
     """Return the newer of the two slots. A crash can damage only one. Raises LogDamaged, LogTooNew."""
-    file = disk.open(path, write=False)
-    try:
+    with disk.opened(path) as file:
         data = disk.pread(file, 2 * MARK_SLOT_BYTES, 0)
-    finally:
-        disk.close(file)
     marks: list[form.Mark] = []
     for slot in range(2):
         try:
@@ -231,8 +228,7 @@ def read_segment(disk: LogDisk, path: Path, mark: form.Mark | None) -> SegmentRe
 def read_snapshot(disk: LogDisk, path: Path, log_id: bytes) -> SnapshotReport:
     """Check one snapshot, piece by piece. Raises LogTooNew, LogFailed; damage is in the report."""
     named = int(path.name.removesuffix(".snap"), 16)
-    file = disk.open(path, write=False)
-    try:
+    with disk.opened(path) as file:
         size = disk.size(file)
         payload = size - form.SNAPSHOT_HEADER_BYTES - form.SNAPSHOT_TRAILER_BYTES
         try:
@@ -249,8 +245,6 @@ def read_snapshot(disk: LogDisk, path: Path, log_id: bytes) -> SnapshotReport:
             crc = crc32c(chunk, crc)
             at = at + len(chunk)
         trailer = disk.pread(file, form.SNAPSHOT_TRAILER_BYTES, max(end, 0))
-    finally:
-        disk.close(file)
     problem = None
     if payload < 0 or trailer != form.encode_snapshot_trailer(payload, crc):
         problem = "the snapshot's checksum is wrong"
@@ -344,8 +338,5 @@ def _list(disk: LogDisk, directory: Path) -> tuple[list[Path], list[Path], tuple
 
 
 def _read_whole(disk: LogDisk, path: Path) -> bytes:
-    file = disk.open(path, write=False)
-    try:
+    with disk.opened(path) as file:
         return disk.pread(file, disk.size(file), 0)
-    finally:
-        disk.close(file)

@@ -71,8 +71,7 @@ def seal(disk: LogDisk, path: Path, header: bytes, size: int, checksum: int) -> 
         checksum: CRC-32C of the payload.
     """
     end = len(header) + size
-    file = disk.open(path)
-    try:
+    with disk.opened(path, write=True) as file:
         whole = crc32c(header)
         payload = 0
         for at in range(len(header), end, CHUNK_BYTES):
@@ -86,8 +85,6 @@ def seal(disk: LogDisk, path: Path, header: bytes, size: int, checksum: int) -> 
         disk.pwrite(file, header, 0)
         disk.pwrite(file, form.encode_snapshot_trailer(size, whole), end)
         disk.fdatasync(file)
-    finally:
-        disk.close(file)
 
 
 class Payload:
