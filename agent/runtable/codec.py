@@ -10,96 +10,55 @@ and never changes.
 
 from __future__ import annotations
 
-from typing import Final, get_args
+from typing import TYPE_CHECKING, Final, Union
 
 import msgspec
 
 from agent.runtable import commands as c
 from agent.runtable.rows.replay_rows import ReplayJob
 
-AnyCommand = (
-    c.Found
-    | c.SetLimits
-    | c.AcceptClock
-    | c.SetLeaseTerms
-    | c.AgentUp
-    | c.AgentLost
-    | c.AssumeStopped
-    | c.AgentDraining
-    | c.AgentRemoved
-    | c.PutProject
-    | c.PutPlugins
-    | c.PutJobs
-    | c.DeleteJob
-    | c.PutSecret
-    | c.DeleteSecret
-    | c.PutToken
-    | c.PutGrantedToken
-    | c.DeleteToken
-    | c.PutAccess
-    | c.StartSession
-    | c.EndSessions
-    | c.SubmitRun
-    | c.SubmitPausable
-    | c.SubmitCorrecting
-    | c.SubmitWithCode
-    | c.Assign
-    | c.InstanceStarted
-    | c.InstanceEnded
-    | c.CancelRun
-    | c.ClearRun
-    | c.MarkInstance
-    | c.AdvanceTime
-    | c.SubmitPipeline
-    | c.CancelPipeline
-    | c.ClearRuns
-    | c.GateAnswered
-    | c.ImportRun
-    | c.CreateReplay
-    | c.ReplayTicks
-    | c.CancelReplay
-    | c.ResumeReplay
-    | c.Delivered
-    | c.NotDelivered
-    | c.RetryEvent
-    | c.AnnounceProblem
-    | c.NextGeneration
-    | c.Adopt
-    | c.SetSlot
-    | c.RetryBlocked
-    | c.ResealSecret
-    | c.ApplyJobs
-    | c.PutScheduledJobs
-    | c.EnableSchedules
-    | c.DisableSchedules
-    | c.RenameJob
-    | c.ScheduleTicks
-    | c.TickOverdue
-    | c.RepeatRun
-    | c.PutTestProject
-    | c.DeleteTestProject
-    | c.MarkRun
-    | c.DismissTicks
-    | c.FoundStale
-    | c.PutDoubts
-    | c.DismissDoubts
-    | c.DismissGaps
-    | c.PutLedger
-    | c.NoteRun
-    | c.SetPool
-    | c.SetKeptFolder
-    | c.PutState
-    | c.Decide
-    | c.FillRecord
-    | c.CreateRepair
-    | c.RepairTick
-    | c.StartRepairTick
-    | c.StartRepairBatch
-    | c.EndRepairPart
-    | c.ResumeCluster
-)
-
+# Every command, by the level that added it. The list is explicit, so that an archive does not learn later commands.
 _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
+    1: (
+        c.Found,
+        c.SetLimits,
+        c.SetLeaseTerms,
+        c.AgentUp,
+        c.AgentLost,
+        c.AgentDraining,
+        c.AgentRemoved,
+        c.PutProject,
+        c.PutPlugins,
+        c.PutJobs,
+        c.DeleteJob,
+        c.PutSecret,
+        c.DeleteSecret,
+        c.PutToken,
+        c.DeleteToken,
+        c.SubmitRun,
+        c.Assign,
+        c.InstanceStarted,
+        c.InstanceEnded,
+        c.CancelRun,
+        c.ClearRun,
+        c.MarkInstance,
+        c.AdvanceTime,
+        c.SubmitPipeline,
+        c.CancelPipeline,
+        c.ClearRuns,
+        c.GateAnswered,
+        c.ImportRun,
+        c.CreateReplay,
+        c.ReplayTicks,
+        c.CancelReplay,
+        c.ResumeReplay,
+        c.Delivered,
+        c.NotDelivered,
+        c.RetryEvent,
+        c.NextGeneration,
+        c.Adopt,
+        c.ResealSecret,
+    ),
     2: (c.ApplyJobs,),
     3: (
         *(c.PutScheduledJobs, c.EnableSchedules, c.DisableSchedules, c.RenameJob, c.ScheduleTicks, c.TickOverdue),
@@ -115,7 +74,13 @@ _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
     22: (c.SubmitWithCode, c.SubmitCorrecting, c.DismissGaps),
     24: (c.StartRepairBatch,),
 }
-LEVELS: Final = dict.fromkeys(get_args(AnyCommand), 1) | {one: at for at, added in _ADDED.items() for one in added}
+LEVELS: Final = {command: level for level, added in _ADDED.items() for command in added}
+
+if TYPE_CHECKING:
+    AnyCommand = c.Command
+else:
+    AnyCommand = Union[*LEVELS]
+
 _NO_LEVEL: Final = 0x80  # first bytes from here on begin a msgpack array
 
 _encoder = msgspec.msgpack.Encoder()
