@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+import msgspec
+
 from agent.jobspec.template.literals import WHITE_SPACE, Number, go_quote
 
 
@@ -24,43 +26,35 @@ class Source:
         return 1 + self.text.count("\n", 0, position), len(self.text[start:position].encode("utf-8", "surrogateescape"))
 
 
-@dataclass(frozen=True, slots=True)
-class Dot:
+class _Placed(msgspec.Struct, frozen=True):
     position: int
 
+
+class Dot(_Placed, frozen=True):
     def __str__(self) -> str:
         return "."
 
 
-@dataclass(frozen=True, slots=True)
-class Nil:
-    position: int
-
+class Nil(_Placed, frozen=True):
     def __str__(self) -> str:
         return "nil"
 
 
-@dataclass(frozen=True, slots=True)
-class Bool:
-    position: int
+class Bool(_Placed, frozen=True):
     value: bool
 
     def __str__(self) -> str:
         return "true" if self.value else "false"
 
 
-@dataclass(frozen=True, slots=True)
-class NumberLiteral:
-    position: int
+class NumberLiteral(_Placed, frozen=True):
     value: Number
 
     def __str__(self) -> str:
         return self.value.text
 
 
-@dataclass(frozen=True, slots=True)
-class String:
-    position: int
+class String(_Placed, frozen=True):
     quoted: str
     value: str
 
@@ -68,22 +62,18 @@ class String:
         return self.quoted
 
 
-@dataclass(frozen=True, slots=True)
-class Field:
+class Field(_Placed, frozen=True):
     """`.a.b`: fields of the cursor."""
 
-    position: int
     path: tuple[str, ...]
 
     def __str__(self) -> str:
         return "".join(f".{name}" for name in self.path)
 
 
-@dataclass(frozen=True, slots=True)
-class Variable:
+class Variable(_Placed, frozen=True):
     """`$x.a`: a variable, and fields of it."""
 
-    position: int
     name: str
     path: tuple[str, ...]
 
@@ -91,22 +81,18 @@ class Variable:
         return ".".join((self.name, *self.path))
 
 
-@dataclass(frozen=True, slots=True)
-class Identifier:
+class Identifier(_Placed, frozen=True):
     """A function's name."""
 
-    position: int
     name: str
 
     def __str__(self) -> str:
         return self.name
 
 
-@dataclass(frozen=True, slots=True)
-class Chain:
+class Chain(_Placed, frozen=True):
     """`(pipeline).a.b` or `function.a`: fields of a value."""
 
-    position: int
     operand: Pipeline | Identifier
     path: tuple[str, ...]
 
@@ -115,25 +101,21 @@ class Chain:
         return ".".join((operand, *self.path))
 
 
-@dataclass(frozen=True, slots=True)
-class Command:
+class Command(_Placed, frozen=True):
     """One stage of a pipeline: a value, or a function and its arguments."""
 
-    position: int
     arguments: tuple[Operand, ...]
 
     def __str__(self) -> str:
         return " ".join(f"({item})" if isinstance(item, Pipeline) else str(item) for item in self.arguments)
 
 
-@dataclass(frozen=True, slots=True)
-class Pipeline:
+class Pipeline(_Placed, frozen=True):
     """Commands, each of which gets the value of the one before.
 
     `declares` are the variables that get the last value.
     """
 
-    position: int
     declares: tuple[str, ...]
     assigns: bool
     commands: tuple[Command, ...]
@@ -146,49 +128,39 @@ class Pipeline:
 Operand = Dot | Nil | Bool | NumberLiteral | String | Field | Variable | Identifier | Chain | Pipeline
 
 
-@dataclass(frozen=True, slots=True)
-class Text:
-    position: int
+class Text(_Placed, frozen=True):
     text: str
 
 
-@dataclass(frozen=True, slots=True)
-class Action:
+class Action(_Placed, frozen=True):
     """`{{pipeline}}`: printed, unless it declares variables."""
 
-    position: int
     pipeline: Pipeline
 
     def __str__(self) -> str:
         return f"{{{{{self.pipeline}}}}}"
 
 
-@dataclass(frozen=True, slots=True)
-class Break:
-    position: int
+class Break(_Placed, frozen=True):
+    """`{{break}}`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Continue:
-    position: int
+class Continue(_Placed, frozen=True):
+    """`{{continue}}`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Branch:
+class Branch(_Placed, frozen=True):
     """`if`, `with` or `range`, as `keyword` says. `otherwise` is None if there is no else."""
 
-    position: int
     keyword: str
     pipeline: Pipeline
     body: tuple[Node, ...]
     otherwise: tuple[Node, ...] | None
 
 
-@dataclass(frozen=True, slots=True)
-class Invoke:
+class Invoke(_Placed, frozen=True):
     """`{{template "name" pipeline}}`."""
 
-    position: int
     name: str
     pipeline: Pipeline | None
 
