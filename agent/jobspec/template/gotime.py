@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime, timedelta
 from typing import NamedTuple
 
 RFC3339 = "2006-01-02T15:04:05Z07:00"
@@ -25,7 +25,9 @@ MONTHS = (
 )
 # fmt: on
 WEEKDAYS = ("Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday")
-_DAYS_BEFORE = (0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365)
+_CYCLE_YEARS = 400  # the Gregorian calendar repeats after these
+_CYCLE_DAYS = 146_097
+_EPOCH = date(1970, 1, 1)
 
 # Each alternative is one element of a layout. The order matters if one begins with another. The lookaheads are those of
 # Go: "Month" is a word, "_2006" is an underscore and a year, ".0001" is not a fraction.
@@ -164,36 +166,17 @@ _WRITERS: Mapping[str, Callable[[Civil], str]] = {
 }
 
 
-def is_leap(year: int) -> bool:
-    """Return whether the year has a 29 February."""
-    return year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
-
-
-def days_in(month: int, year: int) -> int:
-    """Return the number of days in a month, 1 to 12."""
-    if month == 2 and is_leap(year):
-        return 29
-    return _DAYS_BEFORE[month] - _DAYS_BEFORE[month - 1]
-
-
 def days_until(year: int, month: int, day: int) -> int:
     """Return the days from the epoch to a date of the proleptic Gregorian calendar. month in 1..12, day any number."""
-    before = year - 1
-    days = before * 365 + before // 4 - before // 100 + before // 400 + _DAYS_BEFORE[month - 1] + day - 1
-    return days + (1 if month > 2 and is_leap(year) else 0) - 719_162
+    cycles, years = divmod(year - _EPOCH.year, _CYCLE_YEARS)
+    return cycles * _CYCLE_DAYS + (date(_EPOCH.year + years, month, 1) - _EPOCH).days + day - 1
 
 
 def date_of(days: int) -> tuple[int, int, int]:
     """Return year, month and day of a day counted from the epoch."""
-    cycle, rest = divmod(days + 719_162, 146_097)  # 400 years
-    century = min(rest // 36_524, 3)
-    rest -= century * 36_524
-    four, rest = divmod(rest, 1_461)
-    single = min(rest // 365, 3)
-    year = cycle * 400 + century * 100 + four * 4 + single + 1
-    yearday = days - days_until(year, 1, 1)
-    month = next(m for m in range(12, 0, -1) if days >= days_until(year, m, 1))
-    return year, month, yearday - (days_until(year, month, 1) - days_until(year, 1, 1)) + 1
+    cycles, rest = divmod(days, _CYCLE_DAYS)
+    found = _EPOCH + timedelta(days=rest)
+    return found.year + cycles * _CYCLE_YEARS, found.month, found.day
 
 
 def seconds_at(year: int, month: int, day: int, hour: int, minute: int, second: int) -> int:

@@ -6,22 +6,12 @@ local zone.
 
 from __future__ import annotations
 
+import calendar
 import re
 from collections.abc import Sequence
 
 from agent.jobspec.template.errors import ValueRefused
-from agent.jobspec.template.gotime import (
-    ELEMENT,
-    MONTHS,
-    NANOS,
-    WEEKDAYS,
-    GoTime,
-    date_of,
-    days_in,
-    days_until,
-    is_leap,
-    seconds_at,
-)
+from agent.jobspec.template.gotime import ELEMENT, MONTHS, NANOS, WEEKDAYS, GoTime, date_of, days_until, seconds_at
 
 
 def quote(text: str) -> str:
@@ -276,7 +266,7 @@ class _Parse:
     def _month_and_day(self) -> tuple[int, int]:
         if self.yearday < 0:
             return max(self.month, 1), self.day if self.day >= 0 else 1
-        if not 1 <= self.yearday <= (366 if is_leap(self.year) else 365):
+        if not 1 <= self.yearday <= (366 if calendar.isleap(self.year) else 365):
             raise self._error("day-of-year out of range")
         _, month, day = date_of(days_until(self.year, 1, self.yearday))
         if self.month >= 0 and self.month != month:
@@ -292,7 +282,7 @@ class _Parse:
         elif self.half == "AM" and hour == 12:
             hour = 0
         month, day = self._month_and_day()
-        if not 1 <= day <= days_in(month, self.year):
+        if not 1 <= day <= calendar.monthrange(self.year, month)[1]:
             raise self._error("day out of range")
         seconds = seconds_at(self.year, month, day, hour, self.minute, self.second)
         if self.utc:
