@@ -9,6 +9,7 @@ import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from decimal import Decimal
 
 from agent.jobspec.template.budget import Spend
 from agent.jobspec.template.errors import ValueRefused
@@ -243,18 +244,18 @@ def _digits(value: float, verb: str, precision: int | None) -> str:
         number = f"{value:.{places}{verb.lower()}}"
     elif verb in "xX":
         number = _hexadecimal(value, precision)
-    elif verb == "b":
-        number = _binary(value)
     else:
-        raise _BadVerb
+        number = _binary(value)
     return number.upper() if verb.isupper() else number
 
 
 def _format_float(value: float, verb: str, flags: _Flags) -> str:
+    if verb not in "vgGfFeExXb":
+        raise _BadVerb
+    if not math.isfinite(value):
+        return _not_a_number(value, flags)
     precision = flags.precision
     number = _digits(value, verb, precision)
-    if math.isnan(value) or math.isinf(value):
-        return _not_a_number(value, flags)
     sign, number = ("-", number[1:]) if number[0] == "-" else ("+", number)
     if flags.space and sign == "+" and not flags.plus:
         sign = " "
@@ -276,25 +277,11 @@ def _not_a_number(value: float, flags: _Flags) -> str:
 
 def _shortest(value: float, plain: range) -> str:
     """Return the fewest digits that give the same number. plain: the exponents that are not written."""
-    text = repr(value)
-    if math.isnan(value) or math.isinf(value):
-        return text
-    sign = "-" if text[0] == "-" else ""
-    mantissa, _, exponent = text.lstrip("-").partition("e")
-    whole, _, fraction = mantissa.partition(".")
-    digits = (whole + fraction).lstrip("0")
-    point = len(whole) + int(exponent or 0) - (len(whole + fraction) - len(digits))  # digits before the decimal point
-    digits = digits.rstrip("0")
-    if not digits:
-        return sign + "0"
-    if point - 1 not in plain:
-        tail = f".{digits[1:]}" if len(digits) > 1 else ""
-        return f"{sign}{digits[0]}{tail}e{'-' if point < 1 else '+'}{abs(point - 1):02}"
-    if point <= 0:
-        return f"{sign}0.{'0' * -point}{digits}"
-    if len(digits) <= point:
-        return sign + digits.ljust(point, "0")
-    return f"{sign}{digits[:point]}.{digits[point:]}"
+    number = Decimal(repr(value)).normalize()
+    if number.adjusted() in plain:
+        return f"{number:f}"
+    mantissa, _, exponent = f"{number:e}".partition("e")
+    return f"{mantissa}e{int(exponent):+03}"
 
 
 def _keep_point(number: str, verb: str, precision: int | None) -> str:
@@ -309,8 +296,6 @@ def _keep_point(number: str, verb: str, precision: int | None) -> str:
 
 
 def _hexadecimal(value: float, precision: int | None) -> str:
-    if math.isnan(value) or math.isinf(value):
-        return "0"
     sign = "-" if math.copysign(1, value) < 0 else ""
     fraction, exponent = math.frexp(abs(value))
     mantissa, exponent = (int(fraction * (1 << 53)), exponent - 1) if value else (0, 0)
@@ -330,8 +315,6 @@ def _hexadecimal(value: float, precision: int | None) -> str:
 
 
 def _binary(value: float) -> str:
-    if math.isnan(value) or math.isinf(value):
-        return "0"
     fraction, exponent = math.frexp(value)
     mantissa, exponent = (int(fraction * (1 << 53)), exponent - 53) if value else (0, -1074)
     return f"{mantissa}p{exponent:+d}"
