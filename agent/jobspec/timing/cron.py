@@ -96,7 +96,7 @@ class Schedule:
     @property
     def is_once(self) -> bool:
         """Whether the schedule has a single tick."""
-        return isinstance(self.rule, _OnceRule)
+        return self.expression.lower() == _ONCE
 
     def is_tick(self, t: datetime) -> bool:
         """Return whether the schedule has a tick exactly at `t` (aware)."""
@@ -139,7 +139,7 @@ def parse(expr: str, *, location: str = "UTC", start: datetime | None = None) ->
         return Schedule(text, zone.key, _rule(text, zone, start))
     parts, days = split(text)
     rules = tuple(_rule(part, zone, start) for part in parts)
-    if any(isinstance(rule, _OnceRule) for rule in rules):
+    if any(part.lower() == _ONCE for part in parts):
         raise ValueError(f'cron "{_ONCE}" cannot be combined with others, or have exceptions')
     rule = rules[0] if len(rules) == 1 else UnionRule(rules)
     return Schedule(text, zone.key, ExceptRule(rule, days, zone) if days else rule)
@@ -153,7 +153,7 @@ def _rule(text: str, zone: ZoneInfo, start: datetime | None) -> Rule:
     if words and words[0].lower() == "@every":
         return _every(text, words[1:], zone, start)
     if text.lower() == _ONCE:
-        return _OnceRule(_start(start, zone))
+        return ListRule((_start(start, zone),), _ONCE)
     macro = _MACROS.get(text.lower())
     if macro is None and text.startswith("@"):
         known = ", ".join([*_MACROS, _ONCE])
@@ -229,29 +229,6 @@ def _start(start: datetime | None, zone: ZoneInfo) -> datetime:
     if start is None:
         return _EPOCH
     return _instant(start if start.tzinfo else start.replace(tzinfo=zone))
-
-
-# --- @once
-
-
-@dataclass(frozen=True, slots=True)
-class _OnceRule:
-    """A single tick."""
-
-    at: datetime
-
-    def next(self, after: datetime) -> datetime:
-        if after < self.at:
-            return self.at
-        raise NoTick(f"@once has no tick after {after.isoformat()}")
-
-    def prev(self, before: datetime) -> datetime:
-        if before > self.at:
-            return self.at
-        raise NoTick(f"@once has no tick before {before.isoformat()}")
-
-    def count(self, first: datetime, last: datetime) -> int:
-        return int(first <= self.at <= last)
 
 
 # --- cron fields in a zone

@@ -96,15 +96,16 @@ class ListRule:
     """Listed ticks, in order. The first is the start_date: as with cron, it only begins the first data interval."""
 
     times: tuple[datetime, ...]
+    name: str = "schedule.times"  # in messages
 
     def next(self, after: datetime) -> datetime:
         if after >= self.times[-1]:
-            raise NoTick(f"schedule.times has no tick after {after.isoformat()}")
+            raise NoTick(f"{self.name} has no tick after {after.isoformat()}")
         return self.times[bisect_right(self.times, after)]
 
     def prev(self, before: datetime) -> datetime:
         if before <= self.times[0]:
-            raise NoTick(f"schedule.times has no tick before {before.isoformat()}")
+            raise NoTick(f"{self.name} has no tick before {before.isoformat()}")
         return self.times[bisect_left(self.times, before) - 1]
 
     def count(self, first: datetime, last: datetime) -> int:
