@@ -21,6 +21,7 @@ from agent.replication.replica import Replica
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.util.clock import loop_time
+from agent.util.groups import discard_member
 from agent.util.notify import Notify
 from transport.frames import Frame
 from transport.gossip import QUIET, Change, Gossip, MessageMalformed, Metadata, Output, Rumor, RumorTooLarge, State
@@ -226,10 +227,7 @@ class GossipService:
     def _drop(self, key: bytes, report: Report) -> None:
         self._gossip.forget(key, (report.epoch, report.seq), _now_ms())
         del self._reports[key]
-        keys = self._runs[report.run_id]
-        keys.discard(key)
-        if not keys:
-            del self._runs[report.run_id]
+        discard_member(self._runs, report.run_id, key)
 
     def _is_known(self, report: Report) -> bool:
         """Whether the table has this report or a later one, or the attempt is no longer open."""

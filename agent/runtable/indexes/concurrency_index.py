@@ -6,6 +6,7 @@ from typing import Final
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import Run
+from agent.util.groups import discard_member
 
 _EMPTY: Final[dict[str, None]] = {}
 
@@ -51,11 +52,8 @@ class ConcurrencySlots:
         if besides is not self._held:
             self._owed.discard(run.id)
         for kind in (self._active, self._held, self._behind):
-            queue = kind.get(key)
-            if queue is not None and kind is not besides:
-                queue.pop(run.id, None)
-                if not queue:
-                    del kind[key]
+            if kind is not besides:
+                discard_member(kind, key, run.id)
 
     def active(self, job: JobKey) -> dict[str, None]:
         """Return the active runs of a job. Read only."""

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import heapq
 from bisect import bisect_right
-from collections.abc import Callable, Collection, Iterable, Sequence, Sized
-from typing import Final, TypeVar
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Final
 
 from agent.runtable.rows.gate_rows import Gate, GateKind
 from agent.runtable.rows.model import FinishedRow, Origin, Run, TableImage, tick_key
+from agent.util.groups import discard_member
 
 SPARE: Final = 1024
 
@@ -25,8 +26,6 @@ TICK_ORIGINS: Final = frozenset({Origin.SCHEDULE, Origin.REPLAY, Origin.EXTERNAL
 
 `TableImage.ticks` has only that of the schedule; a tick can have several.
 """
-Key = TypeVar("Key")
-Gates = TypeVar("Gates", bound=Sized)
 
 
 def _never(_key: GateKey) -> bool:
@@ -77,9 +76,8 @@ class Awaiting:
         awaited = plan.run_id if plan.kind is GateKind.RUN else (plan.project, plan.job)
         if passed and plan.kind is not GateKind.HTTP:
             self.passed.setdefault(awaited, set()).add(key)
-        elif awaited in self.passed:
-            self.passed[awaited].discard(key)
-            _drop_if_empty(self.passed, awaited)
+        else:
+            discard_member(self.passed, awaited, key)
 
     def _add(self, run_id: str, number: int, gate: Gate) -> None:
         plan = gate.plan
@@ -101,10 +99,8 @@ class Awaiting:
         plan = gate.plan
         key = (run_id, number)
         if plan.kind is GateKind.RUN:
-            self.of_runs.get(plan.run_id, set()).discard(key)
-            _drop_if_empty(self.of_runs, plan.run_id)
-        self.of_jobs.get((plan.project, plan.job), {}).pop(key, None)
-        _drop_if_empty(self.of_jobs, (plan.project, plan.job))
+            discard_member(self.of_runs, plan.run_id, key)
+        discard_member(self.of_jobs, (plan.project, plan.job), key)
 
     def add_run(self, run_id: str, row: Run | FinishedRow) -> None:
         """Add a run, or the small row of a finished one."""
@@ -207,8 +203,3 @@ class Awaiting:
             return False
         gate = run.gates[number]
         return gate.waits and gate.plan.kind is GateKind.HTTP and gate.next_ms == next_ms
-
-
-def _drop_if_empty(index: dict[Key, Gates], awaited: Key) -> None:
-    if awaited in index and not len(index[awaited]):
-        del index[awaited]

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.replay_rows import Replay
+from agent.util.groups import discard_member
 
 if TYPE_CHECKING:
     from agent.runtable.rows.model import Run, TableImage
@@ -76,19 +77,11 @@ class Replaying:
 
     def remove_run(self, run: Run) -> None:
         """Remove a run that has left the table, or is about to get another name of its job."""
-        runs = self._runs.get(run.replay)
         if run.is_passenger:
-            self._passengers[run.batch].remove(run.id)
-            if not self._passengers[run.batch]:
-                del self._passengers[run.batch]
-        elif runs is not None:
-            runs.discard(run.id)
-            if not runs:
-                del self._runs[run.replay]
-            of_job = self.jobs_with_runs[run.project, run.job]
-            of_job.discard(run.id)
-            if not of_job:
-                del self.jobs_with_runs[run.project, run.job]
+            discard_member(self._passengers, run.batch, run.id)
+        elif run.replay in self._runs:
+            discard_member(self._runs, run.replay, run.id)
+            discard_member(self.jobs_with_runs, (run.project, run.job), run.id)
             self._update(run.replay)
 
     def index(self, replay: Replay) -> None:
@@ -108,9 +101,7 @@ class Replaying:
         self.going.remove(replay.id)
         self.repairs.pop(replay.id, None)
         for job in replay.plan.jobs:
-            del self.of_jobs[job.project, job.job][replay.id]
-            if not self.of_jobs[job.project, job.job]:
-                del self.of_jobs[job.project, job.job]
+            discard_member(self.of_jobs, (job.project, job.job), replay.id)
 
     def drop(self, replay: Replay) -> None:
         """Remove a replay that has left the table."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.rows.model import Run
+from agent.util.groups import discard_member
 
 
 class ScheduleChanges(ChangeList):
@@ -26,11 +27,7 @@ class ScheduleChanges(ChangeList):
 
     def follow(self, key: str, after: str) -> None:
         """Record after which job a schedule runs, "" = after none."""
-        old = self._after.pop(key, "")
-        if old:
-            self.followers[old].discard(key)
-            if not self.followers[old]:
-                del self.followers[old]
+        discard_member(self.followers, self._after.pop(key, ""), key)
         if after:
             self._after[key] = after
             self.followers.setdefault(after, set()).add(key)
@@ -44,8 +41,6 @@ class ScheduleChanges(ChangeList):
         """Remove a run that has left the table."""
         if run.catching_up:
             key = f"{run.project}/{run.job}"
-            runs = self.catching_up[key]
-            runs.discard(run.id)
-            if not runs:
-                del self.catching_up[key]
+            discard_member(self.catching_up, key, run.id)
+            if key not in self.catching_up:
                 self.add(key)  # the next tick need not be caught up any more

@@ -14,6 +14,7 @@ from typing import Final
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import TableRead
+from agent.util.groups import discard_member
 from agent.util.table_names import DATE, WILDCARD
 
 Writer = tuple[JobKey, str]  # a job, and a resource that it writes
@@ -90,9 +91,7 @@ class Readers:
     def remove(self, key: JobKey, names: Iterable[str]) -> None:
         """Remove a job with the names that it was added with."""
         for shelf in set(map(_shelf, names)):
-            self._readers[shelf].remove(key)
-            if not self._readers[shelf]:
-                del self._readers[shelf]
+            discard_member(self._readers, shelf, key)
 
     def of(self, destinations: Iterable[str]) -> set[JobKey]:
         """Return at least the jobs that read one of these resources, by any rules."""
