@@ -46,14 +46,7 @@ def missed(table: Table, cmd: c.ScheduleTicks) -> None:
     for place, new in enumerate(cmd.missed):
         ticks = missed_range(row.missed, new.last_ms)
         if ticks is not None and ticks.reason not in SILENT:
-            subject = Subject(
-                id="",
-                project=cmd.project,
-                namespace=run.namespace,
-                job=cmd.job,
-                bundle=run.bundle,
-                scheduled_at_ms=ticks.first_ms,
-            )
+            subject = notifications.of_ticks(cmd, run, ticks.first_ms)
             _notify(table, subject, EventKind.MISSED, place, _rules(run.wants), ticks)
 
 
@@ -66,14 +59,7 @@ def filled(table: Table, replay: Replay) -> None:
             continue
         for place, ticks in enumerate(row.missed):
             if ticks.reason not in SILENT and _has_all(job, ticks):
-                subject = Subject(
-                    id="",
-                    project=job.project,
-                    namespace=run.namespace,
-                    job=job.job,
-                    bundle=job.bundle,
-                    scheduled_at_ms=ticks.first_ms,
-                )
+                subject = notifications.of_ticks(job, run, ticks.first_ms)
                 resolving = (rule for rule in _rules(run.wants) if rule.resolves)
                 _notify(table, subject, EventKind.RESOLVED, place, resolving, ticks)
 
@@ -109,14 +95,7 @@ def overdue(table: Table, cmd: c.TickOverdue) -> str:
         return "early"
     row = rows.schedules[key]
     run = cmd.run
-    subject = Subject(
-        id="",
-        project=cmd.project,
-        namespace=run.namespace,
-        job=cmd.job,
-        bundle=run.bundle,
-        scheduled_at_ms=cmd.tick_ms,
-    )
+    subject = notifications.of_ticks(cmd, run, cmd.tick_ms)
     reason, why = _why_no_run(row, cmd.tick_ms)
     fields: dict[str, str | int] = {
         "state": NoRun.MISSING.value,
