@@ -9,7 +9,6 @@ import re
 import unicodedata
 from dataclasses import dataclass
 from enum import StrEnum
-from functools import cache
 
 from agent.jobspec.template.literals import go_quote
 
@@ -18,10 +17,18 @@ RIGHT = "}}"
 _LEFT_COMMENT = "/*"
 _RIGHT_COMMENT = "*/"
 _SPACES = " \t\r\n"
+_SPACE_RUN = re.compile(f"[{_SPACES}]*")
 _WORD = "A-Za-z0-9_"
+_WORD_RUN = re.compile(f"[{_WORD}]*")
 _TRIM_MARK = "-"
 _TRIM_LENGTH = 2  # the mark and the required space beside it
 _LONE_FIELD = re.compile(rf"( *+)(?P<field>\.[A-Za-z_][{_WORD}]*+)( *+)(\}}\}})")
+_NUMBER = re.compile(
+    r"[+-]?(?:0[xX][0-9a-fA-F_]*(?:\.[0-9a-fA-F_]*)?(?:[pP][+-]?[0-9_]*)?"  # hexadecimal
+    r"|0[oO][0-7_]*(?:\.[0-7_]*)?"  # octal
+    r"|0[bB][01_]*(?:\.[01_]*)?"  # binary
+    r"|[0-9_]*(?:\.[0-9_]*)?(?:[eE][+-]?[0-9_]*)?)i?"  # decimal; any of the four may be imaginary
+)
 
 
 class Kind(StrEnum):
@@ -68,12 +75,11 @@ _KEYWORDS = frozenset(
 )
 _KEYWORD_OF = {str(kind): kind for kind in _KEYWORDS}
 _PUNCTUATION = {"=": Kind.ASSIGN, "|": Kind.PIPE}
-_QUOTES = {
-    '"': (Kind.STRING, "quoted string"),
-    "'": (Kind.RUNE, "character constant"),
-    "`": (Kind.RAW_STRING, "raw quoted string"),
+_QUOTES = {  # the kind, its name in messages, and the text between the quotes
+    '"': (Kind.STRING, "quoted string", re.compile(r'(?:[^"\\\n]++|\\[^\n])*+')),
+    "'": (Kind.RUNE, "character constant", re.compile(r"(?:[^'\\\n]++|\\[^\n])*+")),
+    "`": (Kind.RAW_STRING, "raw quoted string", re.compile("[^`]*")),
 }
-_QUOTED = {quote: re.compile(rf"(?:[^{quote}\\\n]++|\\[^\n])*+") for quote in "\"'"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,11 +109,6 @@ def is_alphanumeric(char: str) -> bool:
 
 def _describe(char: str) -> str:
     return f"U+{ord(char):04X} '{char}'" if char.isprintable() else f"U+{ord(char):04X}"
-
-
-@cache
-def _run_of(accepted: str) -> re.Pattern[str]:
-    return re.compile(f"[{accepted}]*")
 
 
 class _Stop(Exception):
@@ -219,7 +220,7 @@ class Lexer:
         """Move past a right delimiter and the space that it trims."""
         self._pos += length
         if length > len(RIGHT):
-            self._run(_SPACES)
+            self._skip(_SPACE_RUN)
         self._ignore()
 
     def _action_token(self) -> Token:
@@ -275,25 +276,20 @@ class Lexer:
         raise _Stop(f"unrecognized character in action: {_describe(char)}")
 
     def _space(self) -> Token:
-        self._run(_SPACES)
+        self._skip(_SPACE_RUN)
         self._pos -= 1
         if not self._right_delimiter_length():  # else the last space belongs to the trim mark of the delimiter
             self._pos += 1
         return self._emit(Kind.SPACE)
 
-    def _run(self, accepted: str) -> None:
-        """Move past all characters of a class, written as in a regular expression."""
-        found = _run_of(accepted).match(self._source, self._pos)
+    def _skip(self, pattern: re.Pattern[str]) -> None:
+        """Move past what a pattern matches here, which may be nothing."""
+        found = pattern.match(self._source, self._pos)
         assert found is not None, "the pattern matches everywhere"
         self._pos = found.end()
 
-    def _accept(self, accepted: str) -> bool:
-        found = bool(self._peek()) and self._peek() in accepted
-        self._pos += found
-        return found
-
     def _word(self) -> None:
-        self._run(_WORD)
+        self._skip(_WORD_RUN)
         while is_alphanumeric(self._peek()):
             self._pos += 1
         if not self._at_terminator():
@@ -319,16 +315,8 @@ class Lexer:
         return self._emit(kind)
 
     def _quoted(self, quote: str) -> Token:
-        kind, name = _QUOTES[quote]
-        if kind is Kind.RAW_STRING:
-            end = self._source.find(quote, self._pos)
-            if end < 0:
-                raise _Stop(f"unterminated {name}")
-            self._pos = end + 1
-            return self._emit(kind)
-        content = _QUOTED[quote].match(self._source, self._pos)
-        assert content is not None, "the pattern matches everywhere"
-        self._pos = content.end()
+        kind, name, content = _QUOTES[quote]
+        self._skip(content)
         if self._peek() != quote:
             raise _Stop(f"unterminated {name}")
         self._pos += 1
@@ -346,26 +334,7 @@ class Lexer:
 
     def _scan_number(self) -> bool:
         """Scan what looks like a number. The parser checks whether it is one."""
-        self._accept("+-")
-        digits = "0123456789_"
-        exponent = "eE"
-        if self._accept("0"):
-            if self._accept("xX"):
-                digits = "0123456789abcdefABCDEF_"
-                exponent = "pP"
-            elif self._accept("oO"):
-                digits = "01234567_"
-                exponent = ""
-            elif self._accept("bB"):
-                digits = "01_"
-                exponent = ""
-        self._run(digits)
-        if self._accept("."):
-            self._run(digits)
-        if self._accept(exponent):
-            self._accept("+-")
-            self._run("0123456789_")
-        self._accept("i")
+        self._skip(_NUMBER)
         if is_alphanumeric(self._peek()):
             self._pos += 1
             return False
