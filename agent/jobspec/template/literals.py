@@ -39,7 +39,7 @@ _HEX_FLOAT = re.compile(
 _ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "\\": "\\"}
 _ESCAPED = {char: escape for escape, char in _ESCAPES.items()}
 _ESCAPE = re.compile(
-    r"\\(?:([abfnrtv\\'\"])|x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|([0-7]{3}))", re.DOTALL
+    r"\\(?:([abfnrtv\\'\"])|x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|([0-7]{3}))?", re.DOTALL
 )
 
 
@@ -117,13 +117,11 @@ def parse_rune(text: str) -> Number:
     body = text[1:-1]
     if not body:
         raise ValueRefused("invalid syntax")
-    if body[0] != "\\":
+    escape = _ESCAPE.match(body)
+    if escape is None:
         length = 1
         char = ord(body[0])
     else:
-        escape = _ESCAPE.match(body)
-        if escape is None:
-            raise ValueRefused("invalid syntax")
         length = escape.end()
         char = ord(_unescape(escape, "'"))
         if 0xDC80 <= char <= 0xDCFF:  # a byte, not a character
@@ -140,22 +138,12 @@ def unquote(text: str) -> str:
         return body.replace("\r", "")
     if "\\" not in body:
         return body
-    out = []
-    at = 0
-    while at < len(body):
-        slash = body.find("\\", at)
-        if slash < 0:
-            out.append(body[at:])
-            break
-        escape = _ESCAPE.match(body, slash)
-        if escape is None:
-            raise ValueRefused("invalid syntax")
-        out += [body[at:slash], _unescape(escape, '"')]
-        at = escape.end()
-    return from_bytes(as_bytes("".join(out)))
+    return from_bytes(as_bytes(_ESCAPE.sub(lambda escape: _unescape(escape, '"'), body)))
 
 
 def _unescape(escape: re.Match[str], quote: str) -> str:
+    if not any(escape.groups()):  # a backslash that begins no escape
+        raise ValueRefused("invalid syntax")
     simple, hexadecimal, short, long, octal = escape.groups()
     if simple:
         if simple in "'\"" and simple != quote:
