@@ -211,11 +211,9 @@ class _Parse:
                 self.out_of_range = "second"
                 return
             # A fraction may follow the seconds even if the layout has none.
-            fraction = re.match(r"[.,]([0-9]+)", self.rest)
             upcoming = ELEMENT.search(following)
-            if fraction and not (upcoming and upcoming[0][0] in ".,"):
-                self.nanos = int(fraction[1][:9].ljust(9, "0"))
-                self.rest = self.rest[fraction.end() :]
+            if not (upcoming and upcoming[0][0] in ".,"):
+                self._read_fraction(".9")
 
     def _read_fraction(self, element: str) -> None:
         if element[1] == "0":
