@@ -85,7 +85,7 @@ class Leases:
             watchdog: the client of the watchdog, which this object runs.
         """
         self._watchdog = watchdog
-        self._bound = False  # whether the watchdog knows that this agent is not alone
+        self.bound = False  # whether the watchdog knows that this agent is not alone, and ends its work with the lease
         self.lessee = LeaseHolder()
         self.is_stopping: Callable[[AttemptKey], bool] = lambda _attempt: False  # asks the worker
         self._stops: frozenset[AttemptKey] = frozenset()
@@ -107,11 +107,6 @@ class Leases:
             group.create_task(self._forward_changes(), name="watchdog changes")
             group.create_task(self._request_forever(), name="lease")
             group.create_task(self._declare_losses_forever(), name="lessor")
-
-    @property
-    def bound(self) -> bool:
-        """Whether the watchdog knows that this agent is not alone, and so ends its work with the lease."""
-        return self._bound
 
     async def assume_stopped(self, command: c.AssumeStopped) -> int:
         """Have the leader declare an agent lost before its lease has ended. Returns the index of that loss.
@@ -242,7 +237,7 @@ class Leases:
         Returns when that may change.
         """
         watchdog_changed = self._watchdog.changed()
-        self._bound = False  # at once: until the watchdog answers, it is unknown whether it has the change
+        self.bound = False  # at once: until the watchdog answers, it is unknown whether it has the change
         grace_s = self._table_grace_s
         if not await self._watchdog.renew(FOREVER, row.epoch, grace_s):
             await asyncio.wait((watchdog_changed,), timeout=RETRY_S)
@@ -260,8 +255,8 @@ class Leases:
         """End the time alone: running work has the time of one lease to get its first one, also for the watchdog."""
         now_s = self._boottime_s()
         self.lessee.end_alone(now_s, self._ttl_s)
-        if not self._bound:
-            self._bound = await self._watchdog.bind(now_s + self._ttl_s)
+        if not self.bound:
+            self.bound = await self._watchdog.bind(now_s + self._ttl_s)
             self._changed.notify()
 
     async def _request(self, row: Agent) -> Grant | None:
@@ -283,7 +278,7 @@ class Leases:
         self._changed.notify()
         grant = Grant(granted.ttl_ms / 1000, granted.epoch, granted.commit, granted.stop_ms / 1000)
         until_s = self.lessee.end_with_s(request.nonce, grant)
-        if until_s is None or not self._bound:
+        if until_s is None or not self.bound:
             return None
         if not await self._watchdog.renew(until_s, grant.epoch, grant.stop_s):
             return None  # the work would not be stopped in time if this agent died

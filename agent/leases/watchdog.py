@@ -79,6 +79,7 @@ class Watching(Protocol):
     """What leases need of a watchdog; see the methods of `Watchdog`."""
 
     ready: bool
+    guarded_at_start: frozenset[str]
 
     async def run_forever(self) -> None: ...
     async def guard(self, name: str, guarded: Guarded, *, runs: bool = False) -> str: ...
@@ -87,8 +88,6 @@ class Watching(Protocol):
     async def bind(self, until_s: float) -> bool: ...
     async def fenced(self, name: str) -> bool | None: ...
     def changed(self) -> asyncio.Future[None]: ...
-    @property
-    def guarded_at_start(self) -> frozenset[str]: ...
 
 
 class Watchdog:
@@ -99,7 +98,8 @@ class Watchdog:
         self._data = data.absolute()
         self._guarded: dict[str, Guarded] = {}
         self._fenced: dict[str, int] = {}
-        self._guarded_at_start: frozenset[str] = frozenset()
+        # Attempts that earlier processes of this agent had registered with the watchdog that was taken over first.
+        self.guarded_at_start: frozenset[str] = frozenset()
         self._numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self._writer: asyncio.StreamWriter | None = None
@@ -164,11 +164,6 @@ class Watchdog:
                 return bool(stopped)
             await asyncio.wait((changed,), timeout=CHECK_S)
 
-    @property
-    def guarded_at_start(self) -> frozenset[str]:
-        """Attempts that earlier processes of this agent had registered with the watchdog that was taken over first."""
-        return self._guarded_at_start
-
     def changed(self) -> asyncio.Future[None]:
         """Return a future that completes when `ready` changes or an attempt was fenced. Get it before you check."""
         return self._changed.next()
@@ -206,8 +201,8 @@ class Watchdog:
             self._send({"do": "retire"})
             raise NoWatchdog(f"replacing watchdog {state.get('pid')}, which has another version")
         self.pid = state["pid"]
-        if not self._guarded_at_start:
-            self._guarded_at_start = frozenset(state["guards"]) | state["fenced"].keys()
+        if not self.guarded_at_start:
+            self.guarded_at_start = frozenset(state["guards"]) | state["fenced"].keys()
         self._fenced.update(state["fenced"])
         listening = asyncio.ensure_future(self._listen(reader))
         try:

@@ -63,7 +63,7 @@ class Gossip:
         """
         self._config = config
         self.swim = Swim(config, member, metadata, rng, now_ms, incarnation)
-        self._rumors = Rumors(config)
+        self.rumors = Rumors(config)  # the provisional ones; only change them with `broadcast` and `forget`
         self._gossip_ms = now_ms + rng(config.gossip_ms)
         self._sync_ms = now_ms  # a new member knows nothing yet
         self._next_member = 0
@@ -94,14 +94,9 @@ class Gossip:
         return self.swim.detector.health
 
     @property
-    def rumors(self) -> Rumors:
-        """The provisional rumors, to iterate over, count and look up by key. `broadcast` and `forget` change them."""
-        return self._rumors
-
-    @property
     def unsent(self) -> int:
         """The number of news still to be sent on. A member that leaves keeps ticking until it is 0, or for a second."""
-        return len(self.swim.table.queue) + len(self._rumors.queue)
+        return len(self.swim.table.queue) + len(self.rumors.queue)
 
     # -- actions -------------------------------------------------------------------------------------------------------
 
@@ -123,11 +118,11 @@ class Gossip:
 
     def broadcast(self, rumor: Rumor, now_ms: int) -> bool:
         """Send a rumor to all members. Returns False if this or a later version is known. Raises RumorTooLarge."""
-        return self._rumors.receive(rumor, now_ms)
+        return self.rumors.receive(rumor, now_ms)
 
     def forget(self, key: bytes, version: tuple[int, int], now_ms: int) -> None:
         """Drop a key's rumor up to this version and refuse it for a while, because the truth is known."""
-        self._rumors.forget(key, version, now_ms)
+        self.rumors.forget(key, version, now_ms)
 
     # -- inputs --------------------------------------------------------------------------------------------------------
 
@@ -156,7 +151,7 @@ class Gossip:
             self.swim.table.expire(now_ms)
             for to in self.swim.partners():
                 self._request_sync(to, now_ms)
-        self._rumors.expire(now_ms)
+        self.rumors.expire(now_ms)
         return self._output()
 
     def step(self, payload: bytes, sender: int, now_ms: int) -> Output:
@@ -165,7 +160,7 @@ class Gossip:
         body = message.body
         synced = isinstance(body, SyncAnswer | SyncRest)
         updates = [update for update in message.updates if self.swim.receive(update, now_ms, synced=synced)]
-        rumors = [rumor for rumor in message.rumors if self._rumors.receive(rumor, now_ms)]
+        rumors = [rumor for rumor in message.rumors if self.rumors.receive(rumor, now_ms)]
         self._new_rumors += rumors
         if isinstance(body, SyncRequest):
             self._answer_sync(sender, body, now_ms)
@@ -195,7 +190,7 @@ class Gossip:
             bytes_left -= size(updates[0])
         limit = self._config.retransmits(self.swim.living)
         others, used = self.swim.table.queue.take(bytes_left, limit)
-        rumors, _used = self._rumors.queue.take(bytes_left - used, limit)
+        rumors, _used = self.rumors.queue.take(bytes_left - used, limit)
         if updates or others or rumors or not isinstance(body, Broadcast):
             self._out.append((to, encode(Message(body, updates + others, rumors))))
 
@@ -203,7 +198,7 @@ class Gossip:
         """Begin an exchange with the next page of members and of rumors."""
         members = self._member_versions()
         ids, next_member = page(members, self._next_member)
-        rumors = self._rumors.versions()
+        rumors = self.rumors.versions()
         keys, next_rumor = page(rumors, self._next_rumor)
         request = SyncRequest(
             MemberPage(
@@ -224,16 +219,16 @@ class Gossip:
         their_members = {member: (incarnation, int(state)) for member, incarnation, state in member_page.marks}
         their_rumors = {key: (epoch, seq) for key, epoch, seq in rumor_page.marks}
         members = self._member_versions()
-        rumors = self._rumors.versions()
+        rumors = self.rumors.versions()
         member_ids = newer(members, their_members, member_page.first, member_page.until)
         rumor_keys = newer(rumors, their_rumors, rumor_page.first, rumor_page.until)
         updates, next_member, room = fitting(
             member_ids, lambda member: self._outgoing(member, now_ms), self._config.sync_bytes
         )
-        missing_rumors, next_rumor, _ = fitting(rumor_keys, self._rumors.__getitem__, room)
+        missing_rumors, next_rumor, _ = fitting(rumor_keys, self.rumors.__getitem__, room)
         answer = SyncAnswer(
             [member for member, version in their_members.items() if version > members.get(member, NOTHING)],
-            [key for key, version in their_rumors.items() if version > self._rumors.known(key)],
+            [key for key, version in their_rumors.items() if version > self.rumors.known(key)],
             next_member,
             next_rumor,
         )
@@ -245,11 +240,11 @@ class Gossip:
         If the other side had more than fitted, begin the next exchange at once.
         """
         members = self._member_versions()
-        rumors = self._rumors.versions()
+        rumors = self.rumors.versions()
         ids = [member for member in answer.members if member in members]
         keys = [key for key in answer.rumors if key in rumors]
         updates, _, room = fitting(ids, lambda member: self._outgoing(member, now_ms), self._config.sync_bytes)
-        requested, _, _ = fitting(keys, self._rumors.__getitem__, room)
+        requested, _, _ = fitting(keys, self.rumors.__getitem__, room)
         if updates or requested:
             self._out.append((to, encode(Message(SyncRest(), updates, requested))))
         if useful and (answer.next_member is not None or answer.next_rumor is not None):
