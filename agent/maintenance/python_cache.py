@@ -11,9 +11,11 @@ import logging
 import os
 import shutil
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
+
+from agent.util.files import closing_fd
 
 log = logging.getLogger(__name__)
 
@@ -60,10 +62,5 @@ def _folder(root: Path, path: Path) -> Iterator[int]:
         yield descriptor
 
 
-@contextmanager
-def _opened(name: str, flags: int, folder: int | None) -> Iterator[int]:
-    descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | flags, dir_fd=folder)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
+def _opened(name: str, flags: int, folder: int | None) -> AbstractContextManager[int]:
+    return closing_fd(os.open(name, os.O_RDONLY | os.O_NOFOLLOW | flags, dir_fd=folder))

@@ -15,6 +15,7 @@ from agent.jobspec.errors import Problem, Severity
 from agent.project.capture_marks import NEVER_SENT, is_capture
 from agent.project.layout import ASSETS, almost_named
 from agent.project.sent_files import EXECUTE_BITS, LEFTOVER
+from agent.util.files import closing_fd
 
 LINK: Final = "is a link to a folder and is ignored; copy the folder here, or link its files"
 _PIECE_BYTES: Final = 1024 * 1024
@@ -142,14 +143,11 @@ def entries_in(
 
 def _read_all(path: Path | str, size: int) -> bytes:
     """Return the bytes of a file, with half the system calls of `open`. size: the expected one. Raises OSError."""
-    file = os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0))
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0))) as file:
         pieces = [os.read(file, size + 1)]
         while len(pieces[0]) != size and (piece := os.read(file, _PIECE_BYTES)):  # a pipe, or it has changed
             pieces.append(piece)
         return b"".join(pieces)
-    finally:
-        os.close(file)
 
 
 def location(path: Path) -> Path:

@@ -33,7 +33,7 @@ from agent.jobspec.limits import ASSET_BYTES_MAX
 from agent.store.errors import BlobDamaged, BlobError, BlobMissing, BlobTooLarge, is_full
 from agent.store.packs.blob_pack import BlobPack
 from agent.store.packs.pack_file import PackDamaged, SyncFailed
-from agent.util.files import write_all
+from agent.util.files import closing_fd, write_all
 from executors.host import sync_data
 
 log = logging.getLogger(__name__)
@@ -372,11 +372,8 @@ class BlobStore:
         self._sync_directory(path.parent)
 
     def _sync_directory(self, path: Path) -> None:
-        file = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
+        with closing_fd(os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)) as file:
             self._sync(file)
-        finally:
-            os.close(file)
 
     def _sync(self, file: int) -> None:
         try:

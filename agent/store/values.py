@@ -21,7 +21,7 @@ from typing import IO, Final
 import msgspec
 from crc32c import crc32c
 
-from agent.util.files import write_whole
+from agent.util.files import closing_fd, write_whole
 from agent.util.value_file import PIECE_BYTES, Held
 
 Opener = Callable[[], IO[bytes]]  # opens the file that a task has written, for reading
@@ -107,11 +107,8 @@ class ValueStore:
         write_whole(self._folder / f"{held.id}.json", msgspec.json.encode(held).decode(), replace=True)
 
     def _sync(self, path: Path) -> None:
-        fd = os.open(path, os.O_RDONLY)
-        try:
+        with closing_fd(os.open(path, os.O_RDONLY)) as fd:
             self._fsync(fd)
-        finally:
-            os.close(fd)
 
     def read(self, value_id: str, offset: int, size: int) -> bytes:
         """Return a range of a value, unchecked."""

@@ -32,7 +32,7 @@ from agent.runtable.rows.catalog_rows import tested_project
 from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.rows.model import Run, policy_of
 from agent.store.errors import BlobMissing
-from agent.util.files import ignore_umasks, remove_tree, sync_file_system, write_all
+from agent.util.files import closing_fd, ignore_umasks, remove_tree, sync_file_system, write_all
 from agent.util.kept_names import KEEP, folder_label, folder_name, keys_in, terms_of, uses_folder, volume_label
 from agent.worker.attempt import LocalAttempt
 from agent.worker.reporter import Network
@@ -263,11 +263,8 @@ def _with_marks(folders: Mapping[str, Path], rows: Mapping[str, KeptFolder]) -> 
 def _read_mark(files: Path) -> str:
     """Return the mark of a folder; "" = it has none that can be read."""
     with suppress(OSError):
-        fd = os.open(files / KEPT_MARK, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-        try:
+        with closing_fd(os.open(files / KEPT_MARK, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)) as fd:
             text = os.read(fd, 64).decode(errors="replace")
-        finally:
-            os.close(fd)
         if _MARK.fullmatch(text) and not files.is_symlink():
             return text
     return ""
