@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -28,6 +27,7 @@ from agent.store.logs import LogRef, LogStore, is_written
 from agent.util.ids import AttemptKey
 from agent.util.pacing import in_batches
 from agent.util.threads import Threads
+from executors.exit_waiters import pause
 from executors.log_segments import Segments
 
 log = logging.getLogger(__name__)
@@ -117,7 +117,8 @@ class Archiver:
                 await self._try_to_search()
             key = next((key for key in self._pending if self._closed(*key)), None)
             if key is None:
-                await self._idle()
+                self._added.clear()
+                await pause(self._added, IDLE_S)
                 continue
             try:
                 await self._put(self._archive, key)
@@ -146,12 +147,6 @@ class Archiver:
             await self.search()
         except StoreError as error:
             log.warning("the disk could not be searched for output to archive", extra={"error": str(error)})
-
-    async def _idle(self) -> None:
-        self._added.clear()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(IDLE_S):
-                await self._added.wait()
 
     async def _put(self, archive: Archive, key: AttemptKey) -> None:
         """Archive one log. Raises ArchiveError. Errors of this disk are logged, and a later search tries again."""

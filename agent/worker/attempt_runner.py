@@ -7,7 +7,6 @@ end.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
@@ -56,6 +55,7 @@ from agent.worker.start.wanted import NoInput
 from agent.worker.workspaces import WorkspaceLost, Workspaces
 from executors.base import AttemptSpec, Backlogged, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
+from executors.exit_waiters import pause
 from executors.given import NAME as GIVEN
 from prime._contract import COMPLETE, DROPPED, OUTPUTS_FACT
 from prime._dag_contract import ASKS
@@ -188,7 +188,7 @@ class AttemptRunner:
                 except DiskFull as error:
                     _note_full_disk(attempt, error)
                 await self._records.forget(attempt)
-                await _pause(attempt)
+                await pause(attempt.stop, FULL_WAIT_S)
         finally:
             DISK_FULL.forget(attempt.key)
 
@@ -315,7 +315,7 @@ class AttemptRunner:
                     if not is_full(error):
                         raise
                     _note_full_disk(attempt, error)
-                await _pause(attempt)
+                await pause(attempt.stop, FULL_WAIT_S)
             return None
         finally:
             DISK_FULL.forget(attempt.key)
@@ -556,10 +556,3 @@ class AttemptRunner:
 def _note_full_disk(attempt: LocalAttempt, error: Exception) -> None:
     DISK_FULL.note(attempt.key, str(error))
     log.warning("the disk is full; an attempt is waiting", extra={**attempt.fields(), "error": str(error)})
-
-
-async def _pause(attempt: LocalAttempt) -> None:
-    """Wait until the next check of a full disk, or until the attempt is to be stopped."""
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(FULL_WAIT_S):
-            await attempt.stop.wait()

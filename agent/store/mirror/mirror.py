@@ -44,6 +44,7 @@ from agent.store.history.history import START, History, HistoryGap, HistoryRow, 
 from agent.store.mirror import tables
 from agent.store.mirror.fencing import Claim, FencedOut, Fencing, Writer
 from agent.store.mirror.rows import MirroredAttempt, MirroredInstance, MirroredRun, MirrorStatus
+from executors.exit_waiters import pause
 
 __all__ = [
     "FencedOut",
@@ -466,8 +467,6 @@ async def run(
             working = True
             missing = progress.missing
             if progress.missing is not None or not progress.behind:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(idle_s):  # `wait_for` of 3.11 may lose a cancellation at the wake-up
-                        await wake.wait()
+                await pause(wake, idle_s)
     finally:
         await asyncio.to_thread(thread.shutdown)
