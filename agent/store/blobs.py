@@ -27,7 +27,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Final
 
 from agent.jobspec.limits import ASSET_BYTES_MAX
 from agent.store.errors import BlobDamaged, BlobError, BlobMissing, BlobTooLarge, is_full
@@ -137,7 +137,7 @@ class BlobStore:
         except FileNotFoundError:
             return []
 
-    def open(self, digest: str) -> BinaryIO:
+    def open(self, digest: str) -> io.BufferedIOBase:
         """Open a blob without checking its bytes. Raises OSError."""
         try:
             return self.path(digest).open("rb")
@@ -157,7 +157,7 @@ class BlobStore:
     def pieces(self, digest: str) -> Iterator[bytes]:
         """Yield a blob's bytes in pieces, after all of them were checked. Raises BlobMissing, BlobDamaged."""
         with _reading(self.root, digest), self.open(digest) as file:
-            _check(self.root, digest, _name_of_file(file), file.tell())
+            _check(self.root, digest, hashlib.file_digest(file, "sha256").hexdigest(), file.seek(0, os.SEEK_END))
             file.seek(0)
             while piece := file.read(_READ_BYTES):
                 yield piece
@@ -417,13 +417,6 @@ def _check(root: Path, digest: str, found: str, size: int) -> None:
             f"blob {digest} in {root}: its {size} bytes do not match its name: the disk has changed them. "
             "Check the disk, then apply the job again, which replaces damaged blobs."
         )
-
-
-def _name_of_file(file: BinaryIO) -> str:
-    found = hashlib.sha256()
-    while piece := file.read(_READ_BYTES):
-        found.update(piece)
-    return found.hexdigest()
 
 
 def _is_sound(file: int, digest: str) -> bool:
