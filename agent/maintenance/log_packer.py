@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from agent.maintenance.log_archiver import Archiver
@@ -23,22 +23,15 @@ QUIET_MS: Final = 30_000  # since the last write: most readers and the archiver 
 SCAN_SHARE: Final = 100  # without a pack each pass reads all logs, and may take a hundredth of the time
 
 
+@dataclass(eq=False)
 class LogPacker:
     """The packer of this agent's logs. closed: see `Archiver`."""
 
-    def __init__(
-        self,
-        logs: LogStore,
-        replica: Replica,
-        keep: LogKeep,
-        closed: Callable[[str, str, int], bool],
-        archiver: Archiver,
-    ) -> None:
-        self._logs = logs
-        self._replica = replica
-        self._keep = keep
-        self._closed = closed
-        self._archiver = archiver
+    logs: LogStore
+    replica: Replica
+    keep: LogKeep
+    closed: Callable[[str, str, int], bool]
+    archiver: Archiver
 
     async def run_forever(self) -> None:
         """Pack at intervals. Failures are logged and tried again. Ends when cancelled."""
@@ -50,18 +43,18 @@ class LogPacker:
                 log.warning("ended output cannot be packed", extra={"error": str(error)})
             rested_s = began_s + SCAN_SHARE * (loop_time() - began_s)
             await asyncio.sleep(EVERY_S)
-            while not self._logs.packs() and loop_time() < rested_s:  # noqa: ASYNC110 - the level has no event
+            while not self.logs.packs() and loop_time() < rested_s:  # noqa: ASYNC110 - the level has no event
                 await asyncio.sleep(EVERY_S)
 
     async def pack(self, quiet_ms: int = QUIET_MS) -> None:
         """Pack the ended logs that have not been written for this time. Raises StoreError."""
 
         async def ended(logs: list[LogRef]) -> list[LogRef]:
-            now_ms = self._replica.clock.host_ms()  # the times of files are the host's, which may have been set back
-            quiet = [one for one in logs if abs(now_ms - one.written_ms) >= quiet_ms and self._closed(*one.key)]
+            now_ms = self.replica.clock.host_ms()  # the times of files are the host's, which may have been set back
+            quiet = [one for one in logs if abs(now_ms - one.written_ms) >= quiet_ms and self.closed(*one.key)]
             # An unknown run may still arrive, and with it the period of its job: a handed-over log can be here first.
-            may_come = bool(self._replica.history.missing) or self._replica.leader == NONE
-            known = [one for one in await self._keep.with_jobs(quiet) if one.job or not may_come]
-            return await asyncio.to_thread(lambda: [replace(one, archive=self._archiver.holder(one)) for one in known])
+            may_come = bool(self.replica.history.missing) or self.replica.leader == NONE
+            known = [one for one in await self.keep.with_jobs(quiet) if one.job or not may_come]
+            return await asyncio.to_thread(lambda: [replace(one, archive=self.archiver.holder(one)) for one in known])
 
-        await self._logs.pack(ended)
+        await self.logs.pack(ended)

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import contextmanager, nullcontext
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from agent.client.client import Client
@@ -47,10 +47,11 @@ def only_executor(executor: str) -> tuple[tuple[str, str], ...]:
     return tuple((other, executor) for other in sorted({PROCESS, DEFAULT_EXECUTOR, KUBERNETES} - {executor}))
 
 
+@dataclass(eq=False)
 class Runner:
     """The runner of a project's tests.
 
-    Args:
+    Attributes:
         index: the jobs of the project.
         environment: where tests run.
         clients: returns a client for the hosts of an environment.
@@ -59,39 +60,29 @@ class Runner:
         plain: a private agent runs in plain mode.
     """
 
-    def __init__(
-        self,
-        index: JobIndex,
-        environment: Environment,
-        clients: Callable[[str], Client],
-        *,
-        at_a_time: int,
-        keep: bool = False,
-        plain: bool = False,
-    ) -> None:
-        self._index = index
-        self._environment = environment
-        self._clients = clients
-        self._at_a_time = at_a_time
-        self._keep = keep
-        self._plain = plain
-        self.kept: PrivateAgent | None = None  # a private agent that keeps running, because a test has failed
+    index: JobIndex
+    environment: Environment
+    clients: Callable[[str], Client]
+    at_a_time: int
+    keep: bool = False
+    plain: bool = False
+    kept: PrivateAgent | None = None  # a private agent that keeps running, because a test has failed
 
     def run(self, cases: Sequence[Case]) -> Generator[Outcome, None, None]:
         """Yield the result of each test as soon as it has ended. Closing the iterator ends the tests that run.
 
         Raises ClientError if there is no agent, or if it runs no tests.
         """
-        with_runs = running(self._environment, cases)
-        cases = [_in_environment(case, self._environment) for case in cases]
+        with_runs = running(self.environment, cases)
+        cases = [_in_environment(case, self.environment) for case in cases]
         with self._engine(with_runs) if with_runs else nullcontext() as engine:  # a private agent starts meanwhile
-            yield from (run_compiled(self._index, case) for case in cases if case.scope is Scope.NONE or case.skip)
+            yield from (run_compiled(self.index, case) for case in cases if case.scope is Scope.NONE or case.skip)
             if engine is not None:
                 yield from self._run(engine(), with_runs)
 
     def _run(self, engine: Engine, cases: Sequence[Case]) -> Iterator[Outcome]:
-        with ThreadPoolExecutor(self._at_a_time) as pool:
-            futures = [pool.submit(run_case, engine, self._index, case) for case in cases]
+        with ThreadPoolExecutor(self.at_a_time) as pool:
+            futures = [pool.submit(run_case, engine, self.index, case) for case in cases]
             try:
                 yield from (future.result() for future in as_completed(futures))
             finally:
@@ -101,16 +92,16 @@ class Runner:
     @contextmanager
     def _engine(self, cases: Sequence[Case]) -> Iterator[Callable[[], Engine]]:
         """Start an agent if the environment has none. Yields a function that waits until it is ready."""
-        if self._environment.host:
-            yield lambda: Engine(self._clients(self._environment.host), keep=self._keep)
+        if self.environment.host:
+            yield lambda: Engine(self.clients(self.environment.host), keep=self.keep)
             return
         adopt_context(os.environ)
-        with PrivateAgent(*self._executors(cases), plain=self._plain) as agent:
+        with PrivateAgent(*self._executors(cases), plain=self.plain) as agent:
             engine: Engine | None = None
 
             def ready() -> Engine:
                 nonlocal engine
-                engine = Engine(Client([agent.url]), keep=self._keep)
+                engine = Engine(Client([agent.url]), keep=self.keep)
                 return engine
 
             yield ready
@@ -120,7 +111,7 @@ class Runner:
 
     def _executors(self, cases: Sequence[Case]) -> tuple[list[str], str]:
         """Return the executors that a private agent needs, and what stands in for others."""
-        own = self._environment.executor
+        own = self.environment.executor
         if own:
             return [own], ",".join(map("=".join, only_executor(own)))
         wanted = self._wanted(cases)
@@ -137,10 +128,10 @@ class Runner:
         found = set()
         for case in cases:
             try:
-                given = given_for(self._index, jobs_of(self._index, case), case)
+                given = given_for(self.index, jobs_of(self.index, case), case)
                 for address in (address for address, one in given.items() if one is World.REAL):
-                    name = self._index.in_job(address.job, address.name)
-                    found |= {one.executor for one in self._index.instances(address.job) if one.name == name}
+                    name = self.index.in_job(address.job, address.name)
+                    found |= {one.executor for one in self.index.instances(address.job) if one.name == name}
             except (SpecError, PluginError):
                 continue  # an error of the test, which tells it
         return found

@@ -10,6 +10,7 @@ import logging
 import math
 import os
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -27,34 +28,27 @@ BATCH_MAX: Final = 64
 BATCH_S: Final = 1.0  # attempts that are due within this time are removed together, with one sync of the journal
 
 
+@dataclass(eq=False)
 class AttemptCleaner:
-    """The cleaner for attempts whose end the table has applied."""
+    """The cleaner for attempts whose end the table has applied.
 
-    def __init__(
-        self,
-        executors: Mapping[str, Executor],
-        journal: Journal,
-        journaled: Callable[[Callable[[], Any]], Awaitable[Any]],
-        attempts: Path,
-        keep_s: float,
-    ) -> None:
-        """Create a cleaner.
+    Attributes:
+        journaled: runs a call in the journal's thread.
+        attempts: the root of the attempts' directories.
+    """
 
-        Args:
-            journaled: runs a call in the journal's thread.
-            attempts: the root of the attempts' directories.
-        """
-        self._executors = executors
-        self._journal = journal
-        self._journaled = journaled
-        self._attempts = attempts
-        self._keep_s = keep_s
-        self._waiting: list[tuple[float, str, str, Path]] = []  # (remove at, name, executor, directory), oldest first
-        self._added = asyncio.Event()
+    executors: Mapping[str, Executor]
+    journal: Journal
+    journaled: Callable[[Callable[[], Any]], Awaitable[Any]]
+    attempts: Path
+    keep_s: float
+    # (remove at, name, executor, directory), oldest first
+    _waiting: list[tuple[float, str, str, Path]] = field(default_factory=list)
+    _added: asyncio.Event = field(default_factory=asyncio.Event)
 
     def add(self, name: str, executor: str, directory: Path) -> None:
         """Schedule the removal of an ended attempt, `keep_s` seconds from now. executor: "" = none knows it."""
-        self._waiting.append((loop_time() + self._keep_s, name, executor, directory))
+        self._waiting.append((loop_time() + self.keep_s, name, executor, directory))
         self._added.set()
 
     async def run_forever(self) -> None:
@@ -92,12 +86,12 @@ class AttemptCleaner:
         for _, name, kind, directory in due:
             if directory in left and not await self._is_removed_by_engine(kind, name, directory):
                 removed.remove((name, directory))
-        await self._journaled(partial(self._journal.forget, [name for name, _ in removed]))
+        await self.journaled(partial(self.journal.forget, [name for name, _ in removed]))
         del self._waiting[: len(due)]
 
     async def _is_removed(self, kind: str, name: str, directory: Path) -> bool:
         """Remove an attempt from its engine. Returns False if that fails: the next start tries it again."""
-        executor = self._executors.get(kind)
+        executor = self.executors.get(kind)
         if executor is None:
             return True
         try:
@@ -112,12 +106,12 @@ class AttemptCleaner:
     def _remove_directories(self, directories: list[Path]) -> list[Path]:
         """Remove directories, and return those of which something is left."""
         for directory in directories:
-            AttemptFolder(directory).remove(self._attempts)
+            AttemptFolder(directory).remove(self.attempts)
         return [directory for directory in directories if os.path.lexists(directory)]
 
     async def _is_removed_by_engine(self, kind: str, name: str, directory: Path) -> bool:
         """Remove the files that a container has written as another user. After False the next start tries it again."""
-        executor: object = self._executors.get(kind)
+        executor: object = self.executors.get(kind)
         why = "the agent's user may not delete them"
         try:
             if isinstance(executor, Privileged):

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Final
 
 from agent.replication.replica import Replica
@@ -29,28 +30,20 @@ class WorkspaceLost(Exception):
     """The folder of a run is not on this agent's disk any more."""
 
 
+@dataclass(eq=False)
 class Workspaces:
-    """The keeper of one agent's workspaces."""
+    """The keeper of one agent's workspaces. has_work: returns whether an attempt of a run may be running here."""
 
-    def __init__(
-        self,
-        replica: Replica,
-        disk: WorkspaceDisk,
-        executors: Mapping[str, Executor],
-        agent_id: str,
-        has_work: Callable[[str], bool],
-    ) -> None:
-        """Create a keeper. has_work: returns whether an attempt of a run may be running on this agent."""
-        self._replica = replica
-        self.disk = disk
-        self._executors = executors
-        self._agent_id = agent_id
-        self._has_work = has_work
-        self._runs: dict[str, str] = {}  # by workspace, the last run that has used it
-        self._discarded: dict[str, float] = {}  # by workspace, when to try its removal
-        self._opening = asyncio.Lock()
-        self._sweeping = asyncio.Lock()
-        self._opened = asyncio.Event()
+    replica: Replica
+    disk: WorkspaceDisk
+    executors: Mapping[str, Executor]
+    agent_id: str
+    has_work: Callable[[str], bool]
+    _runs: dict[str, str] = field(default_factory=dict)  # by workspace, the last run that has used it
+    _discarded: dict[str, float] = field(default_factory=dict)  # by workspace, when to try its removal
+    _opening: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _sweeping: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _opened: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def open(self, attempt: LocalAttempt, run: Run) -> None:
         """Give an attempt the workspace of its run. Fail hooks and teardowns also run if it is lost.
@@ -64,7 +57,7 @@ class Workspaces:
         name = workspace.name
         attempt.workspace = None
         async with self._opening:
-            is_here = workspace.agent == self._agent_id and not workspace.gone
+            is_here = workspace.agent == self.agent_id and not workspace.gone
             if is_here and await asyncio.to_thread(self.disk.has_other_user, name, attempt.user):
                 if instance.plan.needs_files:
                     why = "the user of its namespace has changed since the workspace was made"
@@ -82,17 +75,17 @@ class Workspaces:
         """Make durable what an attempt has written, if later instances may need it. Raises WorkspaceLost."""
         workspace = run.workspace
         instance = run.instance(attempt.instance)
-        if workspace is None or workspace.agent != self._agent_id or instance is None or not instance.plan.needs_files:
+        if workspace is None or workspace.agent != self.agent_id or instance is None or not instance.plan.needs_files:
             return
         try:
             await asyncio.to_thread(self.disk.sync, workspace.name)
         except FileNotFoundError:
             raise WorkspaceLost(self._gone(workspace.name)) from None
         except OSError as error:
-            raise WorkspaceLost(f"the workspace on {self._agent_id} cannot be written to disk: {error}") from error
+            raise WorkspaceLost(f"the workspace on {self.agent_id} cannot be written to disk: {error}") from error
 
     def _gone(self, name: str) -> str:
-        return f"the workspace {self.disk.files(name)} on {self._agent_id} is gone; `prime run retry` starts over"
+        return f"the workspace {self.disk.files(name)} on {self.agent_id} is gone; `prime run retry` starts over"
 
     async def run_forever(self) -> None:
         """Delete each workspace when it is due. The table must be fresh. Ends when cancelled."""
@@ -104,10 +97,10 @@ class Workspaces:
             if not (self._runs or self._discarded):
                 self._opened.clear()
                 await self._opened.wait()
-            changed = self._replica.changed()
+            changed = self.replica.changed()
             next_ms = await self.sweep()
             await asyncio.sleep(PAUSE_S)
-            await asyncio.wait({changed}, timeout=max(0, min(next_ms - self._replica.settled_ms(), AGAIN_MS)) / 1000)
+            await asyncio.wait({changed}, timeout=max(0, min(next_ms - self.replica.settled_ms(), AGAIN_MS)) / 1000)
 
     async def sweep(self) -> float:
         """Delete the workspaces that are due. Return when the next one is."""
@@ -115,7 +108,7 @@ class Workspaces:
             return await self._sweep()
 
     async def _sweep(self) -> float:
-        now_ms = self._replica.settled_ms()
+        now_ms = self.replica.settled_ms()
         due_ms = {name: await self._due_ms(name) for name in tuple(self._runs)}
         self._discard([name for name, at_ms in due_ms.items() if at_ms <= now_ms])
         for name in [name for name, at_ms in self._discarded.items() if at_ms <= now_ms]:
@@ -127,7 +120,7 @@ class Workspaces:
 
     async def _due_ms(self, name: str) -> float:
         """Return when a workspace can be deleted, as far as its last run is concerned."""
-        replica = self._replica
+        replica = self.replica
         run_id = self._runs[name]
         run = replica.table.rows.runs.get(run_id)
         if run is not None:
@@ -143,11 +136,11 @@ class Workspaces:
 
     def _discard(self, names: list[str]) -> None:
         """Discard workspaces, unless a repair has taken them over. No command is applied between check and rename."""
-        users = {_name_of(run): run.id for run in self._replica.table.rows.runs.values()} if names else {}
+        users = {_name_of(run): run.id for run in self.replica.table.rows.runs.values()} if names else {}
         for name in names:
             if name and name in users:
                 self._runs[name] = users[name]
-            elif not self._has_work(self._runs[name]):
+            elif not self.has_work(self._runs[name]):
                 try:
                     self._discarded[self.disk.discard(name)] = 0
                 except OSError as error:
@@ -162,7 +155,7 @@ class Workspaces:
         folders = [self.disk.files(name)]
         if await asyncio.to_thread((volumes := volumes_beside(folders[0])).exists):
             folders.append(volumes)
-        for executor in self._executors.values():
+        for executor in self.executors.values():
             if isinstance(executor, Privileged):
                 try:
                     for folder in folders:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
 from typing import Any, Final
@@ -38,42 +39,28 @@ CHECK_S: Final = 600.0  # between checks of engines that agents share
 CLUSTER_LABEL: Final = "io.prime.cluster"
 
 
+@dataclass(eq=False)
 class OrphanCleaner:
-    """The cleaner of one worker's orphans, used at its start and whenever an engine becomes available."""
+    """The cleaner of one worker's orphans, used at its start and whenever an engine becomes available.
 
-    def __init__(
-        self,
-        replica: Replica,
-        journal: Journal,
-        journaled: Callable[[Callable[[], Any]], Awaitable[Any]],
-        executors: Mapping[str, Executor],
-        preparer: Preparer,
-        cleanup: AttemptCleaner,
-        settings: Settings,
-        lease: LeaseGuard,
-        *,
-        local_names: Callable[[], Collection[str]],
-        changed: Callable[[], None],
-    ) -> None:
-        """Create a cleaner.
+    Attributes:
+        journaled: runs a call in the journal's thread.
+        local_names: returns the names of the attempts that have their own task.
+        changed: called when an orphan has ended.
+    """
 
-        Args:
-            journaled: runs a call in the journal's thread.
-            local_names: returns the names of the attempts that have their own task.
-            changed: called when an orphan has ended.
-        """
-        self._replica = replica
-        self._journal = journal
-        self._journaled = journaled
-        self._executors = executors
-        self._preparer = preparer
-        self._cleanup = cleanup
-        self._settings = settings
-        self._lease = lease
-        self._local_names = local_names
-        self._changed = changed
-        self.ended_epoch = 0  # all work of this epoch and earlier ones has ended
-        self.closing: set[str] = set()  # names of attempts that are no longer wanted and not yet proven ended
+    replica: Replica
+    journal: Journal
+    journaled: Callable[[Callable[[], Any]], Awaitable[Any]]
+    executors: Mapping[str, Executor]
+    preparer: Preparer
+    cleanup: AttemptCleaner
+    settings: Settings
+    lease: LeaseGuard
+    local_names: Callable[[], Collection[str]]
+    changed: Callable[[], None]
+    ended_epoch: int = 0  # all work of this epoch and earlier ones has ended
+    closing: set[str] = field(default_factory=set)  # names of unwanted attempts that are not yet proven ended
 
     async def end_lost_epoch(self) -> None:
         """End the work of the lost epoch, then wait for the next applied command.
@@ -81,8 +68,8 @@ class OrphanCleaner:
         This agent was declared lost before it came back. The table has every attempt of that epoch, because the loss
         was committed after all of them. Attempts of a later epoch are checked once the agent has a lease.
         """
-        changed = self._replica.changed()
-        row = self._replica.table.rows.agents[self._settings.agent_id]
+        changed = self.replica.changed()
+        row = self.replica.table.rows.agents[self.settings.agent_id]
         if row.lost and row.epoch > self.ended_epoch:
             waiting = self._waiting_names()
             async with asyncio.TaskGroup() as group:
@@ -94,7 +81,7 @@ class OrphanCleaner:
                     ):
                         group.create_task(self._end(name, intent))
             self.ended_epoch = row.epoch
-            self._changed()
+            self.changed()
         await asyncio.shield(changed)
 
     def _waiting_names(self) -> set[str]:
@@ -102,9 +89,9 @@ class OrphanCleaner:
 
         Either their job has chosen that, or they cannot be fenced.
         """
-        table = self._replica.table
+        table = self.replica.table
         names = set()
-        for run_id, name in table.assigned.get(self._settings.agent_id, ()):
+        for run_id, name in table.assigned.get(self.settings.agent_id, ()):
             run = table.rows.runs[run_id]
             instance = run.instance(name)
             attempt = instance.open_attempt if instance is not None else None
@@ -114,12 +101,12 @@ class OrphanCleaner:
 
     async def _open_intents(self) -> list[tuple[str, Intent]]:
         """Return the attempts that the journal has as intended and not ended."""
-        return open_intents(await self._journaled(self._journal.entries))
+        return open_intents(await self.journaled(self.journal.entries))
 
     async def _end(self, name: str, intent: Intent) -> None:
         """Stop an attempt. Returns once its end is proven."""
-        executor = self._executors[intent.executor]  # the agent starts only with all executors that its journal names
-        directory = self._preparer.directory(intent.run_id, intent.instance, intent.number)
+        executor = self.executors[intent.executor]  # the agent starts only with all executors that its journal names
+        directory = self.preparer.directory(intent.run_id, intent.instance, intent.number)
         fields = {
             "run": intent.run_id,
             "instance": intent.instance,
@@ -127,14 +114,14 @@ class OrphanCleaner:
             "executor": intent.executor,
         }
         log.warning("an attempt that is no longer assigned to this agent is stopped", extra=fields)
-        await until_stopped(lambda: executor.stop(name, directory, self._lease.stop_grace_s), fields)
+        await until_stopped(lambda: executor.stop(name, directory, self.lease.stop_grace_s), fields)
 
     async def end_closed(self, group: asyncio.TaskGroup) -> None:
         """Clean up attempts that the table has closed, and end strays. Call it after a start, once there is a lease."""
-        checked = set(self._local_names())
-        for name in await self._lease.guarded_before() - checked:
-            if await self._journaled(partial(self._journal.get, name)) is None:  # it was never started
-                await self._lease.release(name)
+        checked = set(self.local_names())
+        for name in await self.lease.guarded_before() - checked:
+            if await self.journaled(partial(self.journal.get, name)) is None:  # it was never started
+                await self.lease.release(name)
         for name, intent in await self._open_intents():
             if name not in checked:
                 checked.add(name)
@@ -143,42 +130,40 @@ class OrphanCleaner:
                     continue
                 self.closing.add(name)
                 group.create_task(self._close(name, intent))
-        for entry in await self._journaled(self._journal.entries):
+        for entry in await self.journaled(self.journal.entries):
             if entry.name in checked:
                 continue
             checked.add(entry.name)
             if entry.payload is None:
-                await self._journaled(partial(self._journal.forget, [entry.name]))
+                await self.journaled(partial(self.journal.forget, [entry.name]))
                 continue
             intent = msgspec.msgpack.decode(entry.payload, type=Intent)
             if await self.is_adopted_elsewhere(*intent.key):
                 await self.forget_adopted(entry.name, *intent.key)
             else:
                 await self._clean_up(entry.name, intent)
-        await self.end_strays(self._executors)
+        await self.end_strays(self.executors)
 
     async def _close(self, name: str, intent: Intent) -> None:
         """End an attempt that the table closed while this agent was away."""
         await self._end(name, intent)
         self.closing.discard(name)
         await self._clean_up(name, intent)
-        self._changed()
+        self.changed()
 
     async def _clean_up(self, name: str, intent: Intent) -> None:
-        self._cleanup.add(
-            name, intent.executor, self._preparer.directory(intent.run_id, intent.instance, intent.number)
-        )
-        await self._lease.release(name)
+        self.cleanup.add(name, intent.executor, self.preparer.directory(intent.run_id, intent.instance, intent.number))
+        await self.lease.release(name)
 
     async def is_adopted_elsewhere(self, run_id: str, instance: str, number: int) -> bool:
         """Whether an attempt of this agent now belongs to another agent, or did when it ended."""
-        run = self._replica.run(run_id)
+        run = self.replica.run(run_id)
         if run is None:
-            row = await asyncio.to_thread(self._replica.history.get, run_id)
+            row = await asyncio.to_thread(self.replica.history.get, run_id)
             run = run_of(row) if row is not None else None
         found = run.instance(instance) if run is not None else None
         attempt = found.attempt(number) if found is not None else None
-        if attempt is None or attempt.agent == self._settings.agent_id:
+        if attempt is None or attempt.agent == self.settings.agent_id:
             return False
         return bool(attempt.earlier or (attempt.open and attempt.engine))  # or will be: an ephemeral agent joined anew
 
@@ -187,10 +172,10 @@ class OrphanCleaner:
         fields = {"run": run_id, "instance": instance, "attempt": number}
         log.info("another agent has adopted an attempt", extra=fields)
         try:
-            await asyncio.to_thread(self._preparer.forget, run_id, instance, number)
+            await asyncio.to_thread(self.preparer.forget, run_id, instance, number)
         except (StoreError, OSError) as error:
             log.warning("files of an adopted attempt cannot be removed", extra={**fields, "error": str(error)})
-        await self._journaled(partial(self._journal.forget, [name]))
+        await self.journaled(partial(self.journal.forget, [name]))
 
     async def check_forever(self) -> None:
         """End attempts in shared engines that the table has closed, in case their agent no longer exists.
@@ -198,13 +183,13 @@ class OrphanCleaner:
         Only attempts that two checks in a row have found are ended: by then their agent has normally removed them.
         Returns at once without shared engines; else ends when cancelled.
         """
-        shared = [kind for kind, executor in self._executors.items() if isinstance(executor, Adoptable)]
+        shared = [kind for kind, executor in self.executors.items() if isinstance(executor, Adoptable)]
         previous = dict.fromkeys(shared, frozenset[str]())
         while shared:
             await asyncio.sleep(CHECK_S)
             for kind in shared:
                 try:
-                    closed = await self.closed_in(self._executors[kind])
+                    closed = await self.closed_in(self.executors[kind])
                 except Exception as error:
                     self._log_strays_left(kind, error)
                     continue
@@ -213,12 +198,12 @@ class OrphanCleaner:
 
     async def closed_in(self, executor: Executor) -> frozenset[str]:
         """Return attempts in a shared engine that the table has closed. Raises ExecutorError, Refusal."""
-        if self._replica.table.rows.pause is not None:  # a live cluster may have the same id and generation
+        if self.replica.table.rows.pause is not None:  # a live cluster may have the same id and generation
             return frozenset()
-        labels = {key: value for key, value in self._settings.labels.items() if key == CLUSTER_LABEL}
+        labels = {key: value for key, value in self.settings.labels.items() if key == CLUSTER_LABEL}
         names = await executor.list_names(labels)
-        await self._replica.caught_up()  # now the table has everything that was assigned before the engine was asked
-        table = self._replica.table
+        await self.replica.caught_up()  # now the table has everything that was assigned before the engine was asked
+        table = self.replica.table
         open_names = {
             attempt_name(table, run.id, instance.plan.name, instance.open_attempt.number)
             for run in table.rows.runs.values()
@@ -234,11 +219,11 @@ class OrphanCleaner:
         Engines that agents share are skipped: there an attempt may belong to another agent now.
         """
         for kind in kinds:
-            executor = self._executors[kind]
+            executor = self.executors[kind]
             if isinstance(executor, Adoptable):
                 continue
             try:
-                names = await executor.list_names(self._settings.labels)
+                names = await executor.list_names(self.settings.labels)
             except Exception as error:  # asked again when it answers, and at the next start
                 if not isinstance(error, EngineUnreachable) or await self._has_used(kind):
                     self._log_strays_left(kind, error)
@@ -246,29 +231,29 @@ class OrphanCleaner:
             await self._end_all(names, kind)
 
     async def _end_all(self, names: frozenset[str], kind: str) -> None:
-        for name in names - set(self._local_names()):
-            if await self._journaled(partial(self._journal.get, name)) is None:
+        for name in names - set(self.local_names()):
+            if await self.journaled(partial(self.journal.get, name)) is None:
                 try:
-                    await self._end_stray(name, self._executors[kind])
+                    await self._end_stray(name, self.executors[kind])
                 except Exception as error:
                     self._log_strays_left(kind, error)
 
     async def _has_used(self, kind: str) -> bool:
         """Whether this agent recently got work for an executor. An engine that was never available has no strays."""
 
-        unfinished = self._replica.runs_not_in_history()
-        row = self._replica.table.rows.agents.get(self._settings.agent_id)
+        unfinished = self.replica.runs_not_in_history()
+        row = self.replica.table.rows.agents.get(self.settings.agent_id)
         if row is not None and row.ephemeral:  # it has a new id at each start, and the history is on other agents
             return any(self._was_assigned(run, kind) for run in unfinished)
 
         def has_used() -> bool:
-            finished = map(run_of, self._replica.history.list(RunFilter(), RECENT_RUNS_MAX)[0])
+            finished = map(run_of, self.replica.history.list(RunFilter(), RECENT_RUNS_MAX)[0])
             return any(self._was_assigned(run, kind) for run in chain(unfinished, finished))
 
         return await asyncio.to_thread(has_used)
 
     def _was_assigned(self, run: Run, kind: str) -> bool:
-        own_id = self._settings.agent_id
+        own_id = self.settings.agent_id
         return any(
             instance.plan.executor == kind and any(attempt.agent == own_id for attempt in instance.attempts)
             for instance in run.instances
@@ -284,7 +269,7 @@ class OrphanCleaner:
     async def _end_stray(self, name: str, executor: Executor) -> None:
         log.warning("an attempt without a record is stopped", extra={"attempt": name, "executor": executor.kind})
         key = key_of(name)
-        directory = self._settings.attempts / "stray" / name if key is None else self._preparer.directory(*key)
+        directory = self.settings.attempts / "stray" / name if key is None else self.preparer.directory(*key)
         await executor.stop(name, directory, 0)
         await executor.remove(name, directory)
-        await self._cleanup.remove_files(executor.kind, name, directory)
+        await self.cleanup.remove_files(executor.kind, name, directory)
