@@ -17,6 +17,7 @@ from agent.executor_registry import executors_of
 from agent.preflight.findings import Finding, Level, nearest_existing
 from agent.store.archive import Archive
 from agent.store.errors import ArchiveAway, BackupStoreAway, MirrorError
+from agent.store.run_records import run_of
 from executors.base import Checkable, Executor
 from executors.docker_engine.docker_context import adopt_context
 from executors.errors import EngineUnreachable, ExecutorError
@@ -61,10 +62,9 @@ async def _problems(executor: Executor) -> list[str]:
 def database(settings: LoadedSettings) -> Iterator[Finding]:
     """Try what the mirror does in the database."""
     from agent.store.mirror.mirror import Mirror  # only an agent with a database needs its libraries
-    from agent.store.run_records import mirrored
 
     try:
-        Mirror(settings.config.database, mirrored).check()
+        Mirror(settings.config.database, run_of).check()
     except MirrorError as error:
         yield Finding(settings.where("database"), f"{error}; check the URL and the rights: docs/reference/storage.md")
 

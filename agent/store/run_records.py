@@ -1,4 +1,4 @@
-"""Conversion of a run to the history's row and to the mirror's rows."""
+"""Conversion between a run and the history's row."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from agent.runtable.table import unpack_run
 from agent.store.errors import HistoryError
 from agent.store.history import history
 from agent.store.history.summaries import RunSummary
-from agent.store.mirror.rows import MirroredAttempt, MirroredInstance, MirroredRun
 
 
 def history_row(index: int, ordinal: int, finished: FinishedRun) -> history.HistoryRow:
@@ -49,30 +48,3 @@ def summary_of(run: Run) -> RunSummary:
     """Return a run without its instances, whether it has ended or not."""
     times = run.scheduled_at_ms, run.created_at_ms, run.started_at_ms, run.finished_at_ms
     return RunSummary(run.id, run.project, run.job, run.origin, run.state, *times)
-
-
-def mirrored(row: history.HistoryRow) -> MirroredRun:
-    """Return what the database shows of a run in addition to its own row."""
-    return MirroredRun(
-        tuple(
-            MirroredInstance(
-                name=instance.plan.name,
-                type=instance.plan.kind.value,
-                state=instance.state.value,
-                reason=instance.reason.value if instance.reason is not None else None,
-                attempts=tuple(
-                    MirroredAttempt(
-                        number=attempt.number,
-                        agent=attempt.agent,
-                        state=attempt.state.value,
-                        reason=attempt.reason.value if attempt.reason is not None else None,
-                        exit_code=attempt.exit_code,
-                        started_at_ms=attempt.started_at_ms,
-                        finished_at_ms=attempt.finished_at_ms,
-                    )
-                    for attempt in instance.attempts
-                ),
-            )
-            for instance in run_of(row).instances
-        )
-    )

@@ -11,7 +11,7 @@ from agent.maintenance.mirror_sync import Mirroring
 from agent.runtable import commands as c
 from agent.store.history.history import START
 from agent.store.mirror.mirror import Mirror
-from agent.store.run_records import mirrored as decode
+from agent.store.run_records import run_of as decode
 from tests.cluster.replicas import Cluster, Member, cluster, drop_log, finish
 from tests.framework.virtual_time import in_virtual_time
 from tests.framework.waiting import async_until

@@ -11,26 +11,53 @@ import pytest
 
 from agent.store.history.history import History, HistoryRow
 from agent.store.mirror.fencing import Owner, Writer
-from agent.store.mirror.mirror import Mirror, MirroredAttempt, MirroredInstance, MirroredRun, open_database
+from agent.store.mirror.mirror import Mirror, open_database
 
 TABLES = ("prime_runs", "prime_instances", "prime_attempts", "prime_fence", "prime_gaps", "prime_schema")
 NOON_MS = 1_656_936_610_010  # 2022-07-04T12:10:10.010Z
 
 
-def decode(finished: HistoryRow) -> MirroredRun:
-    return msgspec.msgpack.decode(finished.record, type=MirroredRun)
+class Attempt(msgspec.Struct):
+    number: int
+    agent: str
+    state: str
+    reason: str | None
+    exit_code: int | None
+    started_at_ms: int | None
+    finished_at_ms: int | None
+
+
+class Plan(msgspec.Struct):
+    name: str
+    kind: str
+
+
+class Instance(msgspec.Struct):
+    plan: Plan
+    state: str
+    reason: str | None
+    attempts: tuple[Attempt, ...]
+
+
+class Run(msgspec.Struct):
+    """The fields of the run table's `Run` that the mirror reads."""
+
+    instances: tuple[Instance, ...]
+
+
+def decode(finished: HistoryRow) -> Any:
+    return msgspec.msgpack.decode(finished.record, type=Run)
 
 
 def ended(index: int, ordinal: int = 0, tries: int = 1, **fields: Any) -> HistoryRow:
     """A run of two instances whose task was tried `tries` times."""
     attempts = tuple(
-        MirroredAttempt(n, "agent-1", "failed", "exit_code", n, NOON_MS + n, NOON_MS + n + 1)
-        for n in range(1, tries + 1)
+        Attempt(n, "agent-1", "failed", "exit_code", n, NOON_MS + n, NOON_MS + n + 1) for n in range(1, tries + 1)
     )
-    held = MirroredRun(
+    held = Run(
         (
-            MirroredInstance("bq2bq", "task", "success", None, attempts),
-            MirroredInstance("notify", "fail", "skipped", None, ()),
+            Instance(Plan("bq2bq", "task"), "success", None, attempts),
+            Instance(Plan("notify", "fail"), "skipped", None, ()),
         )
     )
     finished = HistoryRow(

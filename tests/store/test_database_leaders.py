@@ -7,12 +7,13 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from agent.store.errors import MirrorError
 from agent.store.history.history import START, History, HistoryGap, HistoryRow, end_of
-from agent.store.mirror.mirror import FencedOut, Mirror, MirroredRun, Progress, open_database
+from agent.store.mirror.mirror import FencedOut, Mirror, Progress, open_database
 from tests.store.mirrors import TABLES, decode, ended, mirrored, query, step_all, url, writer
 
 pytestmark = pytest.mark.system
@@ -61,7 +62,7 @@ def test_p5_an_old_leader_in_the_middle_of_its_step_and_a_new_one_write_each_row
     second.append(runs)
     inside, go = threading.Event(), threading.Event()
 
-    def slow(run: HistoryRow) -> MirroredRun:
+    def slow(run: HistoryRow) -> Any:
         inside.set()
         assert go.wait(20)
         return decode(run)

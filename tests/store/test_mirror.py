@@ -18,12 +18,13 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from agent.store.errors import HistoryError, MirrorError
 from agent.store.history.history import START, History, HistoryRow
-from agent.store.mirror.mirror import FencedOut, Mirror, MirroredRun, Progress, open_database, run
+from agent.store.mirror.mirror import FencedOut, Mirror, Progress, open_database, run
 from tests.framework.pgbouncer import pgbouncer
 from tests.framework.postgresql import NoDatabase, without_database
 from tests.framework.waiting import async_until, set_again
@@ -357,7 +358,8 @@ WRITER = """
 import os, signal, sys
 from pathlib import Path
 sys.path[:0] = sys.argv[1].split(os.pathsep)
-from agent.store.mirror.mirror import Mirror, MirroredAttempt, MirroredInstance, MirroredRun
+from agent.store.mirror.mirror import Mirror
+from tests.store.mirrors import Attempt, Instance, Plan, Run
 from agent.store.history.history import History
 from agent.store.mirror.fencing import Owner, Writer
 from dataclasses import replace
@@ -369,8 +371,8 @@ def decode(run):
     decoded += 1
     if decoded == die_at:
         os.kill(os.getpid(), signal.SIGKILL)  # rows of this step are written, its transaction is not
-    return MirroredRun((MirroredInstance("task", "task", run.state, None,
-        (MirroredAttempt(1, "a", run.state, None, 0, 1, 2),)),))
+    return Run((Instance(Plan("task", "task"), run.state, None,
+        (Attempt(1, "a", run.state, None, 0, 1, 2),)),))
 history, mirror = History.open(path), Mirror(url, decode)
 first = history.get("RUN1-0")
 while True:
@@ -591,7 +593,7 @@ def test_cancelling_waits_for_the_step_under_way(history: History, url: str) -> 
     async def main() -> None:
         loop, inside, go = asyncio.get_running_loop(), asyncio.Event(), threading.Event()
 
-        def slow(finished: HistoryRow) -> MirroredRun:
+        def slow(finished: HistoryRow) -> Any:
             loop.call_soon_threadsafe(inside.set)
             assert go.wait(20)
             return decode(finished)

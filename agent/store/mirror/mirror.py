@@ -39,20 +39,18 @@ from peewee import (
     chunked,
 )
 
+from agent.runtable.rows.model import Run
 from agent.store.errors import HistoryError, MirrorError
 from agent.store.history.history import START, History, HistoryGap, HistoryRow, Position
 from agent.store.mirror import tables
 from agent.store.mirror.fencing import Claim, FencedOut, Fencing, Writer
-from agent.store.mirror.rows import MirroredAttempt, MirroredInstance, MirroredRun, MirrorStatus
+from agent.store.mirror.rows import MirrorStatus
 from executors.exit_waiters import pause
 
 __all__ = [
     "FencedOut",
     "Mirror",
     "MirrorStatus",
-    "MirroredAttempt",
-    "MirroredInstance",
-    "MirroredRun",
     "Progress",
     "open_database",
     "run",
@@ -174,7 +172,7 @@ class Mirror:
     url: see the module. decode: returns the content of a record; it must not raise for records of this prime.
     """
 
-    def __init__(self, url: str, decode: Callable[[HistoryRow], MirroredRun]) -> None:
+    def __init__(self, url: str, decode: Callable[[HistoryRow], Run]) -> None:
         self._database = open_database(url)
         self._decode = decode
         self.name = _redacted(url)
@@ -397,7 +395,7 @@ class Mirror:
             return False
         return True
 
-    def _decoded(self, run: HistoryRow) -> MirroredRun:
+    def _decoded(self, run: HistoryRow) -> Run:
         try:
             return self._decode(run)
         except Exception as error:

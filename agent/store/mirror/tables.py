@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from peewee import AutoField, BigIntegerField, CompositeKey, Field, Model, TextField
 
+from agent.runtable.rows.model import Run as TableRun
 from agent.store.history.history import HistoryRow
-from agent.store.mirror.rows import MirroredRun
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -196,17 +196,17 @@ def run_row(generation: int, run: HistoryRow) -> dict[str, Any]:
     return _row(Run, run, generation=generation, log_index=run.index)
 
 
-def instance_rows(run_id: str, content: MirroredRun) -> Iterable[dict[str, Any]]:
+def instance_rows(run_id: str, content: TableRun) -> Iterable[dict[str, Any]]:
     """Yield the rows of a run's instances."""
     for instance in content.instances:
-        yield _row(Instance, instance, run_id=run_id)
+        yield _row(Instance, instance, run_id=run_id, name=instance.plan.name, type=instance.plan.kind)
 
 
-def attempt_rows(run_id: str, content: MirroredRun) -> Iterable[dict[str, Any]]:
+def attempt_rows(run_id: str, content: TableRun) -> Iterable[dict[str, Any]]:
     """Yield the rows of a run's attempts."""
     for instance in content.instances:
         for attempt in instance.attempts:
-            yield _row(Attempt, attempt, run_id=run_id, instance=instance.name)
+            yield _row(Attempt, attempt, run_id=run_id, instance=instance.plan.name)
 
 
 def _row(model: type[Model], source: object, **given: object) -> dict[str, Any]:
