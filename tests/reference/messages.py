@@ -23,7 +23,6 @@ HEAD: Final = """\
 REFERENCE: Final = frozenset(  # their texts are in docs/
     {
         "Metric",
-        "ReadRoute",
         "Route",
         "SharedOption",
         "_setting",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Container
+from typing import Final
 
 import msgspec
 from aiohttp import web
@@ -12,7 +13,7 @@ from agent.api import views
 from agent.api.schemas import catalog_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
-from agent.api.server.routing import JOBS_BODY_BYTES_MAX, ReadRoute, Route, Within, catch_up, context_of
+from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Routes, Within, catch_up, context_of
 from agent.days.problems.revision_plans import plan_revisions
 from agent.jobspec.files.job import dump_job
 from agent.jobspec.files.plugin import BUILTIN, Plugin, PluginKind
@@ -34,6 +35,9 @@ from agent.service.tests import owns
 from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
 
+_P = "/api/v1/projects/{project}"
+ROUTES: Final = Routes()
+
 
 def job_file(sent: s.JobSpecFile) -> JobFile:
     """Convert a submitted job file."""
@@ -41,7 +45,9 @@ def job_file(sent: s.JobSpecFile) -> JobFile:
     return JobFile(sent.path, sent.yaml, sent.assets, parents, sent.executable, sent.files, sent.archives, sent.matches)
 
 
+@ROUTES.read("/api/v1/projects", "listProjects", Within.FILTERED)
 async def _list_projects(request: web.Request, _parameters: s.ReadQuery) -> c.ProjectsView:
+    """List the projects the caller can access."""
     who = caller(request)
     rows = sorted(context_of(request).service.catalog.projects().items())
     return c.ProjectsView(projects=[_project(request, name, row) for name, row in rows if _is_visible(who, name, row)])
@@ -61,12 +67,16 @@ def _project(request: web.Request, name: str, row: Project) -> c.ProjectView:
     return views.project(name, msgspec.structs.replace(row, namespaces=namespaces), environment)
 
 
+@ROUTES.read(_P, "showProject", Within.IN_PROJECT)
 async def _show_project(request: web.Request, _parameters: s.ReadQuery) -> c.ProjectView:
+    """Get a project."""
     name = request.match_info["project"]
     return _project(request, name, context_of(request).service.catalog.project(name))
 
 
+@ROUTES.add("PUT", _P, "putProject", Role.USER, Within.PROJECT, refusals=(409, 422))
 async def _put_project(request: web.Request, sent: c.ProjectBody) -> s.AppliedView:
+    """Create or update a project."""
     done = await context_of(request).service.catalog.put_project(
         request.match_info["project"],
         config=sent.config,
@@ -80,7 +90,13 @@ async def _put_project(request: web.Request, sent: c.ProjectBody) -> s.AppliedVi
     return views.applied(done)
 
 
+def _presets(sent: dict[str, c.PresetBody] | None) -> dict[str, dict[str, str]] | None:
+    return None if sent is None else {name: msgspec.to_builtins(preset) for name, preset in sent.items()}
+
+
+@ROUTES.add("PUT", f"{_P}/namespaces/{{namespace}}", "putNamespace", Role.USER, Within.NAMESPACE, refusals=(409, 422))
 async def _put_namespace(request: web.Request, sent: c.NamespaceSettingsBody) -> s.AppliedView:
+    """Replace a namespace's settings, leaving other project settings unchanged."""
     service = context_of(request).service
     project = request.match_info["project"]
     refuse_first(service.context, project, sent.environment)
@@ -91,15 +107,13 @@ async def _put_namespace(request: web.Request, sent: c.NamespaceSettingsBody) ->
     return views.applied(done)
 
 
-def _presets(sent: dict[str, c.PresetBody] | None) -> dict[str, dict[str, str]] | None:
-    return None if sent is None else {name: msgspec.to_builtins(preset) for name, preset in sent.items()}
-
-
 def _namespaces(sent: dict[str, c.NamespaceBody] | None) -> dict[str, Namespace] | None:
     return None if sent is None else {name: Namespace(scope.config, scope.variables) for name, scope in sent.items()}
 
 
+@ROUTES.read(f"{_P}/plugins", "listPlugins", Within.IN_PROJECT)
 async def _list_plugins(request: web.Request, _parameters: s.ReadQuery) -> c.PluginsView:
+    """List the plugins available to a project."""
     catalog = context_of(request).service.catalog
     name = request.match_info["project"]
     catalog.project(name)
@@ -121,13 +135,17 @@ def _plugin(plugin: Plugin) -> c.PluginView:
     )
 
 
+@ROUTES.add("POST", f"{_P}/plugins", "applyPlugins", Role.USER, Within.PROJECT, refusals=(422,))
 async def _put_plugins(request: web.Request, sent: c.PluginsBody) -> s.AppliedView:
+    """Apply plugins atomically."""
     files = [(file.path, file.yaml) for file in sent.plugins]
     catalog = context_of(request).service.catalog
     return views.applied(await catalog.put_plugins(request.match_info["project"], files, caller(request)))
 
 
+@ROUTES.read(f"{_P}/jobs", "listProjectJobs", Within.IN_PROJECT)
 async def _list_project_jobs(request: web.Request, parameters: c.ProjectJobsQuery) -> c.JobsView:
+    """List a project's jobs."""
     catalog = context_of(request).service.catalog
     choice = parameters.choice(request.match_info["project"])
     if choice is None:
@@ -148,26 +166,9 @@ async def _with_zones(catalog: Catalog, job: c.JobView) -> c.JobView:
     return msgspec.structs.replace(job, zones=zones)
 
 
-async def _list_jobs(request: web.Request, _parameters: s.ReadQuery) -> c.JobsView:
-    return await _jobs(request, request.match_info["namespace"])
-
-
-async def _jobs(request: web.Request, namespace: str | None, only: Container[JobKey] | None = None) -> c.JobsView:
-    project = request.match_info["project"]
-    service = context_of(request).service
-    rights = caller(request).rights
-    jobs = service.catalog.jobs(project, namespace)
-    if not rights.allows_project(Role.VIEWER, project):
-        visible = set(rights.namespaces(Role.VIEWER, project))
-        jobs = {name: row for name, row in jobs.items() if row.namespace in visible}
-    if only is not None:
-        jobs = {name: row for name, row in jobs.items() if (project, name) in only}
-    rows = in_slices(jobs.items())
-    notes = JobChoice(project=project, namespace=namespace).empty_set_notes(service.catalog.table, reach(request))
-    return c.JobsView(jobs=[views.job(project, name, row, service.schedules) async for name, row in rows], notes=notes)
-
-
+@ROUTES.read(f"{_P}/jobs/{{job}}", "showJob", Within.JOB)
 async def _show_job(request: web.Request, _parameters: s.ReadQuery) -> c.JobDetailView:
+    """Get an applied job and its spec."""
     service = context_of(request).service
     catalog = service.catalog
     project = request.match_info["project"]
@@ -190,7 +191,38 @@ async def _show_job(request: web.Request, _parameters: s.ReadQuery) -> c.JobDeta
     )
 
 
+@ROUTES.read(f"{_P}/namespaces/{{namespace}}/jobs", "listJobs", Within.NAMESPACE)
+async def _list_jobs(request: web.Request, _parameters: s.ReadQuery) -> c.JobsView:
+    """List a namespace's jobs."""
+    return await _jobs(request, request.match_info["namespace"])
+
+
+async def _jobs(request: web.Request, namespace: str | None, only: Container[JobKey] | None = None) -> c.JobsView:
+    project = request.match_info["project"]
+    service = context_of(request).service
+    rights = caller(request).rights
+    jobs = service.catalog.jobs(project, namespace)
+    if not rights.allows_project(Role.VIEWER, project):
+        visible = set(rights.namespaces(Role.VIEWER, project))
+        jobs = {name: row for name, row in jobs.items() if row.namespace in visible}
+    if only is not None:
+        jobs = {name: row for name, row in jobs.items() if (project, name) in only}
+    rows = in_slices(jobs.items())
+    notes = JobChoice(project=project, namespace=namespace).empty_set_notes(service.catalog.table, reach(request))
+    return c.JobsView(jobs=[views.job(project, name, row, service.schedules) async for name, row in rows], notes=notes)
+
+
+@ROUTES.add(
+    "POST",
+    f"{_P}/namespaces/{{namespace}}/jobs",
+    "applyJobs",
+    Role.USER,
+    Within.NAMESPACE,
+    refusals=(409, 422),
+    body_bytes_max=JOBS_BODY_BYTES_MAX,
+)
 async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView:
+    """Apply jobs atomically."""
     service = context_of(request).service
     files = await asyncio.to_thread(list, map(job_file, sent.specs))
     if sent.unchanged:  # no command may follow, so nothing else would reveal that this agent is behind
@@ -208,14 +240,17 @@ async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView
     return views.jobs_applied(done)
 
 
-async def _find_unchanged(request: web.Request, sent: c.UnchangedBody) -> c.UnchangedView:
-    info = request.match_info
-    context = context_of(request).service.context
-    found = await unchanged_jobs(context, info["project"], info["namespace"], sent.digests, sent.plugins)
-    return c.UnchangedView(jobs=found)
-
-
+@ROUTES.add(
+    "POST",
+    f"{_P}/namespaces/{{namespace}}/plan",
+    "planJobs",
+    Role.VIEWER,
+    Within.NAMESPACE,
+    refusals=(409, 422),
+    body_bytes_max=JOBS_BODY_BYTES_MAX,
+)
 async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
+    """Preview the changes from applying jobs."""
     info = request.match_info
     files = await asyncio.to_thread(list, map(job_file, sent.specs))
     plans = await context_of(request).service.job_plans.plan(
@@ -231,7 +266,33 @@ async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
     return c.PlanView(jobs=plans)
 
 
+@ROUTES.add(
+    "POST",
+    f"{_P}/namespaces/{{namespace}}/unchanged",
+    "findUnchangedJobs",
+    Role.VIEWER,
+    Within.NAMESPACE,
+    body_bytes_max=JOBS_BODY_BYTES_MAX,
+)
+async def _find_unchanged(request: web.Request, sent: c.UnchangedBody) -> c.UnchangedView:
+    """Find unchanged jobs that do not need uploading (read-only)."""
+    info = request.match_info
+    context = context_of(request).service.context
+    found = await unchanged_jobs(context, info["project"], info["namespace"], sent.digests, sent.plugins)
+    return c.UnchangedView(jobs=found)
+
+
+@ROUTES.add(
+    "POST",
+    f"{_P}/dependencies/plan",
+    "planDependencies",
+    Role.VIEWER,
+    Within.IN_PROJECT,
+    refusals=(422,),
+    body_bytes_max=JOBS_BODY_BYTES_MAX,
+)
 async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -> DependencyPlanView:
+    """Preview how applying jobs would change inferred dependencies."""
     service = context_of(request).service
     project = request.match_info["project"]
     plan = await service.job_plans.dependencies(project, sent.drafts, sent.deleted, reach(request))
@@ -240,7 +301,17 @@ async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -
     return DependencyPlanView(plan.dependencies, warnings, revised.revisions, revised.restates, plan.unused_state)
 
 
+@ROUTES.add(
+    "POST",
+    f"{_P}/warnings/plan",
+    "planWarnings",
+    Role.VIEWER,
+    Within.IN_PROJECT,
+    refusals=(409, 422),
+    body_bytes_max=JOBS_BODY_BYTES_MAX,
+)
 async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.WarningPlanView:
+    """Preview the warnings from applying jobs."""
     service = context_of(request).service
     project = request.match_info["project"]
     if sent.applied:  # another agent may have stored them
@@ -253,14 +324,18 @@ async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.War
     return c.WarningPlanView(warnings=views.problems(found.warnings), notes=found.notes, downstreams=found.downstreams)
 
 
+@ROUTES.add("DELETE", f"{_P}/namespaces/{{namespace}}/jobs/{{job}}", "deleteJob", Role.USER, Within.JOB)
 async def _delete_job(request: web.Request) -> c.JobsAppliedView:
+    """Delete a job; its runs are kept."""
     info = request.match_info
     applier = context_of(request).service.applier
     done = await applier.delete_job(info["project"], info["namespace"], info["job"], caller(request))
     return views.jobs_applied(done)
 
 
+@ROUTES.read(f"{_P}/secrets", "listSecrets", Within.IN_PROJECT)
 async def _list_secrets(request: web.Request, _parameters: s.ReadQuery) -> c.SecretsView:
+    """List a project's secret names."""
     catalog = context_of(request).service.catalog
     project = request.match_info["project"]
     rights = caller(request).rights
@@ -283,7 +358,9 @@ async def _list_secrets(request: web.Request, _parameters: s.ReadQuery) -> c.Sec
     )
 
 
+@ROUTES.add("PUT", f"{_P}/secrets/{{name}}", "putSecret", Role.USER, Within.NAMESPACE, refusals=(422,))
 async def _put_secret(request: web.Request, sent: c.SecretBody) -> s.AppliedView:
+    """Create or replace a secret."""
     info = request.match_info
     catalog = context_of(request).service.catalog
     done = await catalog.put_secret(
@@ -292,174 +369,10 @@ async def _put_secret(request: web.Request, sent: c.SecretBody) -> s.AppliedView
     return views.applied(done)
 
 
+@ROUTES.add("DELETE", f"{_P}/secrets/{{name}}", "deleteSecret", Role.USER, Within.NAMESPACE)
 async def _delete_secret(request: web.Request, parameters: c.SecretQuery) -> s.AppliedView:
+    """Delete a secret."""
     info = request.match_info
     catalog = context_of(request).service.catalog
     done = await catalog.delete_secret(info["project"], parameters.namespace, info["name"], caller(request))
     return views.applied(done)
-
-
-_P = "/api/v1/projects/{project}"
-ROUTES = (
-    ReadRoute(
-        path="/api/v1/projects",
-        name="listProjects",
-        summary="List the projects the caller can access",
-        scope=Within.FILTERED,
-        handler=_list_projects,
-    ),
-    ReadRoute(
-        path=_P,
-        name="showProject",
-        summary="Get a project",
-        scope=Within.IN_PROJECT,
-        handler=_show_project,
-    ),
-    Route(
-        method="PUT",
-        path=_P,
-        name="putProject",
-        summary="Create or update a project",
-        role=Role.USER,
-        scope=Within.PROJECT,
-        handler=_put_project,
-        refusals=(409, 422),
-    ),
-    Route(
-        method="PUT",
-        path=f"{_P}/namespaces/{{namespace}}",
-        name="putNamespace",
-        summary="Replace a namespace's settings, leaving other project settings unchanged",
-        role=Role.USER,
-        scope=Within.NAMESPACE,
-        handler=_put_namespace,
-        refusals=(409, 422),
-    ),
-    ReadRoute(
-        path=f"{_P}/plugins",
-        name="listPlugins",
-        summary="List the plugins available to a project",
-        scope=Within.IN_PROJECT,
-        handler=_list_plugins,
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/plugins",
-        name="applyPlugins",
-        summary="Apply plugins atomically",
-        role=Role.USER,
-        scope=Within.PROJECT,
-        handler=_put_plugins,
-        refusals=(422,),
-    ),
-    ReadRoute(
-        path=f"{_P}/jobs",
-        name="listProjectJobs",
-        summary="List a project's jobs",
-        scope=Within.IN_PROJECT,
-        handler=_list_project_jobs,
-    ),
-    ReadRoute(
-        path=f"{_P}/jobs/{{job}}",
-        name="showJob",
-        summary="Get an applied job and its spec",
-        scope=Within.JOB,
-        handler=_show_job,
-    ),
-    ReadRoute(
-        path=f"{_P}/namespaces/{{namespace}}/jobs",
-        name="listJobs",
-        summary="List a namespace's jobs",
-        scope=Within.NAMESPACE,
-        handler=_list_jobs,
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/namespaces/{{namespace}}/jobs",
-        name="applyJobs",
-        summary="Apply jobs atomically",
-        role=Role.USER,
-        scope=Within.NAMESPACE,
-        handler=_put_jobs,
-        refusals=(409, 422),
-        body_bytes_max=JOBS_BODY_BYTES_MAX,
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/namespaces/{{namespace}}/plan",
-        name="planJobs",
-        summary="Preview the changes from applying jobs",
-        role=Role.VIEWER,
-        scope=Within.NAMESPACE,
-        handler=_plan_jobs,
-        refusals=(409, 422),
-        body_bytes_max=JOBS_BODY_BYTES_MAX,
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/namespaces/{{namespace}}/unchanged",
-        name="findUnchangedJobs",
-        summary="Find unchanged jobs that do not need uploading (read-only)",
-        role=Role.VIEWER,
-        scope=Within.NAMESPACE,
-        handler=_find_unchanged,
-        body_bytes_max=JOBS_BODY_BYTES_MAX,
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/dependencies/plan",
-        name="planDependencies",
-        summary="Preview how applying jobs would change inferred dependencies",
-        role=Role.VIEWER,
-        scope=Within.IN_PROJECT,
-        handler=_plan_dependencies,
-        refusals=(422,),
-        body_bytes_max=JOBS_BODY_BYTES_MAX,
-    ),
-    Route(
-        method="POST",
-        path=f"{_P}/warnings/plan",
-        name="planWarnings",
-        summary="Preview the warnings from applying jobs",
-        role=Role.VIEWER,
-        scope=Within.IN_PROJECT,
-        handler=_plan_warnings,
-        refusals=(409, 422),
-        body_bytes_max=JOBS_BODY_BYTES_MAX,
-    ),
-    Route(
-        method="DELETE",
-        path=f"{_P}/namespaces/{{namespace}}/jobs/{{job}}",
-        name="deleteJob",
-        summary="Delete a job; its runs are kept",
-        role=Role.USER,
-        scope=Within.JOB,
-        handler=_delete_job,
-    ),
-    ReadRoute(
-        path=f"{_P}/secrets",
-        name="listSecrets",
-        summary="List a project's secret names",
-        scope=Within.IN_PROJECT,
-        handler=_list_secrets,
-    ),
-    Route(
-        method="PUT",
-        path=f"{_P}/secrets/{{name}}",
-        name="putSecret",
-        summary="Create or replace a secret",
-        role=Role.USER,
-        scope=Within.NAMESPACE,
-        handler=_put_secret,
-        refusals=(422,),
-    ),
-    Route(
-        method="DELETE",
-        path=f"{_P}/secrets/{{name}}",
-        name="deleteSecret",
-        summary="Delete a secret",
-        role=Role.USER,
-        scope=Within.NAMESPACE,
-        handler=_delete_secret,
-    ),
-)

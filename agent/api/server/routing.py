@@ -150,14 +150,6 @@ class Route:
         return result if isinstance(result, web.StreamResponse) else json_response(result, self.status, self.headers)
 
 
-@dataclass(frozen=True, kw_only=True)
-class ReadRoute(Route):
-    """A GET route for any viewer in its scope."""
-
-    method: str = "GET"
-    role: Role = Role.VIEWER
-
-
 class Routes(list[Route]):
     """The routes of a module. Its methods decorate handlers, and their `options` are further fields of `Route`."""
 
