@@ -190,6 +190,7 @@ class AttemptView(TypedDict, closed=True):
     waited: bool
     lends_slot: bool
     lends_pool: bool
+    usage: UsageView | None
 
 class AuditView(TypedDict, closed=True):
     at: str
@@ -420,6 +421,14 @@ class DeadlineView(TypedDict, closed=True):
     expected_end: str | None
     if_repaired: bool
     data: DataDays | None
+
+class DeadlockView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    jobs: list[str]
+    run: str
+    why: str
+    advice: list[str]
 
 class DecisionBody(TypedDict):
     options: Sequence[str]
@@ -765,6 +774,7 @@ class InstanceView(TypedDict, closed=True):
     cleared_attempts: int
     after: list[str]
     decides: bool
+    memory_request_bytes: int | None
 
 class IssuerView(TypedDict, closed=True):
     name: str
@@ -819,6 +829,8 @@ class JobDetailView(TypedDict, closed=True):
     variables: list[str]
     schedule: ScheduleView | None
     files: dict[str, str]
+    peak_memory_bytes: int | None
+    memory_request: str | None
 
 class JobGroup(TypedDict, closed=True):
     project: str
@@ -1580,6 +1592,7 @@ class ProblemsAnswer(TypedDict, closed=True):
     grouped_stale_count: int
     grouped_doubtful: list[DoubtfulTickView]
     grouped_uncovered: list[UncoveredView]
+    deadlocks: list[DeadlockView]
     meta: MetaView
     backup_failure: str | None
 
@@ -2369,6 +2382,12 @@ class UnusedStateView(TypedDict, closed=True):
     job: str
     keys: list[str]
     note: str
+
+class UsageView(TypedDict, closed=True):
+    cpu_ms: int
+    cpu_source: str
+    peak_memory_bytes: int | None
+    memory_source: str | None
 
 class ValueView(TypedDict, closed=True):
     type: str
