@@ -55,3 +55,5 @@ export const isApproval = (one) => one.hook_type === "approval";
 
 /** Whether an instance has output. A task with `for_each` leaves that to its items. @param {Instance} one */
 export const hasLog = (one) => one.attempts.length > 0 && typeof one.items !== "number" && !isApproval(one);
+/** Whether another run executes this run's batch. @param {{id: string, batch?: string | null}} run */
+export const isPassenger = (run) => Boolean(run.batch) && run.batch !== run.id;

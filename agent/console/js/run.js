@@ -21,25 +21,14 @@ import {
   time,
   withCommands,
 } from "./format.js";
-import { decides, has, hasLog, isApproval, labels, urgentItems, withItems } from "./items.js";
+import { decides, has, hasLog, isApproval, isPassenger, labels, urgentItems, withItems } from "./items.js";
 import { asText } from "./json.js";
 import { ALL, lastLine, lastOutput, logView } from "./log.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
 import { repair } from "./repair.js";
 import { guardedButton, lacksAll, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import {
-  asks,
-  attemptState,
-  badge,
-  fullName,
-  isPassenger,
-  jobName,
-  jobPath,
-  originOf,
-  runPath,
-  word,
-} from "./states.js";
+import { asks, attemptState, badge, fullName, jobName, jobPath, originOf, runPath, word } from "./states.js";
 import { MANY, stepGraph, stepsOf, urgentSteps } from "./steps.js";
 import { PAGE, showMore, tabsView } from "./tabs.js";
 import { drawTimeline } from "./timeline.js";

@@ -139,8 +139,6 @@ export const badge = (state, text = word(state)) =>
 export const jobPath = (job) => `/ui/jobs/${encodeURIComponent(job.project)}/${encodeURIComponent(job.name)}`;
 /** @param {string} id */
 export const runPath = (id) => `/ui/runs/${id}`;
-/** Whether another run executes this run's batch. @param {{id: string, batch?: string | null}} run */
-export const isPassenger = (run) => Boolean(run.batch) && run.batch !== run.id;
 
 /** The name of a job, with its namespace dimmed. @param {{namespace: string, name: string}} job */
 export function jobName({ namespace, name }) {

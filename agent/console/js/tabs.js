@@ -3,12 +3,12 @@ import { Problem, get, post } from "./api.js";
 import { say } from "./dialogs.js";
 import { actionButton, draw, el, linkButton, own, roving } from "./dom.js";
 import { bytes, clipped, count, sentence, time, withCommands } from "./format.js";
-import { labels } from "./items.js";
+import { isPassenger, labels } from "./items.js";
 import { readRunState, runState, stateHooks } from "./job-state.js";
 import { asText, stringify } from "./json.js";
 import { guarded, lacks, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { isPassenger, runPath } from "./states.js";
+import { runPath } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {import("./dom.js").Child} Child */
