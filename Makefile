@@ -90,7 +90,7 @@ warehouses: setup ## the task sql with the drivers of Snowflake, BigQuery, Click
 helm: setup ## install the Helm chart on a real Kubernetes, upgrade it, and restore it after the loss of all volumes; as root
 	.venv/bin/pytest -v tests/e2e/documents/test_helm.py
 reboot: setup ## reboot a virtual machine with the systemd unit during 20 tasks, then run it short of memory; as root
-	.venv/bin/pytest -v tests/e2e/reboot.py
+	.venv/bin/pytest -v -p no:randomly tests/e2e/reboot.py
 macos: ## check development on macOS: wheels, types, the README, the demo and a DAG; Linux simulates a Mac
 	scripts/macos
 binary-check: binary ## the same file on a bare Debian 12 without Python, as root: its symbols fit glibc 2.28, it finds the CAs, and tasks run
