@@ -241,8 +241,9 @@ class AgentProcess:
         logs: Any = SimpleNamespace(directory=lambda *_attempt: Path("/nonexistent"))
         worker = Worker(self.replica, cast("Any", host.journal), nothing, executors, renderer, logs, settings, leases)
         preparer = cast("Any", Preparing(self))
-        for part in (worker, worker.runner, worker.runner.finder, worker.orphans):
+        for part in (worker, worker.runner, worker.runner.finder):
             part._preparer = preparer
+        worker.orphans.preparer = preparer
         return worker
 
 
