@@ -363,6 +363,22 @@ FOUND = {
         (Job("load", "load", 2, lookback=2), Job("report", "report", 4, ("load",))),
         (Action(72, "fail", "load", hours=20, how="old"), Action(94, "dismiss", "load")),
     ),
+    "a stale alert is resolved although a half-failed reload of another day has an open alert": Story(
+        (Job("load", "load", 2, shape="items", deletes=True), BUILD),
+        (
+            Action(110, "mark", "load", day=2),
+            Action(120, "fail", "load", hours=20, how="old fr"),
+            Action(122.992, "reload_equal", "load", day=1),
+        ),
+        nights=3,
+        on_call=True,
+    ),
+    "a rebuild that fails again after its dismissal gets a new alert": Story(
+        (Job("load", "cursor", 2), BUILD, REPORT),
+        (Action(72, "fail", "build", hours=96), Action(94, "dismiss", "build", how="oldest")),
+        nights=2,
+        on_call=True,
+    ),
 }
 
 

@@ -116,7 +116,7 @@ class AlertOracle:
                 alert.days = self._stale_days(alert.roots, alert.first.namespace)
             else:
                 causes = {(day.job, self._cause(day)) for day in alert.days & self._missing}
-                if (announced := _failure_in(alert.last.why)) and "--include" not in alert.last.command:
+                if (announced := _failure_in(alert.last.why)) and not _names_ticks(alert.last.command):
                     jobs = {job for job, cause in causes if cause != "closed" or job in alert.last.roots}
                     causes |= {(job, announced) for job in jobs}  # its command also repairs these
                 alert.days = {day for day in self._missing if (day.job, self._cause(day)) in causes}
@@ -339,7 +339,16 @@ class AlertOracle:
             return False
         if self._is_blocked(day):
             return False
-        return not (alert.is_stale and days.is_overtaken(day))
+        return not (alert.is_stale and (days.is_overtaken(day) or self._awaits_failed_items(day, alert)))
+
+    def _awaits_failed_items(self, day: Day, alert: Alert) -> bool:
+        """Return whether a day that an alert never named has a half-written input, which a `problem` alert covers.
+
+        The items of a task make its readers stale only once all of them have succeeded.
+        """
+        reported = (other.days for other in self._alerts_in(alert.first.namespace) if not other.is_stale)
+        inputs = self._days.upstream(day) & set().union(*reported)
+        return day not in alert.named and any(map(self._days.is_half_written, inputs))
 
     def _check_lingering(self, until: float) -> None:
         for alert in self._alerts.values():
@@ -350,6 +359,11 @@ class AlertOracle:
 def _failure_in(text: str) -> str:
     match = _FAILURE.search(text)
     return match[0] if match else ""
+
+
+def _names_ticks(command: str) -> bool:
+    """Return whether a command names single days. The dismissed ticks of a job without days are named by time."""
+    return "--include" in command or command.startswith("prime repair --tick")
 
 
 def _reason(message: Message) -> tuple[str, str]:

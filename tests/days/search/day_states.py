@@ -150,6 +150,11 @@ class DayStates:
         """Return whether a day is missing because of its own run."""
         return self.missing.get(day, ABSENT) != ABSENT
 
+    def is_half_written(self, day: Day) -> bool:
+        """Return whether some items of a day's last run have succeeded, and the others have failed."""
+        state = self[day]
+        return self.has_failed(day) and state.unfinished == set(state.errors) and set() < state.unfinished < {*ITEMS}
+
     def is_running(self, day: Day) -> bool:
         """Return whether a task is writing a day."""
         if self.jobs[day.job].has_days or self.jobs[day.job].kind == "event":
