@@ -379,6 +379,16 @@ FOUND = {
         nights=2,
         on_call=True,
     ),
+    "another team's report gets no alert while it waits for the repair of its load": Story(
+        (
+            Job("load", "load", 2, shape="items", lookback=2),
+            Job("report", "report", 2, ("load",), after=True, namespace="team"),
+            Job("mail", "mail", 2, ("report",), after=True),
+        ),
+        (Action(72, "fail", "load", day=2, hours=3, how="fr"),),
+        nights=3,
+        on_call=True,
+    ),
 }
 
 

@@ -72,7 +72,9 @@ class MissingSource(Source[_Missing]):
             days = {root: day_sets.of_ticks(self._finder.timelines, graph.ticks_of(nodes))}
             finding = _Missing(cause=cause, root=root, jobs=jobs, wrong=days, idle=days, group=group.id, nodes=nodes)
             never_ran = group.kind in (OpenKind.UPSTREAM_FAILED, OpenKind.MISSED)
-            awaits_input = never_ran and reads_any(self._finder, root, days[root], repaired_ticks)
+            hides_its_blocker = group.kind == OpenKind.BLOCKED and graph.is_hidden_from_caller(root)
+            may_await = never_ran or hides_its_blocker
+            awaits_input = may_await and reads_any(self._finder, root, days[root], repaired_ticks)
             if awaits_input or all(map(self._finder.superseding_repair, graph.ticks_of(nodes))):
                 finding.patience_ms = PATIENCE_MS
             found.append(finding)
