@@ -389,6 +389,11 @@ FOUND = {
         nights=3,
         on_call=True,
     ),
+    "the alert for stale days says to ask the owner of a dismissed day that they need": Story(
+        (Job("load", "load", 2, lookback=2), Job("report", "report", 4, ("load",), namespace="team")),
+        (Action(72, "fail", "load", hours=20, how="old"), Action(94, "dismiss", "load")),
+        on_call=True,
+    ),
 }
 
 

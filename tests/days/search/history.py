@@ -25,6 +25,7 @@ class Message:
     Attributes:
         event: `problem`, `stale` or `doubtful`.
         roots: the jobs that it blames. The list is truncated, so `root_count` may be larger.
+        asks_owner: its cause or advice says to ask another team.
     """
 
     at: float
@@ -37,6 +38,7 @@ class Message:
     root_count: int
     command: str
     resolves: bool = False
+    asks_owner: bool = False
 
     def __str__(self) -> str:
         text = f"{', '.join(self.roots)} {self.kind}: {self.why}"

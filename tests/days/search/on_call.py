@@ -53,7 +53,7 @@ class OnCall(Simulation):
         """Wait for new messages and run all their commands, even if an earlier command resolves a later alert."""
         limit = self.now + PATIENCE + 30 * MINUTE
         while not (messages := self._unused_messages()) and self.now < limit:
-            if any("ask its owner" in message.why for message in self.inbox.open.values()):
+            if any(message.asks_owner for message in self.inbox.open.values()):
                 return super().follow_advice()  # the owner of a dismissed day looks it up
             self.until(self.now + 10 * MINUTE)
         for message in messages:

@@ -20,6 +20,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks.tick_data import has_newer_data
+from agent.service.auth.reach import ask_owner
 from agent.service.data_days import JobWindows
 from agent.service.day_options import tick_argument
 from agent.service.tick_commands import backfill_command
@@ -87,16 +88,22 @@ def add_lost_inputs(
         yield
 
     if dismissed:
-        add_dismissed_inputs(remedy, finder, dismissed, windows)
+        add_dismissed_inputs(remedy, graph, dismissed, windows)
     if failed_jobs:
         names = listed(sorted(name for _project, name in failed_jobs))
         remedy.advice.append(f"its input from {names} failed later; repair that first")
 
 
-def add_dismissed_inputs(
-    remedy: Remedy, finder: OpenTickFinder, dismissed: Collection[Ticks], windows: JobWindows
-) -> None:
-    """Name in a repair the dismissed ticks without which it would run nothing."""
+def add_dismissed_inputs(remedy: Remedy, graph: WaitGraph, inputs: Collection[Ticks], windows: JobWindows) -> None:
+    """Name in a repair the dismissed ticks without which it would run nothing. For hidden ones, name their owners."""
+    finder = graph.finder
+    hidden = {ticks.key for ticks in inputs if graph.is_hidden_from_caller(ticks.path)}
+    if hidden:
+        owner = ask_owner(finder.table, min(hidden))
+        remedy.advice.append(f"it needs dismissed days that another team must repair first: {owner}")
+    dismissed = [ticks for ticks in inputs if ticks.key not in hidden]
+    if not dismissed:
+        return
     names = listed(sorted({ticks.job_name for ticks in dismissed}))
     remedy.advice.append(f"it needs dismissed days of {names}. Repair them too, or mark their runs as a success")
     nodes = (Node(ticks, why_open=None) for ticks in dismissed)

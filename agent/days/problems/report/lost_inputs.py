@@ -40,6 +40,8 @@ def dismissed_inputs(graph: WaitGraph, readers: Ticks) -> Iterator[Ticks]:
     after_ms = finder.timelines.span_start_ms(readers.path, readers.first_ms)
     direct = job_links.upstreams(finder.table, readers.key)
     for key in job_links.across_builds(finder.table, readers.key, job_links.upstreams):
+        if key not in direct and graph.is_hidden_from_caller(path_of(key)):  # only a direct input may be named (P8)
+            continue
         through_ms = finder.now_ms if job_links.is_written_build(finder.table, key) else readers.last_ms
         for tick in _dismissed_within(graph, path_of(key), after_ms, through_ms):
             keeps_readers_stale = readers.state is TickState.STALE and is_stale(finder.table, *key, tick.last_ms)
@@ -51,7 +53,7 @@ def _dismissed_within(graph: WaitGraph, path: str, after_ms: int, through_ms: in
     """Yield one by one the dismissed ticks of a job in a span whose runs have ended."""
     finder = graph.finder
     record = finder.records.of_applied_job(path)
-    if record is None or record.dismissed.is_empty or graph.is_hidden_from_caller(path):
+    if record is None or record.dismissed.is_empty:
         return
     for ticks in finder.records.unsuccessful(path, after_ms + 1, through_ms):
         if ticks.state not in ENDED_BY_RUN:

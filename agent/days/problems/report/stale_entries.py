@@ -65,7 +65,7 @@ async def stale_entry(
     remedy = await paced(stale_remedy(census.finder, selected.arguments, starts))
     dismissed = {tick async for ticks in in_slices(starts) for tick in dismissed_inputs(survey.graph, ticks)}
     if dismissed:
-        add_dismissed_inputs(remedy, census.finder, dismissed, windows)
+        add_dismissed_inputs(remedy, survey.graph, dismissed, windows)
     automatic = [job_of(path) for path in shown if _is_repaired_automatically(table, path)]
     cause = census.cause_of(root)
     is_revised = cause is StaleCause.REVISION
