@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [quick, coverage, agents, tasks, containers, pages, simulations]
+        part: [quick, coverage, failover, agents, tasks, containers, pages, simulations]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

@@ -97,7 +97,8 @@ GROUPS: Final = (
 # 15 minutes on two cores. The CI workflow has a job for each.
 PARTS: Final = {
     "coverage": ("callers", "core"),
-    "agents": ("failover", "agents", "stories", "servers"),
+    "failover": ("failover",),
+    "agents": ("agents", "stories", "servers"),
     "tasks": ("dags", "plugins", "executors", "commands"),
     "containers": ("containers", "docker", "routes", "others"),
     "pages": ("pages", "machines", "console"),
