@@ -8,6 +8,7 @@ from pathlib import Path
 from playwright.sync_api import Page, expect
 
 from tests.e2e.agents import AgentProcess
+from tests.e2e.console.browser import hold
 
 SCRIPT = """
 echo "loads $PRIME_BATCH_TICKS days"
@@ -42,8 +43,12 @@ def test_a_batch_counts_once_and_each_day_leads_to_its_log(agent: AgentProcess, 
     dialog.get_by_role("button", name="Close").click()
     (lead,) = agent.client().get("/api/v1/overview", consistent=True)["running"]
 
-    page.get_by_label("orders, Mon 8 Jan: 1 running").click()
-    page.get_by_role("button", name="Cancel", exact=True).click()
+    cancel = page.get_by_role("button", name="Cancel", exact=True)
+    opening = hold(page, "**/api/v1/runs/**", page.get_by_label("orders, Mon 8 Jan: 1 running").click)
+    expect(cancel).to_have_css("pointer-events", "none")  # it would cancel the whole backfill
+    opening.continue_()
+    expect(page.get_by_role("tabpanel")).to_be_visible()
+    cancel.click()
     expect(dialog).to_contain_text("All runs in its batch")
     dialog.get_by_role("button", name="Close").click()
     (tmp_path / "go").touch()
