@@ -178,7 +178,9 @@ def show(client: api.Client, run_id: str) -> None:
 def _show_reruns(client: api.Client, run: api.RunView) -> None:
     """Print why each instance that has lost its agent is not running again yet."""
     lost = {one["name"] for one in run["instances"] if (one["state"], one["reason"]) == ("scheduled", "agent_lost")}
-    for one in client.get(("runs", run["id"], "explain"))["explanations"] if lost else ():
+    if not lost:
+        return
+    for one in client.get(("runs", run["id"], "explain"))["explanations"]:
         if one["instance"] in lost:
             formatting.sentence(f"{one['instance']}: {one['why']}")
 

@@ -88,11 +88,12 @@ def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> Repl
 def _limit_of(parts: Sequence[Replay], runs: Sequence[Run]) -> str:
     """Describe the limit on a repair's unfinished runs: its own, unless a job has reached a lower one first."""
     parallel = parts[0].plan.parallel
-    active = Counter((run.project, run.job) for run in runs)
-    for part in parts if len(runs) < parallel else ():
-        for position, job in enumerate(part.plan.jobs):
-            if 0 < job.at_once <= active[job.project, job.job] and not part.progress[position].exhausted:
-                return f"{job.job} runs at most {job.at_once} at a time {_cause_of_limit(part, position)}"
+    if len(runs) < parallel:
+        active = Counter((run.project, run.job) for run in runs)
+        for part in parts:
+            for position, job in enumerate(part.plan.jobs):
+                if 0 < job.at_once <= active[job.project, job.job] and not part.progress[position].exhausted:
+                    return f"{job.job} runs at most {job.at_once} at a time {_cause_of_limit(part, position)}"
     return f"at most {parallel} at a time"
 
 

@@ -109,11 +109,8 @@ class KeyWarehouse:
 
     def _may_differ(self, job: KeyJob, key: str, day: int, found: str | None) -> bool:
         if job.kind == "mail":
-            is_history = (job.name, key, day) in self.keys.history or (
-                "load",
-                key,
-                day,
-            ) in self.keys.history & self.keys.optional
+            has_optional_load = ("load", key, day) in self.keys.history & self.keys.optional
+            is_history = (job.name, key, day) in self.keys.history or has_optional_load
             return found is not None or (key, day) in self.skipped or is_history
         return job.kind == "load" and found in self._allowed_loads(job, key, day)
 
