@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 import pytest
 import yaml
-from hypothesis import example, given
+from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.cli.terminal import fitting
@@ -47,14 +47,25 @@ def test_columns_without_values_go_first_and_then_the_least_important_ones() -> 
     assert fitting.fit(head, [row], 15)[0] == ["RUN", "STATE"]
 
 
-@given(st.lists(st.tuples(*[st.text("ab", max_size=60)] * 4), max_size=5), st.integers(60, 200))
-@example([("a" * 20, "", "b" * 39, "")], 60)
-def test_a_table_keeps_its_rows_and_first_column_and_fits(rows: list[tuple[str, ...]], width: int) -> None:
-    head = ["NAME", "ONE", "TWO", "BY"]
-    shown = fitting.fit(head, [(row[0][:20], row[1], row[2], row[3][:20]) for row in rows], width)
-    assert [row[0] for row in shown[1:]] == [row[0][:20] for row in rows]
+NAMES = st.from_regex(r"[a-z]{1,9}([/_.][a-z]{1,9}){0,5}", fullmatch=True)
+TEXTS = st.lists(st.from_regex(r"[a-z]{1,9}", fullmatch=True), min_size=1, max_size=20).map(" ".join)
+
+
+@given(st.lists(st.tuples(NAMES, TEXTS, TEXTS), min_size=1, max_size=4), st.integers(82, 200))
+def test_a_table_fits_without_cutting_anything(cells: list[tuple[str, ...]], width: int) -> None:
+    rows = [(RUN["id"], name, "2026-03-08T02:00:00Z", what, why) for name, what, why in cells]
+    shown = fitting.fit(["RUN", "JOB", "TICK", "WHAT", "WHY"], rows, width)[1:]
     widths = [max(map(len, column)) for column in zip(*shown, strict=True)]
     assert sum(widths) + 2 * (len(widths) - 1) <= width
+    assert [(row[0], row[2]) for row in shown if row[0]] == [(row[0], row[2]) for row in rows]
+    for column, original in zip(zip(*shown, strict=True), zip(*rows, strict=True), strict=True):
+        assert "".join(column).replace(" ", "") == "".join(original).replace(" ", "")
+
+
+def test_names_are_wrapped_only_after_texts() -> None:
+    head, row = ["RUN", "JOB", "WHY"], ["1234", "saas/birch_orders.load", "waiting for the upstream job"]
+    assert fitting.fit(head, [row], 45)[1:] == [["1234", row[1], "waiting for the"], ["", "", "upstream job"]]
+    assert [line[1] for line in fitting.fit(head, [row], 38)[1:]] == ["saas/birch_orders.", "load", ""]
 
 
 def test_lines_end_between_words() -> None:

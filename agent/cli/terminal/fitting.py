@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import textwrap
+import re
 from collections.abc import Sequence
 from datetime import datetime
+from itertools import zip_longest
 from typing import Final
 
 AGES: Final = frozenset({"AT", "CREATED", "ENDED", "SINCE", "STARTED", "UNTIL", "UPDATED"})
@@ -24,10 +25,8 @@ LEAST: Final = (
 )
 """Columns that are left out of a table that is too wide, in this order."""
 GAP: Final = 2
-TEXT_MIN: Final = 30  # characters for a text in the last column before other columns are left out
-TEXT_MIN_BESIDE_DAYS: Final = 18  # that text shrinks this far before a day is shortened
-DAYS: Final = frozenset({"DATA FROM", "TO"})
-CELL_MIN: Final = 8  # characters that are left of a shortened cell
+TEXT_MIN: Final = 30  # characters for a text in the last column before other columns are dropped or wrapped
+CELL_MIN: Final = 12  # a cell is wrapped at no less than this width
 UNITS: Final = (("d", 86_400), ("h", 3600), ("m", 60), ("s", 1))
 
 
@@ -40,10 +39,10 @@ def age(text: str, now: datetime) -> str:
 
 
 def fit(head: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> list[list[str]]:
-    """Return the head and the rows with fewer and shorter cells, so that a line has at most `width` characters.
+    """Return the head and the rows as lines of cells that fit `width` if possible. Nothing is ever cut.
 
-    Columns without a value are left out first, then those of LEAST. Then the widest cells are shortened. The first
-    column has the names and is not shortened. Neither is a last column with spaces, because `lines` wraps it.
+    Columns without a value are dropped first, then those of LEAST. Then columns are wrapped, except for the first,
+    which has the names: texts between words, and as a last resort names after `/`, `_` or `.`.
     """
     columns = [list(column) for column in zip(head, *rows, strict=True)]
     empty = [column[0] for column in columns[1:] if rows and set(column[1:]) <= {"-", ""}]
@@ -51,17 +50,25 @@ def fit(head: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> list[
         if _total(columns) <= width:
             break
         columns = [column for number, column in enumerate(columns) if number == 0 or column[0] != name]
-    last = [column for column in columns[1:][-1:] if not _has_texts(column)]
-    for column in (*sorted(columns[1:-1], key=_width, reverse=True), *last):
-        text_min = TEXT_MIN_BESIDE_DAYS if column[0] in DAYS else TEXT_MIN
-        room = max(CELL_MIN, _width(column) - (_total(columns, text_min) - width))
-        column[:] = [text if len(text) <= room else f"{text[: room - 1]}…" for text in column]
-    return [list(row) for row in zip(*columns, strict=True)]
+    widths = [_width(column) for column in columns]
+    for floor, wraps_names in ((TEXT_MIN, False), (CELL_MIN, False), (CELL_MIN, True)):
+        for number in sorted(range(1, len(columns)), key=widths.__getitem__, reverse=True):
+            excess = sum(widths) + GAP * (len(widths) - 1) - width
+            if excess > 0 and (wraps_names or _has_texts(columns[number][1:])):
+                room = max(floor, widths[number] - excess)
+                widths[number] = min(widths[number], max(_width(lines(text, room)) for text in columns[number]))
+    wrapped = (map(lines, row, widths) for row in zip(*columns, strict=True))
+    return [list(line) for cells in wrapped for line in zip_longest(*cells, fillvalue="")]
 
 
 def lines(text: str, width: int) -> list[str]:
-    """Return a text in lines of at most `width` characters. A longer word stays whole."""
-    return textwrap.wrap(text, max(width, CELL_MIN), break_long_words=False, break_on_hyphens=False) or [""]
+    """Return a text or a name in lines of at most `width` characters. A longer word, date or ID stays whole."""
+    found = [""]
+    for piece in re.split(r"(?<= )(?! )" if " " in text else r"(?<=[/_.])(?=[a-zA-Z])", text):
+        if found[-1] and len(found[-1] + piece.rstrip()) > width:
+            found.append("")
+        found[-1] += piece
+    return [line.rstrip() for line in found]
 
 
 def _width(column: Sequence[str]) -> int:
@@ -72,9 +79,9 @@ def _has_texts(column: Sequence[str]) -> bool:
     return any(" " in text for text in column)
 
 
-def _total(columns: Sequence[Sequence[str]], text_min: int = TEXT_MIN) -> int:
+def _total(columns: Sequence[Sequence[str]]) -> int:
     """Return the width of a table. A last column with texts can be made narrower."""
     last = _width(columns[-1])
     if _has_texts(columns[-1]):
-        last = min(last, text_min)
+        last = min(last, TEXT_MIN)
     return sum(_width(column) + GAP for column in columns[:-1]) + last
