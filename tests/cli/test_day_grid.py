@@ -36,7 +36,7 @@ def test_the_grid_has_a_row_for_each_job_and_a_legend_of_the_symbols_in_use(host
         "report          .  ^  ^  .",
         "mail            .  ^  ^  .",
         "",
-        "+ complete   X missing   ^ blocked by upstream   . not scheduled",
+        "+ complete   X missing   ^ blocked by upstream   . no run due",
     ]
 
 

@@ -34,7 +34,7 @@ SYMBOLS: Final = {
     "uncovered": Symbol("_", "yellow", "in a gap"),
     "unloaded": Symbol("o", "yellow", "never loaded"),
     "gap": Symbol("-", None, "dismissed, skipped or not needed"),
-    "none": Symbol(".", None, "not scheduled"),
+    "none": Symbol(".", None, "no run due"),
 }
 
 

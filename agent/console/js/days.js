@@ -29,7 +29,7 @@ export const CELLS = {
   uncovered: ["◌", "in a gap"],
   unloaded: ["○", "never loaded"],
   gap: ["–", "dismissed, skipped or not needed"],
-  none: ["·", "not scheduled"],
+  none: ["·", "no run due"],
 };
 /** @type {Record<string, Place>} */
 const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowDown: [1, 0] };

@@ -160,6 +160,14 @@ function verdictOf(problems) {
   return hasEntries ? "Some jobs need attention" : healthy; // an agent before 0.26.0 sends no findings
 }
 
+/** The jobs with missing or stale data, counted as `prime problems` does. @param {Problems | null} problems */
+function dataVerdict(problems) {
+  return Object.entries({ missing: problems?.open_jobs, stale: problems?.stale_jobs })
+    .filter(([, jobs]) => jobs)
+    .map(([state, jobs]) => `${count(jobs, "job")} ${jobs === 1 ? "has" : "have"} ${state} data`)
+    .join(", and ");
+}
+
 /**
  * The problems, and the jobs that need attention without an open tick, such as after a failed manual run.
  * @param {Schemas["OverviewAnswer"]} data @param {Problems | null} problems
@@ -171,6 +179,9 @@ function verdict(data, problems, all, more, paused) {
   // The list of problems counts every member of a family.
   const lacking = data.families?.length ? data.attention.length - jobs.length : (problems?.open_jobs ?? 0);
   const troubled = Math.max(lacking + jobs.length, unlisted);
+  const need = troubled === 1 ? "needs" : "need";
+  const attention = troubled && `${troubled.toLocaleString("en-GB")} of ${count(all, "job")} ${need} attention`;
+  const otherwise = paused ? "No jobs run while the cluster is paused" : verdictOf(problems);
   const rest = Object.entries(LABELS)
     .filter(([state]) => data.counts[state] && !(troubled && state === "failed"))
     .map(([state, word]) => `${count(data.counts[state], "job")} ${word}`);
@@ -189,15 +200,7 @@ function verdict(data, problems, all, more, paused) {
     el(
       "div",
       { class: "head" },
-      el(
-        "h1",
-        { id: "verdict" },
-        troubled
-          ? `${troubled.toLocaleString("en-GB")} of ${count(all, "job")} ${troubled === 1 ? "needs" : "need"} attention`
-          : paused
-            ? "No jobs run while the cluster is paused"
-            : verdictOf(problems),
-      ),
+      el("h1", { id: "verdict" }, dataVerdict(problems) || attention || otherwise),
       el("span", { class: "quiet" }, open || rest.join(", ")),
       (mendsAll || (problems?.problem_count ?? 0) > 1) &&
         guardedButton(lacks("operator", { project: session.project }), "Repair all", click, { class: "end" }),

@@ -97,7 +97,7 @@ export function staleTitle(answer) {
   return jobs > 1 ? `${total} in ${jobs} jobs` : total;
 }
 /**
- * An entry's share of the number in the heading, and how many of its ticks count for another entry or project.
+ * An entry's share of the number in the heading.
  * @param {{counted_ticks?: number}} one older agents do not send it @param {number} total @param {string} unit
  * @param {{project: string, job: string}[]} ticks the entry's listed ticks
  */
@@ -105,10 +105,8 @@ function share(one, total, unit, ticks) {
   const counted = one.counted_ticks ?? total;
   const jobs = new Set(ticks.map((each) => `${each.project}/${each.job}`));
   const isSumOfDays = unit === "day" && counted > 1 && jobs.size > 1;
-  return [
-    counted > 0 && el("p", { class: "quiet small" }, count(counted, unit), isSumOfDays && " across all affected jobs"),
-    total > counted && el("p", { class: "quiet small" }, `${total - counted} in other jobs or problems`),
-  ];
+  const scope = isSumOfDays && " across all affected jobs";
+  return counted > 0 && el("p", { class: "quiet small" }, count(counted, unit), scope);
 }
 
 /**

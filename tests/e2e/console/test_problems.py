@@ -42,6 +42,7 @@ def test_a_late_report_is_repaired_from_its_root_with_the_fix(agent: AgentProces
     page.goto(f"{agent.url}/ui/runs/{runs(agent, 1, job='morning')[0]['id']}")
     expect(page.locator(".why")).to_contain_text(re.compile("Cause: (p/)?orders.*no column <b>eur</b>"))
     page.goto(f"{agent.url}/ui/")
+    expect(page.get_by_role("heading", level=1)).to_have_text("3 jobs have missing data")
     problem = page.locator(".attention > li")
     for part in ("no column <b>eur</b>", "Blocks", "morning", "changed after the failure"):
         expect(problem).to_contain_text(part)
