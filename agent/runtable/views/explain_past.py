@@ -59,10 +59,8 @@ def describe_past(table: Table, run: Run, before: Before | None, words: TickWord
         return f"{subject} {what}. Run it with `{command}`. {without}"
     first_id, first = _first_cause(table, before.run_id, before.row)
     first_tick = words.day(key, first.scheduled_at_ms) or timestamp(first.scheduled_at_ms)
-    return (
-        f"run {first_id} of {first_tick} ended as {first.state}. To unblock later runs, retry it with "
-        f"`prime run retry {first_id}`, or with `prime repair {job}` to use the job's current version. {without}"
-    )
+    rerun = f"To unblock later runs, rerun it with `prime repair {job}`"
+    return f"run {first_id} of {first_tick} ended as {first.state}. {rerun}. {without}"
 
 
 def _first_cause(table: Table, run_id: str, past: FinishedRow) -> tuple[str, FinishedRow]:

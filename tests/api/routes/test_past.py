@@ -53,7 +53,7 @@ async def test_scheduled_runs_wait_for_the_failed_one_and_follow_when_it_is_retr
         first, *later = await runs(agent)
         assert [one["state"] for one in (first, *later)] == ["failed", *["queued"] * len(later)]
         explained = await agent.ok("GET", f"/api/v1/runs/{later[-1]['id']}/explain")
-        assert f"prime run retry {first['id']}" in explained["gates"][0]["why"]
+        assert f"run {first['id']} of" in explained["gates"][0]["why"]
         await exit_with(agent, 0)
         await agent.ok("POST", RETRY.format(first["id"]))
         assert {(await agent.ended(one["id"]))["state"] for one in later} == {"success"}

@@ -218,7 +218,7 @@ def test_a_run_that_waits_names_the_run_that_decides_and_the_command_that_helps_
     assert mentions(driver.why(run_id="s2"), "s1", "queued")
     end(driver, "s1", Reason.EXIT_CODE)
     for run_id in ("s2", "s3", "s4"):
-        assert mentions(driver.why(run_id=run_id), "prime run retry s1", "failed")
+        assert mentions(driver.why(run_id=run_id), "run s1 of", "prime repair", "failed")
         past, other = explain_gates(driver.table, driver.run(run_id))
         assert (past.why, past.until_ms) == (driver.why(run_id=run_id), driver.run(run_id).gates[0].due_ms)
         assert (other.state, other.until_ms) == ("waiting", None)
@@ -228,13 +228,13 @@ def test_a_run_that_waits_names_the_run_that_decides_and_the_command_that_helps_
     driver.pass_time(HOUR_MS)
     assert [driver.run(run_id).final for run_id in ("s2", "s3", "s4")] == [True, True, False]
     for run_id in ("s2", "s4"):
-        assert mentions(explain_gates(driver.table, driver.run(run_id))[0].why, "prime run retry s1")
+        assert mentions(explain_gates(driver.table, driver.run(run_id))[0].why, "run s1 of", "prime repair")
     at = timestamp(driver.run("s3").scheduled_at_ms)
     assert mentions(driver.why(run_id="s4"), f"--at {at}"), "the run that keeps it from starting is s3"
     driver.retry("s1")
-    assert mentions(driver.why(run_id="s4"), "prime run retry s2"), "s1 works again"
+    assert mentions(driver.why(run_id="s4"), "run s2 of", "prime repair"), "s1 works again"
     end(driver, "s1")
-    assert mentions(driver.why(run_id="s4"), "prime run retry s2")
+    assert mentions(driver.why(run_id="s4"), "run s2 of", "prime repair")
 
 
 def test_a_run_whose_past_allowed_it_says_which_run_that_was(driver: Scheduling) -> None:
