@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import prime
+from prime._habits import equivalent
 
 Source = dict[str, Any]
 _TYPES: Final = {str: "string", int: "integer", float: "number", bool: "boolean", date: "date"}
@@ -85,6 +86,8 @@ def _remedy(name: str) -> str:
         return f'to pass it the result of the job {name}, add after="{name}" or needs=["{name}"]'
     if name == "partition":
         return 'to run the job once per key, add partitions="SET" or a list of keys'
+    if own := equivalent("argument", name):
+        return own
     upstream = f'for the result of another job, add after="{name}" or needs={{"{name}": "JOB"}}'
     return f"{upstream}; otherwise give it a default, a type such as str, dict or prime.Secret, or a value in `args`"
 

@@ -21,12 +21,17 @@ from typing import Any, Final
 
 import prime
 from prime._contract import CALL, IMPORTS, call_head
+from prime._habits import equivalent
 from prime._leading import LeadingImports, imported_by
 from prime._skips import can_skip
 from prime._sources import Sources
 from prime._specs import keyword_warnings, lacking, plain, spec_of
 
 JOBS_FILE: Final = re.compile(r"(.+_)?jobs\.py")
+_DECLARE: Final = """import your own modules by their path from optimus.yaml, or declare the package in the jobs file:
+    # /// script
+    # dependencies = ["{}"]
+    # ///"""
 _BASES: Final = (Path(), Path("src"))  # where the task finds the project's modules
 _READS: Final = ("open", "os.scandir", "os.listdir")  # audit events
 _Error = tuple[str, int, str]  # file, line, message
@@ -127,7 +132,11 @@ def _failure(error: BaseException, root: Path, target: str) -> _Error:
     elif isinstance(error, SystemExit):
         message = f"the import has ended with sys.exit({error.code!r}); a jobs file must run to its end"
     elif isinstance(error, ModuleNotFoundError) and target.endswith(".py"):
-        message += "; name your modules by their path from optimus.yaml, and packages in a block `# /// script`"
+        message += f"; {_DECLARE.format(str(error.name).partition('.')[0])}"
+    elif missing := re.search(r"'prime' has no attribute '(\w+)'|import name '(\w+)' from 'prime'", message):
+        message += f"; {equivalent('attribute', missing[1] or missing[2]) or 'see `prime help reference/python-api`'}"
+    elif "for >>: 'function'" in message:
+        message += "; write after=JOB in the downstream job's decorator"
     own = [(name, line or 1) for file, line in places if (name := _inside(root, file)) and not _is_prime(file)]
     return *(own[-1] if own else (target, 1)), message
 

@@ -15,6 +15,7 @@ import prime
 from prime._arguments import is_json
 from prime._calls import RETRY, Calls, Spec, Upstreams, approval_of, constant_items, layers, listed, merge, retry_of
 from prime._dag_contract import TIMES_MAX
+from prime._habits import equivalent
 
 _SCHEDULE: Final = {"cron": "interval", "times": "times", "start": "start_date"}
 _OF_TASK: Final = ("for_each", "approval")
@@ -35,11 +36,6 @@ _ONLY_IN_BEHAVIOR: Final = {
 }
 """The keys below `behavior` that have no keyword."""
 _MEANT_AS_SECONDS_MIN: Final = 3600  # a smaller number as `lookback` is rather meant as days, hours or ticks
-_MOVED: Final = {
-    "interval": 'write cron="0 2 * * *"',
-    "schedule_interval": 'write cron="0 2 * * *"',
-    "config": 'a function gets variables by args={"schema": "{{ .proj.schema }}"}, and config belongs into `task`',
-}
 
 
 def spec_of(job: prime.Job) -> tuple[Spec, Calls | None]:
@@ -119,8 +115,8 @@ def _hint_for(keyword: str) -> str:
     """Return what to write in place of an unknown keyword."""
     from difflib import get_close_matches
 
-    if keyword in _MOVED:
-        return _MOVED[keyword]
+    if own := equivalent("keyword", keyword):
+        return own
     if keyword in _ONLY_IN_BEHAVIOR:
         return f'write behavior={{"{keyword}": ...}}'
     if near := get_close_matches(keyword, _SHORT | _KEYS, 1):
@@ -187,7 +183,9 @@ def _name_of(upstream: object) -> str:
         return upstream
     if len(jobs := _jobs_of(upstream)) != 1:
         what = getattr(upstream, "__name__", type(upstream).__name__)
-        raise ValueError(f"expected a job or its name as an upstream, got {what}, which defines {len(jobs)} jobs")
+        hint = "name a function that defines one job" if callable(upstream) else "write after=load, not after=load()"
+        found = f"{what}, which defines {len(jobs)} jobs"
+        raise ValueError(f"expected a job or its name as an upstream, got {found}; {hint}")
     return jobs[0].name
 
 

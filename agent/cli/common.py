@@ -15,6 +15,7 @@ import click
 
 from agent.cli.lazy import ENVIRONMENT, IMAGE, SHARED, shared_options
 from agent.cli.terminal import formatting
+from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.suggestions import REPEATED
 from agent.client.errors import Refused, Unreachable
 
@@ -34,6 +35,16 @@ START: Final = "prime.start"
 AWAITS_RENAME: Final = "prime.awaits_rename"  # `prime dev` holds a job back, so an apply is the wrong advice
 TARGET: Final = "prime.target"
 UNAUTHORIZED: Final = 401
+KEYWORDS: Final = {
+    "schedule.interval": "cron",
+    "schedule.after": "after",
+    "location": "timezone",
+    "window.size": "window",
+    "retry.count": "retries",
+    "retry.delay": "retry_delay",
+    "request.memory": "memory",
+}
+"""The keywords of `prime.job` by the end of the job.yaml key that they set, where the two names differ."""
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -126,7 +137,7 @@ def refused(error: Refused) -> None:
         what = "the agent is older than 0.23, which Python functions and jobs with requires_prime need"
         fail(f"{what}; upgrade all agents, or use a CLI that matches their version ({error.code})", REFUSED)
     show_problems(error.problems, folder_here())
-    errors = sum(problem["severity"] == "error" for problem in error.problems)
+    errors = sum(problem["severity"] == "error" for problem in placed(error.problems, folder_here()))
     fail(f"the agent refused the request: {count(errors, 'error')} ({error.code})", REFUSED)
 
 
@@ -147,7 +158,7 @@ def without(document: Mapping[str, object], *keys: str) -> dict[str, object]:
 
 def fail(message: str, code: int) -> NoReturn:
     """Print an error message and exit with `code`."""
-    formatting.note(f"{formatting.coloured('error', 'red', sys.stderr)}: {message}")
+    formatting.note(f"{formatting.coloured('error', 'red', sys.stderr)}: {hinted(message)}")
     raise SystemExit(code)
 
 
@@ -435,7 +446,7 @@ def no_project(start: str | Path) -> str:
 
     place = Path(start).resolve()
     misnamed = next((path for folder in (place, *place.parents) for path in almost_named(folder, PROJECT_FILE)), None)
-    hint = f"; rename {misnamed} to {PROJECT_FILE}" if misnamed is not None else ""
+    hint = f"; rename {misnamed} to {PROJECT_FILE}" if misnamed is not None else "; create one with `prime init`"
     return f"{place} is not in a project: no {PROJECT_FILE} was found there or in any parent folder{hint}"
 
 
@@ -460,7 +471,7 @@ def project_name(name: str | None) -> str:
         return project.name
     folder = folder_here()
     if folder is None:
-        fail(f"{no_project('.')}; change to a project folder, or name the project with --project", USAGE)
+        fail(f"{no_project('.')}, change to a project folder, or pass --project", USAGE)
     project = checked(folder).project
     assert project is not None
     return project.name
@@ -491,8 +502,18 @@ def show_problems(problems: Iterable[api.ProblemView], folder: Folder | None) ->
 
 
 def placed(problems: Iterable[api.ProblemView], folder: Folder | None) -> list[api.ProblemView]:
-    """Return the problems with file names relative to the current folder."""
-    return [_placed(problem, folder) if folder and problem["file"] else problem for problem in problems]
+    """Return the problems with file names relative to the current folder. A Python keyword gets one error."""
+    found: dict[object, api.ProblemView] = {}
+    for number, problem in enumerate(problems):
+        shown = _placed(problem, folder) if folder and problem["file"] else problem
+        found.setdefault((shown["file"], shown["message"]) if _keyword_of(problem) else number, shown)
+    return list(found.values())
+
+
+def _keyword_of(problem: api.ProblemView) -> str:
+    """Return the Python keyword that caused an error in a jobs file, or ""."""
+    is_python = problem["file"].rpartition("#")[0].endswith("jobs.py") and problem["severity"] == "error"
+    return next((word for key, word in KEYWORDS.items() if is_python and problem["key"].endswith(key)), "")
 
 
 def _placed(problem: api.ProblemView, folder: Folder) -> api.ProblemView:
@@ -500,7 +521,8 @@ def _placed(problem: api.ProblemView, folder: Folder) -> api.ProblemView:
     found: api.ProblemView = {**problem, "file": folder.shown(problem["file"])}
     if (line := folder.defining_line(problem["file"])) is None:
         return found
-    message = f"{problem['message']} (in the job {problem['file'].rpartition('#')[2]})"
+    hint = f"; check the keyword {keyword}=" if (keyword := _keyword_of(problem)) else ""
+    message = f"{problem['message']}{hint} (in the job {problem['file'].rpartition('#')[2]})"
     return {**found, "line": line, "column": 1, "message": message}
 
 

@@ -15,6 +15,7 @@ EXAMPLES: Final = {
         "prime run explain hello  # see why it failed or is waiting",
     ),
     "init": ("prime init shop", "prime init shop --with python,sql,dbt", "prime init --ci gitlab"),
+    "help": ("prime help", "prime help tutorial", "prime help docs/reference/job.md", "prime help job run"),
     "schema": ("prime schema", "prime schema test", "prime schema --save"),
     "job run": (
         "prime job run load --follow",

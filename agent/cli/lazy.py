@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import click
 
-from agent.cli.other_tools import SIMILAR, translated
+from agent.cli.other_tools import translated
 
 HOST: Final = "prime.host"  # key of the last --host in the context that all commands share
 CONTEXT: Final = "prime.context"
@@ -171,6 +171,8 @@ def _is_misspelt(name: str, commands: Sequence[str]) -> bool:
 
 def _elsewhere(root: click.Context, name: str) -> list[str]:
     """Return the commands that are called `name` in any group, else the one that other schedulers call so."""
+    from prime._habits import equivalent
+
     assert isinstance(root.command, click.Group)
     groups = {group: root.command.get_command(root, group) for group in root.command.list_commands(root)}
     found = [
@@ -178,4 +180,4 @@ def _elsewhere(root: click.Context, name: str) -> list[str]:
         for group, command in groups.items()
         if isinstance(command, click.Group) and name in command.list_commands(root)
     ]
-    return [f"{root.command_path} {words}" for words in found or SIMILAR.get(name, ())]
+    return [f"{root.command_path} {words}" for words in found or equivalent("command", name).split(", ") if words]

@@ -16,6 +16,7 @@ import click
 from agent import __version__
 from agent.cli.lazy import LazyGroup, words_of
 from agent.cli.systems import WORDS, explained
+from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.streams import ending, guarded
 from agent.util.collector import SURVIVORS_MAX
 
@@ -71,6 +72,7 @@ SECTIONS: Final = {
         "wal": ("agent.cli.commands.wal:wal", "Inspect a stopped agent's write-ahead log"),
     },
     "Other commands": {
+        "help": ("agent.cli.commands.help:show_help", "Read the manual"),
         "completion": ("agent.cli.main:completion", "Print a shell completion script"),
         "version": ("agent.cli.main:version", "Print the version"),
     },
@@ -78,7 +80,7 @@ SECTIONS: Final = {
 COMMANDS: Final = {name: place for section in SECTIONS.values() for name, (place, _text) in section.items()}
 LONG_LIVED: Final = frozenset({"agent", "dev", "mcp", "test"})  # these keep the default garbage collection
 
-FOREIGN: Final = frozenset({"init"})  # commands of Optimus that do something else than those of prime
+FOREIGN: Final = frozenset({"help", "init"})  # commands of Optimus that do something else than those of prime
 EQUIVALENTS: Final = {
     "serve": "agent start",
     "project register": "project apply",
@@ -155,9 +157,24 @@ class Program(LazyGroup):
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command as click does. See `make_context`."""
-        with ending():
-            _warn_of_shared_files(Path(__file__).parents[2])
-            return super().invoke(ctx)
+        try:
+            with ending():
+                _warn_of_shared_files(Path(__file__).parents[2])
+                return super().invoke(ctx)
+        except click.UsageError as error:
+            if isinstance(error, click.NoSuchOption) and (own := _own_option(error)):
+                error.message, error.possibilities = f"{error.message} Use {own}.", None
+            error.message = hinted(error.message)
+            raise
+
+
+def _own_option(error: click.NoSuchOption) -> str:
+    """Return the command's equivalent of another tool's option, or ""."""
+    from prime._habits import equivalent
+
+    own = equivalent("option", error.option_name)
+    params = error.ctx.command.params if error.ctx else ()
+    return own if any(own.partition(" ")[0] in option.opts for option in params) else ""
 
 
 @click.group(cls=Program, lazy=COMMANDS, epilog=EXIT_CODES, context_settings={"help_option_names": ["-h", "--help"]})

@@ -35,24 +35,6 @@ SAME: Final = {
 }
 """They work as typed, but no help lists them."""
 
-SIMILAR: Final = {
-    "auth": ("login", "context add"),
-    "backfill": ("backfill",),
-    "dashboard": ("open",),
-    "deploy": ("job apply",),
-    "describe": ("job show", "run show"),
-    "get": ("job list", "run list", "cluster status"),
-    "history": ("run list",),
-    "materialize": ("job run", "backfill"),
-    "pause": ("job disable",),
-    "stop": ("run cancel", "job disable"),
-    "top": ("cluster status",),
-    "trigger": ("job run",),
-    "ui": ("open",),
-    "unpause": ("job enable",),
-}
-"""What an error message names for a command that prime does not have."""
-
 
 def translated(arguments: Sequence[str]) -> list[str]:
     """Return the arguments of `prime` with its own words for a command of another tool."""

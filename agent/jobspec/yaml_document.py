@@ -33,7 +33,7 @@ PROBLEMS_MAX: Final = 100
 _LINES_BEFORE = 4  # lines before an error that are searched for its cause
 _LINE_MAX = 160  # characters quoted from a line
 _WORDS_MAX = 20
-_NEAR_MAX = 5  # similar words that are listed if more than `_WORDS_MAX` are known
+_NEAR_MAX = 5  # unknown words that get a suggestion
 _COMPARED_MAX = 100  # words compared letter by letter: ten thousand would take half a second
 
 # The complement of YAML 1.2's c-printable (section 5.1). Checked first, because only this check knows the place.
@@ -138,19 +138,15 @@ def around(line: str, column: int) -> tuple[str, int]:
 def nearest(word: str, known: Iterable[str]) -> str:
     """Return the end of a message about an unknown word: `; did you mean 'x'? Known: ...`, or `; known: ...`.
 
-    If many words are known, the message has the nearest few and their number.
+    If too many words are known to list them all, it has only the suggestion, or is empty.
     """
-    import difflib  # only needed for problems
-
     names = sorted(set(known))
     close = closest(word, names)
-    listed = ", ".join(names[:_WORDS_MAX]) + (", ..." if len(names) > _WORDS_MAX else "") or "none"
+    suggestion = f"; did you mean {close!r}?" if close is not None else ""
     if len(names) > _WORDS_MAX:
-        folded = word[:200].lower()
-        by_folded = {name.lower(): name for name in _alike(folded, names)}
-        if near := difflib.get_close_matches(folded, by_folded, n=_NEAR_MAX, cutoff=0.4):
-            listed = f"{', '.join(by_folded[name] for name in near)}, ... ({len(names)} in all)"
-    return f"; did you mean {close!r}? Known: {listed}" if close is not None else f"; known: {listed}"
+        return suggestion
+    listed = ", ".join(names) or "none"
+    return f"{suggestion} Known: {listed}" if suggestion else f"; known: {listed}"
 
 
 def closest(word: str, names: list[str]) -> str | None:

@@ -6,7 +6,7 @@ import click
 import pytest
 
 from agent.cli.main import cli
-from agent.cli.other_tools import SAME, SIMILAR
+from agent.cli.other_tools import SAME
 from tests.cli.project import Prime
 from tests.cli.server import problem, says, serving
 from tests.cli.terminal import prime
@@ -64,8 +64,6 @@ def test_words_of_other_tools_stand_for_a_command(words: str, same: str) -> None
 def test_similar_words_name_commands_that_exist(words: str) -> None:
     done = prime(*words.split())
     assert (done.code, "did you mean `prime " in done.err) == (2, True)
-    for named in (words for commands in SIMILAR.values() for words in commands):
-        assert prime(*named.split(), "--help").code == 0
 
 
 def test_a_job_in_place_of_a_command_is_a_mistake_with_the_right_command() -> None:

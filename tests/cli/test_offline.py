@@ -95,15 +95,14 @@ def test_an_unknown_job_is_answered_with_the_nearest_one() -> None:
     assert "did you mean 'sales.daily'?" in done.err
 
 
-def test_of_many_jobs_only_the_nearest_are_named(tmp_path: Path) -> None:
+def test_of_many_jobs_only_the_nearest_is_named(tmp_path: Path) -> None:
     (tmp_path / "optimus.yaml").write_text("project: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}]\n")
     for number in range(60):
         (tmp_path / f"jobs/{number}").mkdir(parents=True)
         (tmp_path / f"jobs/{number}/job.yaml").write_text(JOB.format(name=f"job-{number:02}"))
     done = prime("job", "compile", "job-077", "--at", AT, folder=tmp_path)
     assert "did you mean 'job-07'?" in done.err
-    assert done.err.endswith(", ... (60 in all)\n")
-    assert done.err.count("job-") < 8
+    assert done.err.count("job-") == 2
 
 
 def test_an_unknown_instance_is_a_usage_error() -> None:

@@ -558,7 +558,7 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
     report.problems = list(dict.fromkeys([*report.problems, *found, *unused, *folder.dag_problems(below)]))
     dags = dag_report(folder, jobs, report.problems, below)
     if not folder.is_project and not report.jobs and not report.problems:
-        fail(f"{no_project(where)}. It has no jobs either, so there is nothing to check", USAGE)
+        fail(f"there is nothing to check: {no_project(where)}", USAGE)
     errors = placed([problem_view(problem) for problem in report.of(Severity.ERROR)], folder)
     warnings = placed([problem_view(problem) for problem in report.of(Severity.WARNING)], folder)
     if formatting.wants_document():
@@ -577,7 +577,7 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
         if dags:
             click.echo(dag_summary(dags))
         if not folder.is_project:
-            formatting.note(f"note: {no_project(where)}; plugins and variables were not checked")
+            formatting.note(f"note: plugins and variables were not checked, because {no_project(where)}")
     if errors:
         raise SystemExit(RUN_FAILED)
 

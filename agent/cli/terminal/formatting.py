@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
+from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.streams import Guarded, masked, plain
 from agent.cli.terminal.suggestions import completed
 from prime._contract import DELETED_FILES_FACT
@@ -144,14 +145,9 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
         head, *texts = fitting.fit(head, texts, width)
     widths = [max(len(row[n]) for row in [list(head), *texts]) for n in range(len(head))]
     click.echo("  ".join(name.ljust(width) for name, width in zip(head, widths, strict=True)).rstrip())
-    indent = sum(widths[:-1]) + 2 * (len(widths) - 1)
     for row in texts:
-        last, *more = fitting.lines(row[-1], width - indent) if width else [row[-1]]
-        row[-1] = last
         cells = [coloured(text.ljust(width), COLOURS.get(text)) for text, width in zip(row, widths, strict=True)]
         click.echo("  ".join(cells).rstrip())
-        for text in more:
-            click.echo(" " * indent + text)
 
 
 def cell(value: object) -> str:
@@ -235,8 +231,11 @@ def problems(items: Iterable[api.ProblemView], texts: Mapping[str, str] | None =
         # A problem of a request has no position.
         position = f"{problem['file']}:{problem['line']}:{problem['column']}: " if problem["file"] else ""
         head = coloured(severity, "red" if severity == "error" else "yellow", sys.stderr)
-        note(f"{position}{head}: {key}{problem['message']}")
+        message, _newline, hint = hinted(problem["message"]).partition("\nhint: ")
+        note(f"{position}{head}: {key}{message}")
         _excerpt(problem, texts or {})
+        if hint:
+            note(f"hint: {hint}")
         if repeated:
             places = [*dict.fromkeys(f"{one['file']}:{one['line']}" for one in repeated)]
             more = f" and {len(places) - PLACES_MAX} more" if len(places) > PLACES_MAX else ""

@@ -39,6 +39,7 @@ from agent.jobspec.timing.window import Interval
 from agent.jobspec.yaml_document import nearest
 from agent.util.timestamps import milliseconds
 from prime._contract import CALL, CALL_FILE, STATE_FILE
+from prime._habits import equivalent
 
 BREAK_MARKER: Final = "\n--*--optimus-break-marker--*--\n"
 QUERY_ASSET: Final = "query.sql"
@@ -571,6 +572,8 @@ class _Compiler:
         # A line in a value is not a line of the spec's file. `job_checks.relocate` finds the place of the value.
         place = (file, error.line, error.column + 1) if file else (spec_file(self.job), *_START)
         hint = nearest(error.key, error.known) if error.key is not None and error.known else error.hint
+        if own := equivalent("template", error.key or ""):
+            hint += f"; {own}"
         problem = Problem(*place, (error.key or "") if file else key, f"{error}{hint}")
         if self.budget.used_up:
             raise SpecError([*self.problems, problem])
