@@ -13,7 +13,7 @@ from __future__ import annotations
 import sqlite3
 import sys
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,13 +23,11 @@ import msgspec
 
 from agent.store.errors import HistoryError, HistoryFull
 from agent.store.history import gaps as history_gaps
-from agent.store.history import listing as history_listing
-from agent.store.history import summaries as history_summaries
 from agent.store.history.file import open_file, pruned, transaction, used_bytes
 from agent.store.history.gaps import HistoryGap
-from agent.store.history.listing import Namespaces, RunFilter, decode_cursor, encode_cursor
+from agent.store.history.listing import Namespaces, RunFilter, decode_cursor, encode_cursor, select_columns
 from agent.store.history.rows import COLUMNS, START, HistoryRow, Position, StoredRun, end_of, pack
-from agent.store.history.summaries import RunSummary
+from agent.store.history.summaries import SummaryReader
 
 __all__ = [
     "START",
@@ -100,11 +98,9 @@ _LAST: Position = end_of(2**62)
 _Runs: TypeAlias = list[HistoryRow]  # `list` means the method inside the class
 _Rows: TypeAlias = list[StoredRun]
 _Ids: TypeAlias = list[str]
-_Summaries: TypeAlias = list[RunSummary]
-_Counts: TypeAlias = list[tuple[int, str, int]]
 
 
-class History:
+class History(SummaryReader):
     """The finished runs of this agent. Thread-safe; every call is short.
 
     Every method raises HistoryError if the file cannot be read or written: full disk, damage (P9), or use after
@@ -208,47 +204,10 @@ class History:
         pruned. Also raises HistoryError for an invalid cursor.
         """
         with self._read() as sql:
-            rows = history_listing.select(sql, filter, limit + 1, cursor)
+            rows = [StoredRun(*row) for row in select_columns(sql, COLUMNS, filter, limit + 1, cursor)]
         runs = [self._unpack(row) for row in rows[:limit]]
         more = len(rows) > limit and bool(runs)
         return runs, encode_cursor(runs[-1].created_at_ms, runs[-1].run_id) if more else None
-
-    def newest(self, jobs: Iterable[tuple[str, str]], limit: int, before_ms: int | None = None) -> _Summaries:
-        """See `history_summaries.newest`."""
-        with self._read() as sql:
-            return history_summaries.newest(sql, jobs, limit, before_ms)
-
-    def summaries(self, selection: RunFilter, limit: int) -> _Summaries:
-        """See `history_summaries.matching`."""
-        with self._read() as sql:
-            return history_summaries.matching(sql, selection, limit)
-
-    def durations(self, jobs: Iterable[tuple[str, str]], limit: int) -> Sequence[Sequence[int]]:
-        """See `history_summaries.durations`."""
-        with self._read() as sql:
-            return history_summaries.durations(sql, jobs, limit)
-
-    def run_of_tick(self, project: str, job: str, tick_ms: int, state: str) -> str | None:
-        """See `history_summaries.run_of_tick`."""
-        with self._read() as sql:
-            return history_summaries.run_of_tick(sql, project, job, tick_ms, state)
-
-    def summaries_after(self, position: Position, limit: int) -> _Summaries:
-        """See `history_summaries.after`."""
-        with self._read() as sql:
-            return history_summaries.after(sql, position, limit)
-
-    def among(self, run_ids: Iterable[str], within: Namespaces) -> _Ids:
-        """See `history_summaries.among`."""
-        with self._read() as sql:
-            return history_summaries.among(sql, run_ids, within)
-
-    def counts(
-        self, since_ms: int, step_ms: int, project: str | None = None, within: Namespaces | None = None
-    ) -> _Counts:
-        """See `history_summaries.counts`."""
-        with self._read() as sql:
-            return history_summaries.counts(sql, since_ms, step_ms, project, within)
 
     def after(self, index: int, ordinal: int, limit: int) -> _Runs:
         """Return at most `limit` records after this position, in the order in which they ended."""

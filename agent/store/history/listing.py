@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from agent.store.errors import HistoryError
-from agent.store.history.rows import COLUMNS, StoredRun
 
 Namespaces: TypeAlias = tuple[tuple[str, str], ...]
 """The namespaces that a caller may read: (project, namespace), with "" for all namespaces of the project."""
@@ -73,11 +72,6 @@ def decode_cursor(cursor: str) -> tuple[int, str]:
     if not colon or abs(created_at_ms) >= 2**63:
         raise HistoryError(f"{cursor!r} is not a cursor of this list: use next_cursor unchanged")
     return created_at_ms, run_id
-
-
-def select(sql: sqlite3.Connection, filter: RunFilter, limit: int, cursor: str | None) -> list[StoredRun]:  # noqa: A002  the field's word
-    """Return at most `limit` runs that match `filter`, newest first. Raises HistoryError for an invalid cursor."""
-    return [StoredRun(*row) for row in select_columns(sql, COLUMNS, filter, limit, cursor)]
 
 
 def select_columns(
