@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from msgspec import structs
 
 from agent.store.history.history import HistoryRow
 
@@ -28,7 +28,7 @@ def ended(index: int, ordinal: int = 0, **fields: object) -> HistoryRow:
         finished_at_ms=index + 2,
         record=b"packed run " * 20,
     )
-    return replace(run, **fields)  # type: ignore[arg-type]  # a test helper: fields are checked by the dataclass' users
+    return structs.replace(run, **fields)
 
 
 def ids(runs: list[HistoryRow]) -> list[str]:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
+from msgspec import structs
 
 from agent.store.history.history import History, HistoryRow
 from agent.store.mirror.fencing import Owner, Writer
@@ -77,7 +77,7 @@ def ended(index: int, ordinal: int = 0, tries: int = 1, **fields: Any) -> Histor
         finished_at_ms=NOON_MS + index + 1,
         record=msgspec.msgpack.encode(held),
     )
-    return replace(finished, **fields)
+    return structs.replace(finished, **fields)
 
 
 @pytest.fixture(params=["sqlite", "postgresql"])

@@ -381,9 +381,9 @@ while True:
         break
     # each third command ends two runs, each fifth a run that has ended before
     again = f"RUN{index - 3}-0" if index % 5 == 0 else f"RUN{index}-0"
-    runs = [replace(first, index=index, run_id=again, state="failed")]
+    runs = [structs.replace(first, index=index, run_id=again, state="failed")]
     if index % 3 == 0:
-        runs.append(replace(first, index=index, ordinal=1, run_id=f"RUN{index}-1"))
+        runs.append(structs.replace(first, index=index, ordinal=1, run_id=f"RUN{index}-1"))
     history.append(runs)
     print(mirror.step(history, writer(), batch=3), flush=True)
     steps -= 1
