@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 import zlib
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 from typing import Final
 
 from agent.store.packs.pack_file import Format, PackFile, marks
@@ -24,8 +23,7 @@ ROW_BYTES: Final = 200  # what a row takes beside its data: name, index entry, a
 class BlobPack(PackFile):
     """Small blobs by their names in hexadecimal. Every method raises OSError."""
 
-    def __init__(self, path: Path) -> None:
-        super().__init__(path, FORMAT)
+    _format = FORMAT
 
     def get(self, digest: str) -> bytes | None:
         """Return a blob's bytes, or None. Damaged data give other bytes than the name says."""

@@ -9,7 +9,6 @@ import logging
 import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 from agent.store.packs.pack_file import Format, PackFile, marks
@@ -74,8 +73,7 @@ class LogRef:
 class LogPack(PackFile):
     """The rows of ended logs. Every method raises OSError."""
 
-    def __init__(self, path: Path) -> None:
-        super().__init__(path, FORMAT)
+    _format = FORMAT
 
     def put(self, logs: Sequence[tuple[LogRef, bytes | None]]) -> None:
         """Store logs with one sync, in place of earlier rows. Each comes with its output, or None if it keeps files."""

@@ -18,7 +18,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 from agent.store.history.file import transaction, used_bytes
 from agent.util.files import sync_directory
@@ -60,10 +60,11 @@ class Format:
 class PackFile:
     """One pack. Thread-safe. damaged: whether it needs `rebuild`; until then it can only be read."""
 
-    def __init__(self, path: Path, form: Format) -> None:
+    _format: ClassVar[Format]
+
+    def __init__(self, path: Path) -> None:
         """Raises OSError if a later release has written the file."""
         self.path = path
-        self._format = form
         self.damaged = False
         self._open: list[sqlite3.Connection] = []  # writer and reader, or nothing
         self._opening = threading.Lock()
