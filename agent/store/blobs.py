@@ -93,9 +93,9 @@ class BlobStore:
         self._lock = threading.Lock()  # held while a blob is found and its age renewed, and while one is removed
         self._pins: dict[str, int] = {}
         self._recent: dict[str, float] = {}  # when blobs were stored or their age was renewed, CLOCK_MONOTONIC
-        self._temporary = root / "tmp"
+        self.temporary = root / "tmp"  # for temporary files; `sweep` removes old ones
         with self._storing(root):
-            self._make_directory(self._temporary)
+            self._make_directory(self.temporary)
         try:
             self._pack = BlobPack(root / "pack.db")
         except OSError as error:
@@ -230,7 +230,7 @@ class BlobStore:
                     if (existing := self._find(path, digest)) is not None:
                         written.append((existing, "", path))
                         continue
-                    file, temporary = tempfile.mkstemp(dir=self._temporary)
+                    file, temporary = tempfile.mkstemp(dir=self.temporary)
                     written.append((file, temporary, path))
                     write_all(file, data)
                 for file, _, _ in written:
@@ -282,11 +282,6 @@ class BlobStore:
                 _check_name(digest)
                 self._pins[digest] = max(until_ms, self._pins.get(digest, 0))
 
-    @property
-    def temporary(self) -> Path:
-        """A directory for temporary files. `sweep` removes old ones."""
-        return self._temporary
-
     def repair(self) -> None:
         """Rebuild the pack if it is damaged. Blobs that cannot be read are missing afterwards. Raises BlobError."""
         if self._pack.damaged:
@@ -325,7 +320,7 @@ class BlobStore:
         if among is None:
             among = (name for prefix in PREFIXES for name in self.names(prefix))
         with _maintaining(self.root):
-            sizes = [self._remove_if_old(path, now_ms) for path in list(self._temporary.iterdir())]
+            sizes = [self._remove_if_old(path, now_ms) for path in list(self.temporary.iterdir())]
             for names in _batches([name for name in among if name not in referenced]):
                 sizes += [self._remove_if_old(self.path(name), now_ms) for name in names]
                 sizes += self._remove_packed(names, now_ms)

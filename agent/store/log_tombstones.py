@@ -47,7 +47,7 @@ class LogTombstones:
                 self._path.replace(self._aside)
             self._path.touch(0o600)  # for its owner alone
             with self._path.open("a+b") as file:
-                if file.tell() and not _ends_whole(self._path):
+                if file.tell() and os.pread(file.fileno(), 1, file.tell() - 1) != b"\n":
                     file.write(b"\n")  # a power cut has truncated the previous line
                 file.write(lines)
                 file.flush()
@@ -77,9 +77,3 @@ class LogTombstones:
                 continue
             except OSError as error:
                 raise LogsError(f"{path}: {error}; check the disk") from error
-
-
-def _ends_whole(path: Path) -> bool:
-    with path.open("rb") as file:
-        file.seek(-1, os.SEEK_END)
-        return file.read(1) == b"\n"

@@ -16,6 +16,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from agent.store.errors import StoreError
+from agent.util.files import closing_fd
 
 URL_EXAMPLE: Final = "s3://bucket/logs or file:///mnt/logs"
 
@@ -135,11 +136,8 @@ class UrlStore(ABC):
     def _sync(self, path: str) -> None:
         """Make a file in a mounted directory durable. Other stores do that themselves."""
         if self._local:
-            descriptor = os.open(path, os.O_RDONLY)
-            try:
+            with closing_fd(os.open(path, os.O_RDONLY)) as descriptor:
                 os.fsync(descriptor)
-            finally:
-                os.close(descriptor)
 
 
 def _text(error: BaseException) -> str:
