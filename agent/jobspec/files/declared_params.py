@@ -94,9 +94,4 @@ def _pattern(param: Reader, kind: ParamType) -> str | None:
     if kind is not ParamType.STRING:
         param.problem("pattern", f"only string params can have a pattern, but this one is {kind}")
         return None
-    try:
-        param_pattern.parse(pattern)
-    except ValueError as error:
-        param.problem("pattern", str(error))
-        return None
-    return pattern
+    return pattern if param.converted("pattern", lambda: param_pattern.parse(pattern)) else None

@@ -112,11 +112,7 @@ def _written_values(reader: Reader) -> tuple[str, ...]:
         return text
     if "{{" in text:
         return (text,)
-    try:
-        values = listed(text)
-    except ValueError as error:
-        reader.problem("values", str(error))
-        return ()
+    values = reader.converted("values", lambda: listed(text)) or []
     texts = tuple(value for value in values if isinstance(value, str) and "{{" not in value)
     # A job stores only texts. Numbers and maps are stored as a template that gives the JSON.
     return texts if len(texts) == len(values) else (f"{{{{ {go_quote(text)} }}}}",)
@@ -219,9 +215,4 @@ def _check_window(reader: Reader, spec: WindowSpec, version: int) -> None:
 def read_location(reader: Reader, key: str, default: str) -> str:
     """Return the name of a time zone, or "" if there is no such zone."""
     name = reader.string(key, default)
-    try:
-        cron.load_location(name)
-    except ValueError as error:
-        reader.problem(key, str(error))
-        return ""
-    return name
+    return name if reader.converted(key, lambda: cron.load_location(name)) else ""

@@ -95,6 +95,14 @@ class Reader:
         """Add a problem at a key's value, or at the mapping if the key is absent or empty."""
         self._reading.problems.add(self.position(key), self.path(key) if key else self._path, message, severity, code)
 
+    def converted(self, key: str, convert: Callable[[], D]) -> D | None:
+        """Return the result of `convert`. If it raises ValueError, report that at the key and return None."""
+        try:
+            return convert()
+        except ValueError as error:
+            self.problem(key, str(error))
+            return None
+
     def names(self) -> list[str]:
         """Return the existing keys, with those that are null."""
         return list(self._node.entries) if self._node else []
@@ -188,10 +196,8 @@ class Reader:
         node = self._scalar(key, 'a duration such as "15m" or "1h30m"')
         if node is None:
             return default
-        try:
-            seconds = duration.parse(node.text).total_seconds()
-        except ValueError as error:
-            self.problem(key, str(error))
+        seconds = self.converted(key, lambda: duration.parse(node.text).total_seconds())
+        if seconds is None:
             return default
         if seconds < 0 or (seconds == 0 and not allow_zero) or seconds > DURATION_S_MAX:
             limit = "of zero or more" if allow_zero else "above zero"

@@ -17,11 +17,7 @@ def read_lookback(behavior: Reader) -> str:
     text = behavior.string("lookback", "")
     if not text:
         return ""
-    try:
-        return lookback.normalised(text)
-    except ValueError as error:
-        behavior.problem("lookback", str(error))
-        return ""
+    return behavior.converted("lookback", lambda: lookback.normalised(text)) or ""
 
 
 def check_on_stale(job: JobSpec, reader: Reader) -> None:

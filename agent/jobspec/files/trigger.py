@@ -55,10 +55,7 @@ def _webhook(reader: Reader) -> WebhookTriggerSpec:
     check = partial(_check_readable, signature=signature)
     id_header = reader.string("id_header", "")
     if id_header:
-        try:
-            check(id_header)
-        except ValueError as error:
-            reader.problem("id_header", str(error))
+        reader.converted("id_header", lambda: check(id_header))
     headers = reader.strings("headers")
     reader.check_items("headers", check)
     if len(headers) > HEADERS_MAX:

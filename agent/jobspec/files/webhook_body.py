@@ -22,9 +22,5 @@ def read_body(endpoint: Reader) -> dict[str, Any] | list[Any] | UnsetType:
         endpoint.problem("body", 'expected a mapping or a list, such as {text: "{{ .event.text }}"}, got a string')
         return UNSET
     endpoint.warn_of_capital_booleans("body", node)
-    try:
-        body: Any = params.read(ParamType.JSON, as_json(node))
-    except ValueError as error:
-        endpoint.problem("body", str(error))
-        return UNSET
-    return dict(body) if isinstance(body, dict) else list(body)
+    body = endpoint.converted("body", lambda: params.read(ParamType.JSON, as_json(node)))
+    return body if isinstance(body, dict | list) else UNSET
