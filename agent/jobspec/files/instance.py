@@ -6,9 +6,10 @@ import re
 from dataclasses import replace
 from typing import Any, Final
 
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 
 from agent.jobspec.files.approval import read_approval
+from agent.jobspec.files.asset_parsers import SOURCES_MAX
 from agent.jobspec.files.item_lists import listed
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
@@ -216,3 +217,17 @@ def read_location(reader: Reader, key: str, default: str) -> str:
     """Return the name of a time zone, or "" if there is no such zone."""
     name = reader.string(key, default)
     return name if reader.converted(key, lambda: cron.load_location(name)) else ""
+
+
+def read_tables(reader: Reader, key: str) -> tuple[str, ...] | UnsetType:
+    """Read a list of tables. Without any the result is UNSET, so that the job keeps its hash."""
+    texts = reader.strings(key)
+    if len(texts) > SOURCES_MAX:
+        reader.problem(key, f"expected at most {SOURCES_MAX} tables, got {len(texts)}")
+        return UNSET
+    return texts if texts and reader.check_items(key, _check_table) else UNSET
+
+
+def _check_table(text: str) -> None:
+    if not text.strip():
+        raise ValueError("expected the name of a table, such as raw.orders or s3://drop/orders")

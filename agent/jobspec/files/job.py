@@ -11,19 +11,19 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 
 from agent import __version__
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.file_entries import normal_entry
-from agent.jobspec.files import channels
+from agent.jobspec.files import channels, params
 from agent.jobspec.files.approval import check_approvals
-from agent.jobspec.files.declared_params import read_params
+from agent.jobspec.files.declared_params import as_json, read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
 from agent.jobspec.files.inherit import inherit
-from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location
+from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_tables
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.on_stale import check_on_stale, read_lookback
@@ -32,9 +32,7 @@ from agent.jobspec.files.retry import read_job_retry
 from agent.jobspec.files.schedule_dates import normalised_days, read_date, read_day, read_times
 from agent.jobspec.files.state import with_state
 from agent.jobspec.files.steps import read_work
-from agent.jobspec.files.tables import read_tables
 from agent.jobspec.files.trigger import with_trigger
-from agent.jobspec.files.webhook_body import read_body
 from agent.jobspec.jobspec import (
     COMMAND_EVERY_S,
     DEPENDENCY_TIMEOUT_S,
@@ -58,6 +56,7 @@ from agent.jobspec.jobspec import (
     OnFailure,
     OnStale,
     Overlap,
+    ParamType,
     Pull,
     QuantitySpec,
     ResourceSpec,
@@ -74,7 +73,7 @@ from agent.jobspec.python_calls import is_dag
 from agent.jobspec.state import why_not_repeated
 from agent.jobspec.timing import cron, duration, time_lists
 from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
-from agent.jobspec.yaml_document import MappingNode, Problems, compose, shorten
+from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, shorten
 from agent.util import pod_templates
 from prime._contract import BATCH_SIZE_MAX
 
@@ -451,7 +450,7 @@ def _webhook(reader: Reader) -> WebhookSpec:
     endpoints = []
     for endpoint in reader.children("endpoints"):
         url = endpoint.required("url", "an http:// or https:// address", pattern=_URL)
-        endpoints.append(EndpointSpec(url=url, headers=endpoint.string_map("headers"), body=read_body(endpoint)))
+        endpoints.append(EndpointSpec(url=url, headers=endpoint.string_map("headers"), body=_body(endpoint)))
         endpoint.close()
     reader.close()
     return WebhookSpec(on=on, endpoints=tuple(endpoints))
@@ -595,3 +594,16 @@ def _toleration(reader: Reader) -> TolerationSpec:
     )
     reader.close()
     return toleration
+
+
+def _body(endpoint: Reader) -> dict[str, Any] | list[Any] | UnsetType:
+    """Return the `body` of a webhook's endpoint as a JSON value; UNSET if it is absent or invalid."""
+    node = endpoint.find("body")
+    if node is None:
+        return UNSET
+    if isinstance(node, Scalar):
+        endpoint.problem("body", 'expected a mapping or a list, such as {text: "{{ .event.text }}"}, got a string')
+        return UNSET
+    endpoint.warn_of_capital_booleans("body", node)
+    body = endpoint.converted("body", lambda: params.read(ParamType.JSON, as_json(node)))
+    return body if isinstance(body, dict | list) else UNSET

@@ -9,10 +9,9 @@ from typing import Final
 
 from msgspec import UNSET
 
-from agent.jobspec.files.instance import INSTANCE_NAME, read_task, task_keys, task_window
+from agent.jobspec.files.instance import INSTANCE_NAME, read_tables, read_task, task_keys, task_window
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
-from agent.jobspec.files.tables import read_tables
 from agent.jobspec.jobspec import STEPS_MAX, StepSpec, TaskSpec, TriggerRule
 from agent.jobspec.yaml_document import nearest
 
