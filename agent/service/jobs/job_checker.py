@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
+from functools import cache, partial
 from typing import Final, NamedTuple
 
 import msgspec
@@ -19,23 +20,28 @@ from agent.jobspec.checks.lookback_checks import lookback_problems
 from agent.jobspec.checks.window_checks import window_warnings
 from agent.jobspec.errors import Position, Problem, Severity, has_errors, in_text_order
 from agent.jobspec.file_archive import Listing
-from agent.jobspec.files.job import ParsedJob
+from agent.jobspec.files.job import JOB_NAME, ParsedJob, names_in, parse_job
 from agent.jobspec.job_blob import JobBlob, param_order
 from agent.jobspec.limits import size_problems
-from agent.jobspec.render.notifications import unresolved
+from agent.jobspec.render import notifications
+from agent.jobspec.render.notifications import NotificationTarget, unresolved
 from agent.jobspec.render.resources import job_resources
+from agent.leader.notify.notifier import SECRET_CHECKS
 from agent.project.resource_rows import resource_row
+from agent.rendering.renderer import SecretUnread
 from agent.runtable.rows.catalog_rows import (
     JobResources,
     Project,
 )
+from agent.runtable.table import Table
+from agent.security.keyring import SecretError
 from agent.service.auth.caller import ANONYMOUS, Caller
+from agent.service.auth.reach import Reach
 from agent.service.context import Context, JobFile
 from agent.service.jobs import pod_templates
 from agent.service.jobs.batched_values import batched_value_problems
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.file_checks import sent_files_problems
-from agent.service.jobs.job_parser import JobParser, parser_of
 from agent.service.jobs.job_policy import claim_warnings, policy_problems
 from agent.service.jobs.job_validation import (
     Scope,
@@ -47,12 +53,15 @@ from agent.service.jobs.job_validation import (
 )
 from agent.service.jobs.late_rows import follower_window_problems
 from agent.service.jobs.unchanged_jobs import surroundings_of, verdict_of
-from agent.service.notification_secrets import SecretCheck, secret_check
 from agent.store.blobs import name_of
 from agent.util.timestamps import moment
 from agent.worker.start.attempt_folder import safe_path
 
 JOBS_AT_A_TIME: Final = 16  # checked in a thread before other requests get their turn
+
+JobParser = Callable[[JobFile], ParsedJob]
+
+SecretCheck = Callable[[NotificationTarget], None]
 
 
 class CheckedFile(NamedTuple):
@@ -153,7 +162,8 @@ class JobChecker:
         executors = known_executors(table)
         scope = scope_of(self._context, project, trial_namespace, plugins, row) if trial_namespace is not None else None
         now = moment(self._context.now_ms())
-        check_secret = secret_check(self._context, project, trial_namespace or "")
+        renderer = self._context.renderer
+        check_secret = partial(_check_secret, renderer.opened(renderer.secrets(table, project, trial_namespace or "")))
 
         def judge(file: JobFile) -> CheckedFile:
             parsed = parse(file)
@@ -260,3 +270,37 @@ def _blob(file: JobFile, parsed: ParsedJob, assets: dict[str, str]) -> JobBlob:
         by_pattern=dict(parsed.by_pattern) or msgspec.UNSET,
         param_order=param_order(parsed.job),
     )
+
+
+def parser_of(table: Table, project: str, files: Sequence[JobFile], caller: Caller) -> JobParser:
+    """Return a function that parses one of these files. It blocks, and can run in a thread.
+
+    The command line sends the matches in its folder, because one apply can take several requests and delete jobs.
+    Without them, patterns match the applied jobs that the caller may read, and the jobs of the request.
+    """
+    applied = list(Reach.of(caller.rights).definitions_of(table, project))
+
+    @cache
+    def known() -> set[str]:
+        return names_in(file.text for file in files).union(applied)
+
+    def parse(file: JobFile) -> ParsedJob:
+        sent = set(filter(JOB_NAME.fullmatch, file.matches))
+        return parse_job(file.text, file.path, file.parents, lambda: sent or known())
+
+    return parse
+
+
+def _check_secret(secrets: Mapping[str, str], target: NotificationTarget) -> None:
+    """Raise NotificationError if the current secret of a channel cannot work. Send nothing, and quote no value."""
+    try:
+        name, value = notifications.secret_of(target, secrets)
+    except SecretUnread:  # an apply does not wait for the files and commands of external secrets
+        return
+    except SecretError as error:
+        raise notifications.NotificationError(f"{target.shown} cannot be notified: {error}") from None
+    if target.scheme in SECRET_CHECKS:
+        try:
+            SECRET_CHECKS[target.scheme](value)
+        except ValueError as error:
+            raise notifications.unusable(target, name, str(error)) from None

@@ -43,8 +43,14 @@ from agent.service.jobs.dependency_plans import (
     plan_dependencies,
     terms_in,
 )
-from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, JobChecker, check_assets, unstored_blobs
-from agent.service.jobs.job_parser import parser_of
+from agent.service.jobs.job_checker import (
+    JOBS_AT_A_TIME,
+    CheckedFile,
+    JobChecker,
+    check_assets,
+    parser_of,
+    unstored_blobs,
+)
 from agent.service.jobs.job_validation import Scope, scope_of
 from agent.service.jobs.models.applied import OldModelsView
 from agent.service.jobs.models.changes import ChangedModelView, ModelChanges

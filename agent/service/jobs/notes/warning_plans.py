@@ -28,9 +28,8 @@ from agent.service.context import Context, JobFile
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dependencies import refuse_circle, relative_name
 from agent.service.jobs.dependency_plans import as_graph_reads
-from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, unstored_blobs
+from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, parser_of, unstored_blobs
 from agent.service.jobs.job_commands import JobRows, job_row, needs_expansion, put_command
-from agent.service.jobs.job_parser import parser_of
 from agent.service.jobs.job_validation import scope_of
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.notes.deployment import Deployment, Replaced
