@@ -14,9 +14,10 @@ import signal
 import sys
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import AsyncExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from agent import __version__
@@ -30,11 +31,10 @@ from agent.cluster.registration import AgentRegistration
 from agent.config.reported import reported
 from agent.config.settings import AgentConfig, host_port, is_loopback
 from agent.daemon.bootstrap import enter, secret_key
-from agent.daemon.callback_ports import open_listener
 from agent.daemon.components import Components, build
 from agent.daemon.departure import Departure
 from agent.daemon.leader_loops import Loop, leader_loops, unless_paused
-from agent.errors import AgentRemoved, PrimeError
+from agent.errors import AgentRemoved, ConfigError, PrimeError
 from agent.executor_registry import check_kernel
 from agent.leases.first_terms import commit_first_terms, refuse_short_terms
 from agent.maintenance import clock_file, key_rotation
@@ -43,6 +43,7 @@ from agent.preflight.host import exposed_keys, limits
 from agent.replication.replica import Replica
 from agent.security import cluster_keys
 from agent.store.identity import save_identity
+from agent.util.files import write_whole
 from agent.worker.capabilities import POD_EXECUTOR
 from executors.errors import ExecutorError
 from executors.host import boot_id
@@ -302,7 +303,7 @@ async def _listen_for_callbacks(daemon: Components, stack: AsyncExitStack) -> No
             daemon.engines.withdraw(kind, error)
             continue
         if host is not None:
-            listener = open_listener(daemon.config.data_dir, kind, host)
+            listener = _open_callback_listener(daemon.config.data_dir, kind, host)
             stack.push_async_callback(listener.close)
             await listener.show(build_callback_app(_api_context(daemon)))
             shared = daemon.config.kubernetes_task_address if kind == POD_EXECUTOR else ""
@@ -342,3 +343,20 @@ async def _engines_changed(daemon: Components, stack: AsyncExitStack) -> None:
     await daemon.worker.orphans.end_strays(daemon.engines.ready)
     if daemon.registration is not None:
         daemon.registration.changed()
+
+
+def _open_callback_listener(data_dir: Path, executor: str, host: str) -> Listener:
+    """Listen for an executor's attempts on the last start's port, which running attempts know. Raises ConfigError."""
+    file = data_dir / f"callback-port-{executor}"
+    with suppress(OSError, ValueError):  # there was no earlier start
+        port = int(file.read_text())
+        try:
+            return Listener.open(f"{host}:{port}", "callbacks")
+        except ConfigError as error:
+            log.warning("attempts that are still running cannot reach this agent", extra={"error": str(error)})
+    listener = Listener.open(f"{host}:0", "callbacks")
+    try:
+        write_whole(file, listener.address.rpartition(":")[2], replace=True)
+    except OSError as error:  # a full disk does not stop an agent
+        log.warning("attempts will not reach this agent after its restart", extra={"error": str(error)})
+    return listener

@@ -29,17 +29,17 @@ from agent.jobspec.render.http_dependency import HttpRequest, http_request
 from agent.jobspec.render.template_context import rfc3339
 from agent.jobspec.template_lookups import MASK, Masked
 from agent.rendering import task_outputs
-from agent.rendering.decisions import decision_files
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets
 from agent.rendering.task_outputs import InstanceOutputs
-from agent.runtable.rows.model import Instance, InstanceKind, Run
+from agent.runtable.rows.model import Instance, InstanceKind, Reason, Run
 from agent.runtable.runs.approvals import step_of
 from agent.runtable.table import Table
 from agent.security.keyring import Keyring, SecretError
 from agent.store.blobs import BlobStore, name_of
 from agent.util.shares import Shares
-from agent.util.timestamps import moment
+from agent.util.timestamps import moment, timestamp
 from prime._contract import LEFT_FILE
+from prime._dag_contract import DECISION_FILE, TaskDecision
 
 STOPPING: Final = "the agent is stopping"
 THREADS: Final = 4  # for templates: only one of them computes at a time, and each of the others delays the event loop
@@ -279,7 +279,7 @@ class Renderer:
             outputs=task_outputs.RunOutputs(outputs, self.blobs),
             item=instance.plan.item or None,
         )
-        files = {**compiled.files, **decision_files(instance)}
+        files = {**compiled.files, **_decision_files(instance)}
         if instance.left is not None:
             files = {LEFT_FILE: self.blobs.get(instance.left), **files}
         reads_secrets = not isinstance(secrets, Masked) or secrets.was_read
@@ -383,3 +383,16 @@ def _without_values(problem: Problem) -> Problem:
         "or has a NUL character. Details are left out, because they could quote a secret"
     )
     return replace(problem, message=message)
+
+
+def _decision_files(instance: Instance) -> dict[str, bytes]:
+    """Return the file in `in/` with the decision about a DAG task's question, or nothing if it has not asked."""
+    asked = [attempt.number for attempt in instance.current if attempt.reason is Reason.APPROVAL]
+    if instance.question is None or not asked:
+        return {}
+    decision: TaskDecision = {"attempt": asked[-1], "answer": None}
+    if (answer := instance.question.answer) is not None:
+        params = msgspec.json.decode(answer.params)
+        at = timestamp(answer.at_ms)
+        decision["answer"] = {"options": [*answer.options], "params": params, "by": answer.by, "at": at}
+    return {DECISION_FILE: msgspec.json.encode(decision)}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -48,7 +48,6 @@ from agent.worker.run_state import RunStates
 from agent.worker.start.attempt_folder import AttemptFolder
 from agent.worker.start.confinement import user_refusal
 from agent.worker.start.inputs import HistoryBehind, InputFiles
-from agent.worker.start.name_case import ignores_case, refuse_twin
 from agent.worker.start.preparation import STOP_GRACE_S, Blocked, Preparer, Settings
 from agent.worker.start.value_delivery import deliver
 from agent.worker.start.wanted import NoInput
@@ -104,7 +103,7 @@ class AttemptRunner:
         self.hashes = DataHashes(replica, renderer, preparer)
         self._questions = Questions(replica, renderer)
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)
-        self._ignores_case = ignores_case(settings.attempts.parent)
+        self._ignores_case = (settings.attempts.parent / "IDENTITY.JSON").exists()  # as the disk of a Mac does
         self.starts = 0
         self.on_started: Callable[[LocalAttempt, float], None] = lambda _attempt, _took_s: None
 
@@ -374,8 +373,8 @@ class AttemptRunner:
         table = self.replica.table
         run = table.rows.runs[attempt.run_id]
         if self._ignores_case:
-            refuse_twin("steps", attempt.instance, (instance.plan.name for instance in run.instances))
-            refuse_twin("namespaces", f"{run.project}/{run.namespace}", table.rows.kept)
+            _refuse_twin("steps", attempt.instance, (instance.plan.name for instance in run.instances))
+            _refuse_twin("namespaces", f"{run.project}/{run.namespace}", table.rows.kept)
         attempt.capability = attempt.capability or new_capability(attempt, self._keyring)
         attempt.sealed = self._preparer.secrets(table, run)
         attempt.masks = table.rows.limits.mask_secrets
@@ -556,3 +555,12 @@ class AttemptRunner:
 def _note_full_disk(attempt: LocalAttempt, error: Exception) -> None:
     DISK_FULL.note(attempt.key, str(error))
     log.warning("the disk is full; an attempt is waiting", extra={**attempt.fields(), "error": str(error)})
+
+
+def _refuse_twin(kind: str, name: str, names: Iterable[str]) -> None:
+    """Raise ValueError if one of the names differs from `name` only by case. kind: what they name, in the plural."""
+    for other in names:
+        if other != name and other.casefold() == name.casefold():
+            raise ValueError(
+                f"the {kind} {name} and {other} would share a folder, because the agent's disk ignores case; rename one"
+            )
