@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -20,27 +21,20 @@ MESSAGE_MAX: Final = 2000
 NOT_FOUND: Final = 127  # exit code of a shell that does not find a program
 
 
+@dataclass(eq=False)
 class AttemptRecords:
-    """The writer of one worker's journal entries. Each method returns once its entry is on disk."""
+    """The writer of one worker's journal entries. Each method returns once its entry is on disk.
 
-    def __init__(
-        self,
-        journal: Journal,
-        journaled: Callable[[Callable[[], Any]], Awaitable[Any]],
-        clock_ms: Callable[[], int],
-        boot_id: str,
-    ) -> None:
-        """Create a writer.
+    Attributes:
+        journaled: runs a call in the journal's thread and returns once its writes are durable.
+        clock_ms: returns the time for ends without one, in milliseconds since the epoch.
+        boot_id: identifies the boot that start deadlines belong to.
+    """
 
-        Args:
-            journaled: runs a call in the journal's thread and returns once its writes are durable.
-            clock_ms: returns the time for ends without one, in milliseconds since the epoch.
-            boot_id: identifies the boot that start deadlines belong to.
-        """
-        self._journal = journal
-        self._journaled = journaled
-        self._clock_ms = clock_ms
-        self._boot_id = boot_id
+    journal: Journal
+    journaled: Callable[[Callable[[], Any]], Awaitable[Any]]
+    clock_ms: Callable[[], int]
+    boot_id: str
 
     async def intend(self, attempt: LocalAttempt, compiled: str | None, not_after_s: float) -> JournalEntry:
         """Record that an attempt is about to start, at `not_after_s` (CLOCK_BOOTTIME) at the latest."""
@@ -55,33 +49,33 @@ class AttemptRecords:
             attempt.masked_note,
         )
         payload = msgspec.msgpack.encode(intent)
-        await self._journaled(partial(self._journal.intend, attempt.name, payload, not_after_s, self._boot_id))
-        return JournalEntry(attempt.name, payload, not_after_s, self._boot_id)
+        await self.journaled(partial(self.journal.intend, attempt.name, payload, not_after_s, self.boot_id))
+        return JournalEntry(attempt.name, payload, not_after_s, self.boot_id)
 
     async def refuse(self, attempt: LocalAttempt, reason: Reason, message: str) -> EndNote:
         """Record that the attempt will never start. Returns its end."""
         if attempt.fenced and reason is Reason.CANCELLED:  # its agent leaves, and no operator has stopped it
             reason = Reason.FENCED
         message = attempt.without_secrets(message)
-        await self._journaled(partial(self._journal.refuse, attempt.name, f"{reason}: {message}"))
+        await self.journaled(partial(self.journal.refuse, attempt.name, f"{reason}: {message}"))
         return self.never_ran(attempt, reason, message)
 
     async def found_items(self, attempt: LocalAttempt, items: tuple[str, ...]) -> EndNote:
         """Record the end of an attempt that has only found the values of a `for_each`."""
-        await self._journaled(partial(self._journal.refuse, attempt.name, "it only finds the values of for_each"))
+        await self.journaled(partial(self.journal.refuse, attempt.name, "it only finds the values of for_each"))
         attempt.without_process = True
         count = f"{len(items)} value{'' if len(items) == 1 else 's'}"
         if len(items) == 1 and msgspec.json.decode(items[0]) == IDLE:
             count = "no values, and one item that does nothing"
-        return EndNote(None, None, f"for_each has {count}", None, self._clock_ms(), {}, None, items=items)
+        return EndNote(None, None, f"for_each has {count}", None, self.clock_ms(), {}, None, items=items)
 
     async def without_process(self, attempt: LocalAttempt, result: bytes | EndNote) -> EndNote:
         """Record the end of a generated instance. result: that end, or the outputs of its success."""
-        await self._journaled(partial(self._journal.refuse, attempt.name, "it needs no process"))
+        await self.journaled(partial(self.journal.refuse, attempt.name, "it needs no process"))
         attempt.without_process = True
         if isinstance(result, EndNote):
             return result
-        return EndNote(None, None, "", None, self._clock_ms(), {}, None, result)
+        return EndNote(None, None, "", None, self.clock_ms(), {}, None, result)
 
     async def started(self, attempt: LocalAttempt, started: Started) -> None:
         """Record the start of an attempt that was found again."""
@@ -91,12 +85,12 @@ class AttemptRecords:
     async def journal_start(self, attempt: LocalAttempt) -> None:
         """Journal the start of an attempt, unless that has been done."""
         if not attempt.started_seq:
-            write = partial(self._journal.started, attempt.name, msgspec.msgpack.encode(attempt.started))
-            attempt.started_seq = await self._journaled(write)
+            write = partial(self.journal.started, attempt.name, msgspec.msgpack.encode(attempt.started))
+            attempt.started_seq = await self.journaled(write)
 
     async def forget(self, attempt: LocalAttempt) -> None:
         """Remove the entry of an attempt that did not start and will be tried again."""
-        await self._journaled(partial(self._journal.forget, [attempt.name]))
+        await self.journaled(partial(self.journal.forget, [attempt.name]))
 
     def refused(self, attempt: LocalAttempt, entry: JournalEntry) -> EndNote:
         """Return the end of an attempt that an earlier process refused with `refuse`."""
@@ -106,7 +100,7 @@ class AttemptRecords:
     def never_ran(self, attempt: LocalAttempt, reason: str, message: str) -> EndNote:
         """Return the end of an attempt that did not start."""
         message = attempt.without_secrets(message)
-        return EndNote(reason, None, message[:MESSAGE_MAX], None, self._clock_ms(), {}, attempt.compiled)
+        return EndNote(reason, None, message[:MESSAGE_MAX], None, self.clock_ms(), {}, attempt.compiled)
 
     def not_started(self, attempt: LocalAttempt, reason: str, message: str) -> EndNote:
         """Return the end of an attempt that its executor could not start."""
@@ -131,7 +125,7 @@ class AttemptRecords:
             outcome.exit_code,
             (message + (_without_image(attempt) if outcome.exit_code == NOT_FOUND else ""))[:MESSAGE_MAX],
             outcome.started_at_ms or (started.started_at_ms if started else None),
-            outcome.finished_at_ms or self._clock_ms(),
+            outcome.finished_at_ms or self.clock_ms(),
             {**(started.facts if started else {}), **outcome.facts},
             attempt.compiled,
             by_itself=outcome.stopped is False and reason == outcome.reason,

@@ -118,9 +118,9 @@ def _a_slot_for_each_that_waits() -> Any:
 
 
 async def _begins(finder: AttemptFinder, attempt: LocalAttempt) -> Started:
-    run = finder._replica.table.rows.runs[attempt.run_id]
-    spec, _compiled = await finder._preparer.prepare_attempt(attempt, run, {}, {})
-    return await finder._executors[attempt.executor].start(spec)
+    run = finder.replica.table.rows.runs[attempt.run_id]
+    spec, _compiled = await finder.preparer.prepare_attempt(attempt, run, {}, {})
+    return await finder.executors[attempt.executor].start(spec)
 
 
 async def _never(*_arguments: object) -> bool:

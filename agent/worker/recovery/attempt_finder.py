@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -32,44 +33,36 @@ log = logging.getLogger(__name__)
 RESTARTED: Final = "the machine was restarted while it ran"
 
 
+@dataclass(eq=False)
 class AttemptFinder:
     """The finder of one worker's attempts."""
 
-    def __init__(
-        self,
-        replica: Replica,
-        records: AttemptRecords,
-        executors: Mapping[str, Executor],
-        preparer: Preparer,
-        settings: Settings,
-        lease: LeaseGuard,
-    ) -> None:
-        self._replica = replica
-        self._records = records
-        self._executors = executors
-        self._preparer = preparer
-        self._settings = settings
-        self._lease = lease
+    replica: Replica
+    records: AttemptRecords
+    executors: Mapping[str, Executor]
+    preparer: Preparer
+    settings: Settings
+    lease: LeaseGuard
 
     async def find_again(self, attempt: LocalAttempt, entry: JournalEntry) -> EndNote | None:
         """Find an attempt after a restart of the agent. Return None once it is found, else how it ended."""
         if entry.payload is None:
-            return self._records.refused(attempt, entry)
+            return self.records.refused(attempt, entry)
         intent = msgspec.msgpack.decode(entry.payload, type=Intent)
         attempt.capability = intent.capability
         attempt.compiled = intent.compiled
         attempt.executor = intent.executor
-        self._preparer.recall_masked(attempt, intent.masked_note)
+        self.preparer.recall_masked(attempt, intent.masked_note)
         if entry.started is not None:
             attempt.started = msgspec.msgpack.decode(entry.started, type=StartNote)
-        executor = self._executors[intent.executor]  # the agent starts only with all executors that its journal names
+        executor = self.executors[intent.executor]  # the agent starts only with all executors that its journal names
         await self.guard(attempt, executor, runs=True)
-        same_boot = entry.boot_id == self._settings.boot_id
+        same_boot = entry.boot_id == self.settings.boot_id
         not_after_s = entry.not_after_s if same_boot and entry.not_after_s is not None else float("-inf")
         absent = "the agent ended before the start; nothing was started"
         if not same_boot and executor.kind == "process" and not await self._has_state(attempt, executor):
             lost = Outcome(None, Reason.AGENT_LOST, RESTARTED, self._began_ms(attempt), facts={"lost": "abruptly"})
-            return self._records.ended(attempt, lost)
+            return self.records.ended(attempt, lost)
         failed = await self.find(attempt, executor, not_after_s, absent)
         if failed is None:
             log.info("attempt found again", extra=attempt.fields())
@@ -82,7 +75,7 @@ class AttemptFinder:
         """
         try:
             return (
-                await self._attach(executor, attempt.name, self._preparer.directory_of(attempt), float("-inf"))
+                await self._attach(executor, attempt.name, self.preparer.directory_of(attempt), float("-inf"))
                 is not None
             )
         except ExecutorError:
@@ -101,27 +94,27 @@ class AttemptFinder:
         absent, reason: the result for an attempt that never started.
         """
         try:
-            found = await self._attach(executor, attempt.name, self._preparer.directory_of(attempt), not_after_s)
+            found = await self._attach(executor, attempt.name, self.preparer.directory_of(attempt), not_after_s)
         except ExecutorError as error:
-            return self._records.ended(attempt, await self.end_lost(attempt, executor, str(error)))
+            return self.records.ended(attempt, await self.end_lost(attempt, executor, str(error)))
         if found is not None:
-            await self._records.started(attempt, found)
+            await self.records.started(attempt, found)
             return None
         if attempt.started is None:
-            return self._records.never_ran(attempt, reason, absent)
+            return self.records.never_ran(attempt, reason, absent)
         lost = "it had started, but its engine no longer has it"
-        return self._records.ended(attempt, await self.end_lost(attempt, executor, lost))
+        return self.records.ended(attempt, await self.end_lost(attempt, executor, lost))
 
     async def _attach(self, executor: Executor, name: str, directory: Path, not_after_s: float) -> Started | None:
         """Return the start of an attempt. None: as far as the engine knows, it has not started and never will.
 
         Raises every ExecutorError but Unsettled, after which it tries again.
         """
-        is_over = self._settings.boottime_s() > not_after_s  # before the look, whose result may be old when it comes
+        is_over = self.settings.boottime_s() > not_after_s  # before the look, whose result may be old when it comes
         found = await retry_until_answered(executor.kind, lambda: executor.attach(name, directory))
         if found is not None or executor.absence_is_proof or is_over:
             return found
-        await asyncio.sleep(max(0, not_after_s + 1 - self._settings.boottime_s()))
+        await asyncio.sleep(max(0, not_after_s + 1 - self.settings.boottime_s()))
         return await retry_until_answered(executor.kind, lambda: executor.attach(name, directory))
 
     async def take_over(self, attempt: LocalAttempt) -> EndNote | None:
@@ -131,32 +124,32 @@ class AttemptFinder:
         attempt.
         """
         # Without a lease this agent is lost too: it returns, or another one takes the attempt over.
-        while not await self._lease.fresh():
-            await asyncio.shield(self._replica.changed())
+        while not await self.lease.fresh():
+            await asyncio.shield(self.replica.changed())
         try:
             found = await retry_until_answered(attempt.executor, lambda: self._adopt(attempt))
         except ExecutorError as error:
-            executor = self._executors[attempt.executor]
-            return self._records.ended(attempt, await self.end_lost(attempt, executor, str(error)))
+            executor = self.executors[attempt.executor]
+            return self.records.ended(attempt, await self.end_lost(attempt, executor, str(error)))
         if found is None:
             message = "its agent was lost, and the agent that took it over did not find it"
-            return self._records.never_ran(attempt, Reason.AGENT_LOST, message)
-        unknown = UNKNOWN if self._replica.table.rows.limits.mask_secrets else ""
-        self._preparer.recall_masked(attempt, unknown if found.masked_note is None else found.masked_note)
-        await self._records.started(attempt, found)
+            return self.records.never_ran(attempt, Reason.AGENT_LOST, message)
+        unknown = UNKNOWN if self.replica.table.rows.limits.mask_secrets else ""
+        self.preparer.recall_masked(attempt, unknown if found.masked_note is None else found.masked_note)
+        await self.records.started(attempt, found)
         log.info("attempt taken over", extra=attempt.fields())
         return None
 
     async def _adopt(self, attempt: LocalAttempt) -> Started | None:
         """Ask the executor to adopt the attempt, see `Adoptable.adopt`."""
-        executor = self._executors.get(attempt.executor)
+        executor = self.executors.get(attempt.executor)
         if executor is None or not isinstance(executor, Adoptable):  # it had one when it got the attempt
             raise Unsettled(
                 f"this agent has no executor {attempt.executor!r} to continue the attempt; start the agent with it"
             )
         row = self._row(attempt)
         facts = row.facts if row is not None and row.state is AttemptState.RUNNING else None
-        return await executor.adopt(attempt.name, self._preparer.directory_of(attempt), facts)
+        return await executor.adopt(attempt.name, self.preparer.directory_of(attempt), facts)
 
     async def end_lost(self, attempt: LocalAttempt, executor: Executor, why: str) -> Outcome:
         """End the rest of an attempt that can no longer be followed. Returns once its end is proven (P3)."""
@@ -164,7 +157,7 @@ class AttemptFinder:
             "an attempt is lost; whatever still runs of it is stopped", extra={**attempt.fields(), "error": why}
         )
         await until_stopped(
-            lambda: executor.stop(attempt.name, self._preparer.directory_of(attempt), 0), attempt.fields()
+            lambda: executor.stop(attempt.name, self.preparer.directory_of(attempt), 0), attempt.fields()
         )
         message = f"{why}; whatever still ran of it was stopped"
         return Outcome(None, Reason.EXECUTOR_ERROR, message, self._began_ms(attempt))
@@ -179,8 +172,8 @@ class AttemptFinder:
 
         Docker gives such a container an exit code when the engine starts again. That is not the result of the work.
         """
-        booted_ms = self._replica.clock.host_ms() - self._settings.boottime_s() * 1000
-        ended_since = entry.boot_id != self._settings.boot_id and note.finished_at_ms >= booted_ms
+        booted_ms = self.replica.clock.host_ms() - self.settings.boottime_s() * 1000
+        ended_since = entry.boot_id != self.settings.boot_id and note.finished_at_ms >= booted_ms
         if not ended_since or note.reason != Reason.EXIT_CODE or isinstance(executor, Adoptable):
             return note
         lost = {"reason": Reason.AGENT_LOST, "message": RESTARTED, "by_itself": False}
@@ -188,7 +181,7 @@ class AttemptFinder:
 
     def _row(self, attempt: LocalAttempt) -> Attempt | None:
         """Return the table's row of an attempt, while it is open."""
-        run = self._replica.table.rows.runs.get(attempt.run_id)
+        run = self.replica.table.rows.runs.get(attempt.run_id)
         instance = run.instance(attempt.instance) if run is not None else None
         return instance.open_attempt if instance is not None else None
 
@@ -198,9 +191,9 @@ class AttemptFinder:
         Return why it may not start, or "". runs: it was started before and is only registered again.
         """
         try:
-            end = how_to_end(executor, attempt.name, self._preparer.directory_of(attempt))
+            end = how_to_end(executor, attempt.name, self.preparer.directory_of(attempt))
         except (ExecutorError, ValueError) as error:
             return str(error)
         if end is None or not fenceable(executor):  # cannot be fenced: if its agent is lost, its state is unknown
             return ""
-        return await self._lease.guard(attempt.name, Guarded(attempt.epoch, attempt.outlives_loss, end), runs=runs)
+        return await self.lease.guard(attempt.name, Guarded(attempt.epoch, attempt.outlives_loss, end), runs=runs)
