@@ -114,7 +114,10 @@ class Archiver:
         while True:
             if loop.time() >= search_at_s:
                 search_at_s = loop.time() + SEARCH_S
-                await self._try_to_search()
+                try:
+                    await self.search()
+                except StoreError as error:
+                    log.warning("the disk could not be searched for output to archive", extra={"error": str(error)})
             key = next((key for key in self._pending if self._closed(*key)), None)
             if key is None:
                 self._added.clear()
@@ -141,12 +144,6 @@ class Archiver:
         missing += await self._logs.packed_but_not_in(self._archive.id, SEARCH_MAX)
         async for keys in in_batches(missing):
             self._pending |= {key: None for key in keys if self._closed(*key)}
-
-    async def _try_to_search(self) -> None:
-        try:
-            await self.search()
-        except StoreError as error:
-            log.warning("the disk could not be searched for output to archive", extra={"error": str(error)})
 
     async def _put(self, archive: Archive, key: AttemptKey) -> None:
         """Archive one log. Raises ArchiveError. Errors of this disk are logged, and a later search tries again."""

@@ -129,10 +129,7 @@ class Housekeeper:
         """
         await asyncio.sleep(FIRST_S)
         while True:
-            try:
-                await self.sweep(mirrored())
-            except StoreError as error:
-                log.warning("housekeeping failed", extra={"error": str(error)})
+            await _despite_failure(self.sweep(mirrored()))
             await asyncio.sleep(FIRST_S if self._finished is not None and self._finished.behind else EVERY_S)
 
     async def sweep(self, mirrored: tuple[int, int] | None) -> None:

@@ -121,7 +121,7 @@ class FileArchives:
         return self._remember(digest, listing)
 
     def _remember(self, digest: str, listing: Listing) -> Listing:
-        return self._listings.put(digest, listing, _weight(listing))
+        return self._listings.put(digest, listing, weight=1 + len(listing.files) + len(listing.folders))
 
 
 def _listing_of(data: bytes) -> Listing:
@@ -130,7 +130,3 @@ def _listing_of(data: bytes) -> Listing:
 
 def _contents_of(data: bytes, paths: Collection[str]) -> dict[str, bytes]:
     return dict(Unpacker.of(data).files(paths.__contains__))
-
-
-def _weight(listing: Listing) -> int:
-    return 1 + len(listing.files) + len(listing.folders)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any, Final
 
 import msgspec
@@ -170,14 +171,13 @@ def _texts(side: Side, unavailable: Mapping[str, str]) -> Iterator[tuple[str, st
 
 def unified(before: str, after: str, name_before: str, name_after: str) -> str:
     """Return a unified diff of two different texts, with at most DIFF_LINES_MAX lines."""
-    if max(len(before), len(after)) > TEXT_CHARACTERS_MAX or max(map(_lines, (before, after))) > TEXT_LINES_MAX:
+    if (
+        max(len(before), len(after)) > TEXT_CHARACTERS_MAX
+        or max(before.count("\n"), after.count("\n")) > TEXT_LINES_MAX
+    ):
         return f"(differs: {len(before)} and {len(after)} characters, too large to compare line by line)"
     lines = difflib.unified_diff(before.splitlines(), after.splitlines(), name_before, name_after, lineterm="")
-    limited = [line for _number, line in zip(range(DIFF_LINES_MAX), lines, strict=False)]
+    limited = list(islice(lines, DIFF_LINES_MAX))
     if next(lines, None) is not None:
         limited.append(f"(cut after {DIFF_LINES_MAX} lines)")
     return "\n".join(limited) or "(only the line endings differ)"
-
-
-def _lines(text: str) -> int:
-    return text.count("\n")

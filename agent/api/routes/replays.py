@@ -183,7 +183,7 @@ async def _plan(request: web.Request, sent: r.ReplayBody) -> r.PlanAnswer:
         )
         async for tick in in_slices(dry_run.ticks)
     ]
-    return r.PlanAnswer(total=dry_run.total, ticks=ticks, refused=refusal, notes=list(dry_run.notes))
+    return r.PlanAnswer(total=dry_run.plan.total, ticks=ticks, refused=refusal, notes=list(dry_run.notes))
 
 
 @ROUTES.read(_R, "listReplays", Within.FILTERED)

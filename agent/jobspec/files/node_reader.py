@@ -270,8 +270,10 @@ class Reader:
     def string_map(self, key: str) -> dict[str, str]:
         """Return a mapping of texts to texts. Null and invalid values become an empty text."""
         texts: dict[str, str] = {}
-        node = self._mapping(key)
-        if not node:
+        node = self.find(key)
+        if not isinstance(node, MappingNode):
+            if node is not None:
+                self.problem(key, f"expected a mapping of strings, got {kind_of(node)}")
             return texts
         for name, entry in node.entries.items():
             path = f"{self.path(key)}.{name}"
@@ -351,13 +353,6 @@ class Reader:
         if node is None or isinstance(node, Scalar):
             return node
         self.problem(key, f"expected {expected}, got {kind_of(node)}")
-        return None
-
-    def _mapping(self, key: str) -> MappingNode | None:
-        node = self.find(key)
-        if node is None or isinstance(node, MappingNode):
-            return node
-        self.problem(key, f"expected a mapping of strings, got {kind_of(node)}")
         return None
 
     def _items(self, key: str) -> list[Node]:

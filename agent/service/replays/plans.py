@@ -100,11 +100,6 @@ class DryRun:
     ticks: tuple[PlannedTick, ...]
     notes: tuple[str, ...]
 
-    @property
-    def total(self) -> int:
-        """The number of all ticks."""
-        return self.plan.total
-
 
 class ReplayPlans:
     """Makes plans and dry runs of replays."""
