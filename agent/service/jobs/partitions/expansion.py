@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.checks.dry_run import trial_time
+from agent.jobspec.job_blob import JobBlob, member_blob
 from agent.jobspec.reads import readers
+from agent.jobspec.render.resources import tried_resources
 from agent.lineage import job_links, partitions
 from agent.lineage.job_keys import path_of, record_of, schedule_of
+from agent.project.resource_rows import resource_row
 from agent.runtable import commands as c
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey
@@ -22,15 +28,19 @@ from agent.runtable.ticks.key_history import last_success_ms
 from agent.service import family_hints
 from agent.service.context import Context, refuse_large
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.job_checker import JOBS_AT_A_TIME
 from agent.service.jobs.job_policy import claim_warnings
-from agent.service.jobs.job_validation import scope_of
+from agent.service.jobs.job_validation import Scope, scope_of
 from agent.service.jobs.partitions import checks, key_ticks
-from agent.service.jobs.partitions.member_tables import tables_by_key
 from agent.service.jobs.rehearsal import rehearse
 from agent.util.pacing import in_slices
 from agent.util.text import listed
 from agent.util.time_sets import Period, union
 from agent.util.timestamps import moment
+
+_PROBES: Final = ("first_key", "Z9")
+_PRINTED_KEY: Final = re.compile(rb"\{\{-?\s*(\w*[qQ]uote\s+)?\.partition\s*(\|\s*\w+\s*)*-?\}\}")
+_KEY_IN_ACTION: Final = re.compile(rb"\{\{[^{}]*\bpartition\b")
 
 
 class Expansion:
@@ -185,7 +195,7 @@ class Expansion:
     async def _find_tables(self, name: str, keys: list[str]) -> None:
         job = self._command.jobs.get(name) or self._applied[name].job
         scope = scope_of(self._context, self._project, job.namespace, self._catalog.plugins(self._project))
-        found = await tables_by_key(self._context, scope, await self._catalog.job_blob(job), keys)
+        found = await _tables_by_key(self._context, scope, await self._catalog.job_blob(job), keys)
         members = self._members(name)
         for key in keys:
             members[key] = replace(members[key] or Member(), resources=found.get(key))
@@ -207,3 +217,30 @@ class Expansion:
             if changed and windows is not None and windows.latest:
                 needed_after_ms = (windows.timeline.latest_ms(now_ms) or 0) - 1
                 self._changes.families[name] = replace(self._changes.families[name], needed_after_ms=needed_after_ms)
+
+
+async def _tables_by_key(
+    context: Context, scope: Scope, family: JobBlob, keys: Sequence[str]
+) -> dict[str, JobResources]:
+    """Return the tables of each key, or nothing if all keys use the family's tables.
+
+    Most families share their tables. Two probe keys prove that, unless a template does more than print the key.
+    """
+    assets = {path: await context.load(digest) for path, digest in family.assets.items()}
+    at = trial_time(family.job, moment(context.now_ms()))
+
+    def render(some: Sequence[str]) -> dict[str, JobResources]:
+        bundles = {key: scope.bundle(member_blob(family, key)) for key in some}
+        found = {key: tried_resources(bundle, at, scope.secrets, assets) for key, bundle in bundles.items()}
+        return {key: JobResources() if tables is None else resource_row(tables) for key, tables in found.items()}
+
+    def are_shared() -> bool:
+        texts = (msgspec.json.encode(scope.bundle(family)), *assets.values())
+        has_logic = any(_KEY_IN_ACTION.search(_PRINTED_KEY.sub(b"", text)) for text in texts)
+        return not has_logic and len({*render(_PROBES).values()}) == 1
+
+    found: dict[str, JobResources] = {}
+    if keys and not await context.renderer.in_thread(scope.project, are_shared):
+        for first in range(0, len(keys), JOBS_AT_A_TIME):
+            found |= await context.renderer.in_thread(scope.project, render, keys[first : first + JOBS_AT_A_TIME])
+    return found
