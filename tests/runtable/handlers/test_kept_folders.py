@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.runtable import commands as c
-from agent.runtable.handlers import kept_folders
+from agent.runtable.handlers import catalog
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.table import Table
@@ -39,7 +39,7 @@ def test_the_first_mark_counts_until_a_command_names_it(driver: Driver) -> None:
 def test_p12_the_folders_are_limited_and_those_of_a_test_end_with_it(
     driver: Driver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(kept_folders, "KEPT_MAX", 2)
+    monkeypatch.setattr(catalog, "KEPT_MAX", 2)
     driver.say(c.PutTestProject(START_MS, "p.t-12345678", START_MS + HOUR_MS))
     codes = [record(driver, "one", key=key) for key in ("p/n", "p.t-12345678/n", "p/third")]
     assert (codes, record(driver, "two", "one")) == (["ok", "ok", "table_full"], "ok")
