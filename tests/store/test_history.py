@@ -18,6 +18,7 @@ from agent.store.errors import HistoryError, HistoryFull
 from agent.store.history import listing as history_listing
 from agent.store.history.file import used_bytes
 from agent.store.history.history import START, History, Namespaces, RunFilter, decode_cursor, encode_cursor
+from agent.store.history.rows import COLUMNS
 from tests.store.history_rows import DAY_MS, ended, ids
 
 
@@ -401,6 +402,6 @@ def test_a_list_has_only_the_namespaces_of_its_caller_and_is_read_in_order(
     with closing(sqlite3.connect(path)) as sql:
         statements: list[str] = []
         sql.set_trace_callback(statements.append)
-        history_listing.select(sql, RunFilter(within=within), 9, None)
+        history_listing.select_columns(sql, COLUMNS, RunFilter(within=within), 9, None)
         plan = str(sql.execute(f"EXPLAIN QUERY PLAN {statements[0]}").fetchall())
     assert "TEMP B-TREE" not in plan or not within
