@@ -81,7 +81,7 @@ def select_columns(
     limit: int,
     cursor: str | None = None,
 ) -> sqlite3.Cursor:
-    """Return some columns of the rows of `select`."""
+    """Return some columns of at most `limit` matching runs, newest first. Raises HistoryError for an invalid cursor."""
     terms = ["latest = 1"]
     values = list[str | int]()
     for column in ("project", "namespace", "job", "state", "origin"):
