@@ -42,7 +42,7 @@ QUERIES: dict[str, tuple[Any, ...]] = {
 
 
 def test_each_method_of_the_history_is_either_remote_or_known_to_be_local() -> None:
-    assert {name for name in vars(History) if not name.startswith("_")} - LOCAL == REMOTE == QUERIES.keys()
+    assert {name for name in dir(History) if not name.startswith("_")} - LOCAL == REMOTE == QUERIES.keys()
 
 
 @in_virtual_time
