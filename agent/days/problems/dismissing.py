@@ -313,8 +313,8 @@ class Dismissing:
         await self._problems.newest_index()  # this agent may lag behind the list that the user has seen
         callbacks = await self._callbacks.of(scopes, caller)
         index = await self._callbacks.dismiss(callbacks, caller, dry_run=request.dry_run)
-        jobs = {(one.project, one.job) for one in callbacks}
-        return replace(DismissalView.without_ticks(len(jobs), index), runs=[one.run_id for one in callbacks])
+        jobs = {(one.view.project, one.view.job) for one in callbacks}
+        return replace(DismissalView.without_ticks(len(jobs), index), runs=[one.view.run for one in callbacks])
 
     async def _dismiss_events(self, request: DismissRequest, scopes: Sequence[Scope], caller: Caller) -> DismissalView:
         """Dismiss the failed runs of events that a request names, or else all of those in some scopes."""

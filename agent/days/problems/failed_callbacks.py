@@ -13,6 +13,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from msgspec.structs import replace
+
 from agent.days.problems.problem_views import FailedCallbackView
 from agent.days.problems.problems import PATIENCE_S
 from agent.days.problems.scopes import Scope
@@ -40,26 +42,12 @@ RUNS_MAX: Final = 100  # of one DAG and one state, among which the newest call i
 _CALLBACK_OF: Final = {RunState.FAILED: "on_failure_callback", RunState.SUCCESS: "on_success_callback"}
 
 
-@dataclass(slots=True, kw_only=True)
+@dataclass(slots=True)
 class FailedCallback:
-    """The newest call of a DAG's callback, which has failed.
+    """The newest call of a DAG's callback, which has failed. Its view gets the lines of the log once that is read."""
 
-    Attributes:
-        callback: the argument of the DAG, such as `on_failure_callback`.
-        output, exception: the last line of its log and the exception that ended it, once the log is read.
-        next_read_s: when to try to read the log.
-    """
-
-    run_id: str
-    project: str
-    namespace: str
-    job: str
-    callback: str
-    failed_ms: int
-    why: str
-    output: str = ""
-    next_read_s: float = 0.0
-    exception: str = ""
+    view: FailedCallbackView
+    next_read_s: float = 0.0  # when to try to read the log
 
 
 class FailedCallbacks:
@@ -91,8 +79,8 @@ class FailedCallbacks:
                 if path not in self._known:
                     self._known[path] = await self._read(project, job)
                 found += self._known[path]
-        readable = [one for one in found if caller.rights.allows(Role.VIEWER, one.project, one.namespace)]
-        return sorted(readable, key=lambda one: one.failed_ms, reverse=True)
+        readable = [one for one in found if caller.rights.allows(Role.VIEWER, one.view.project, one.view.namespace)]
+        return sorted(readable, key=lambda one: one.view.failed_at, reverse=True)
 
     async def _forget_changed(self) -> None:
         """Forget the DAGs that were deleted, and those of which a run has ended, was retried or got a note."""
@@ -112,7 +100,7 @@ class FailedCallbacks:
             if (row := rows.finished.get(run_id)) is not None:
                 self._known.pop(path_in(row), None)
         for path, callbacks in list(self._known.items()):
-            if path not in rows.dags or any(one.run_id in changed_runs for one in callbacks):
+            if path not in rows.dags or any(one.view.run in changed_runs for one in callbacks):
                 del self._known[path]
 
     async def _read(self, project: str, job: str) -> list[FailedCallback]:
@@ -127,16 +115,19 @@ class FailedCallbacks:
                 continue
             hook = run.instance(CALLBACKS)  # the hook that calls the DAG's callbacks
             if hook is not None and hook.state is InstanceState.FAILED:
-                failed = FailedCallback(
-                    run_id=run.id,
+                view = FailedCallbackView(
+                    run=run.id,
                     project=project,
                     namespace=run.namespace,
                     job=job,
                     callback=callback,
-                    failed_ms=hook.since_ms,
+                    failed_at=moment(hook.since_ms),
+                    instance=CALLBACKS,
                     why=how_it_failed(hook).text,
+                    output="",
+                    command=f"prime run logs {run.id} --instance {CALLBACKS}",
                 )
-                found.append(failed)
+                found.append(FailedCallback(view))
         return found
 
     async def _deciding_run(self, like: RunFilter) -> Run | None:
@@ -156,28 +147,29 @@ class FailedCallbacks:
                     await self._read_output(one)
         except TimeoutError:
             log.debug("the logs of failed callbacks are not all read")
-        return list(map(_view, callbacks))
+        return [one.view for one in callbacks]
 
     async def _read_output(self, one: FailedCallback) -> None:
         """Give a failed callback the last line of its log, unless it has that or the last try was within AGAIN_S."""
-        if one.output or loop_time() < one.next_read_s:
+        if one.view.output or loop_time() < one.next_read_s:
             return
         one.next_read_s = loop_time() + AGAIN_S  # an agent that does not respond must not delay each request
         try:
-            run = await self._queries.run(one.run_id)
+            run = await self._queries.run(one.view.run)
             hook = run.instance(CALLBACKS)
             if hook is not None and hook.last is not None:
-                one.output, one.exception = await self._endings.error_lines(run, hook, hook.last)
+                lines = await self._endings.error_lines(run, hook, hook.last)
+                one.view = replace(one.view, output=lines.output, exception=lines.exception)
         except (Refusal, LogsError, OSError) as error:
-            log.debug("a last line is not available", extra={"run": one.run_id, "error": str(error)})
+            log.debug("a last line is not available", extra={"run": one.view.run, "error": str(error)})
 
     async def dismiss(self, callbacks: Sequence[FailedCallback], caller: Caller, *, dry_run: bool) -> int:
         """Close failed callbacks with the caller's reason, and return the log index. Raises Refusal."""
         for one in callbacks:
-            caller.rights.require(Role.OPERATOR, one.project, one.namespace)
+            caller.rights.require(Role.OPERATOR, one.view.project, one.view.namespace)
         if not dry_run:
             for one in callbacks:
-                await self._actions.close_failure(one.run_id, Action.CALLBACK_DISMISSED, caller.why, caller)
+                await self._actions.close_failure(one.view.run, Action.CALLBACK_DISMISSED, caller.why, caller)
         return self._context.replica.applied_index
 
 
@@ -192,20 +184,3 @@ def _decides(run: Run) -> bool:
 def _is_dismissed(run: Run) -> bool:
     """Return whether an operator has dismissed the callback of a run since its last retry."""
     return Action.CALLBACK_DISMISSED in closing_actions(run.audit)
-
-
-def _view(one: FailedCallback) -> FailedCallbackView:
-    """Return a failed callback as clients see it, with the command that shows its log."""
-    return FailedCallbackView(
-        project=one.project,
-        namespace=one.namespace,
-        job=one.job,
-        run=one.run_id,
-        callback=one.callback,
-        failed_at=moment(one.failed_ms),
-        instance=CALLBACKS,
-        why=one.why,
-        output=one.output,
-        exception=one.exception,
-        command=f"prime run logs {one.run_id} --instance {CALLBACKS}",
-    )
