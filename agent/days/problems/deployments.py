@@ -5,7 +5,7 @@ Each job keeps its own entry and ID. The group has one more ID, which selects al
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 
 from agent.days.problems.family_groups import family_of
 from agent.days.problems.survey.groups import id_of
@@ -59,15 +59,10 @@ def stale_ticks_of(census: Census, roots: Sequence[str]) -> Steps[ByJob]:
             for ticks in ranges:
                 marks[path] = marks.get(path, Ranges()).put(Span(ticks.first_ms - 1, ticks.last_ms, TickState.STALE))
             yield
-    by_job = {}
+    by_job: dict[str, list[Ticks]] = {}
     for path, marked in marks.items():
-        by_job[path] = list(_marked_ticks(census, path, marked))
+        by_job[path] = []
+        for ticks in census.stale[path]:
+            by_job[path] += census.finder.timelines.cut_to(ticks, parts(marked, ticks.first_ms - 1, ticks.last_ms))
         yield
     return by_job
-
-
-def _marked_ticks(census: Census, path: str, marked: Ranges) -> Iterator[Ticks]:
-    for ticks in census.stale[path]:
-        for after_ms, through_ms in parts(marked, ticks.first_ms - 1, ticks.last_ms):
-            if (part := census.finder.timelines.cut(ticks, after_ms + 1, through_ms)) is not None:
-                yield part

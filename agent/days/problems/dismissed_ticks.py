@@ -48,10 +48,7 @@ def stale_within(census: Census, root: str, spans: Mapping[str, list[TimeSpan]])
     for path, ranges in census.stale_by[root].items():
         for ticks in ranges:
             for span in spans.get(path, ()):
-                after_ms = max(span.after_ms, ticks.first_ms - 1)
-                through_ms = min(span.through_ms, ticks.last_ms)
-                part = census.finder.timelines.within(path, after_ms, through_ms, ticks.state)
-                if part is not None:
+                for part in census.finder.timelines.cut_to(ticks, [span]):
                     chosen.setdefault(path, []).append((part, TickState.STALE))
                 yield
     return chosen

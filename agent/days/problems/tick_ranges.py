@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import islice
 from operator import attrgetter
@@ -128,6 +128,11 @@ class Timelines:
         if (first_ms, last_ms) == (ticks.first_ms, ticks.last_ms):
             return ticks
         return self.within(ticks.path, first_ms - 1, last_ms, ticks.state)
+
+    def cut_to(self, ticks: Ticks, spans: Iterable[tuple[int, int]]) -> list[Ticks]:
+        """Return the part of a range in each span (after, through) that has any of its ticks."""
+        parts = (self.cut(ticks, after_ms + 1, through_ms) for after_ms, through_ms in spans)
+        return [part for part in parts if part is not None]
 
     def newest(self, ticks: Ticks, count: int) -> tuple[int, ...]:
         """Return the last ticks of a range, the newest first, at most `count`."""

@@ -119,13 +119,8 @@ def still_lacking(finder: OpenTickFinder, ranges: Sequence[Ticks], spared: Seque
     between_spared = list(pairwise((NEVER, *sorted(spared), FOR_EVER)))  # neither end is included
     if finder.needs(ranges[0].path).kind.closes_earlier:
         between_spared = between_spared[-1:]
-    remaining = []
-    for ticks in ranges:
-        for after_ms, before_ms in between_spared:
-            part = finder.timelines.cut(ticks, first_ms=after_ms + 1, last_ms=before_ms - 1)
-            if part is not None:
-                remaining.append(part)
-    return remaining
+    spans = [(after_ms, before_ms - 1) for after_ms, before_ms in between_spared]
+    return [part for ticks in ranges for part in finder.timelines.cut_to(ticks, spans)]
 
 
 def state_of(writers: Sequence[Progress]) -> TableState:

@@ -42,10 +42,8 @@ class Tally:
         count = 0
         for ticks in chain.from_iterable(by_job.values()):
             counted = self._counted_times.get(ticks.path, Ranges())
-            for after_ms, through_ms in parts(counted, ticks.first_ms - 1, ticks.last_ms, inside=False):
-                part = self._timelines.cut(ticks, after_ms + 1, through_ms)
-                if part is not None:
-                    count += self._count_selected(part)
+            uncounted = parts(counted, ticks.first_ms - 1, ticks.last_ms, inside=False)
+            count += sum(map(self._count_selected, self._timelines.cut_to(ticks, uncounted)))
             self._counted_times[ticks.path] = counted.put(Span(ticks.first_ms - 1, ticks.last_ms, ticks.state))
             yield
         return count
@@ -55,9 +53,5 @@ class Tally:
         selected = self._selected.get(ticks.path)
         if not selected:
             return 0
-        first_ms = selected[0].first_ms
-        last_ms = selected[-1].last_ms
-        if first_ms <= ticks.first_ms and ticks.last_ms <= last_ms:
-            return ticks.count
-        part = self._timelines.cut(ticks, first_ms, last_ms)
+        part = self._timelines.cut(ticks, selected[0].first_ms, selected[-1].last_ms)
         return 0 if part is None else part.count
