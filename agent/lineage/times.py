@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from agent.jobspec.timeline import Timeline
@@ -74,3 +74,15 @@ def joined_ranges(ranges: Iterable[Stretch], timeline: Timeline) -> list[Stretch
         else:
             joined.append(ticks)
     return joined
+
+
+def intersection(periods: Iterable[Stretch], others: Sequence[Stretch]) -> list[Stretch]:
+    """Return the times that lie in both lists: March 1 to 5 and March 4 to 9 give March 4 to 5."""
+    common: list[Stretch] = []
+    for period in periods:
+        for other in others:
+            first_ms = max(period.first_ms, other.first_ms)
+            last_ms = min(period.last_ms, other.last_ms)
+            if first_ms <= last_ms:
+                common.append(Stretch(first_ms, last_ms))
+    return common

@@ -6,10 +6,11 @@ from collections.abc import Collection, Mapping, Sequence
 
 from agent.days.problems.survey.survey import Census, Survey, total
 from agent.days.problems.survey.wait_graph import open_below, reachable
-from agent.days.problems.tick_ranges import FIRST_MS, Ticks, Timelines
+from agent.days.problems.tick_ranges import Ticks, Timelines
 from agent.lineage.times import TimeSpan
 from agent.runtable.rows.tick_rows import TickState
 from agent.util.pacing import Steps
+from agent.util.time_sets import union
 
 Chosen = dict[str, list[tuple[Ticks, str]]]
 """By job: ranges of ticks, each with its kind."""
@@ -58,17 +59,11 @@ def spans_of(timelines: Timelines, chosen: Chosen) -> Steps[Spans]:
     """Return the spans of some ticks. Those of successive ticks are joined, so they take one range of the record."""
     by_job = Spans()
     for path, with_kinds in chosen.items():
-        ranges = sorted((ticks for ticks, _kind in with_kinds), key=FIRST_MS)
-        spans: list[TimeSpan] = []
-        previous_through_ms = None
-        for ticks in ranges:
-            after_ms = timelines.span_start_ms(path, ticks.first_ms)
-            if after_ms == previous_through_ms:  # it continues the previous span
-                after_ms = spans.pop().after_ms
-            spans.append(TimeSpan(after_ms, ticks.last_ms))
-            previous_through_ms = ticks.last_ms
+        spans = []
+        for ticks, _kind in with_kinds:
+            spans.append((timelines.span_start_ms(path, ticks.first_ms), ticks.last_ms))
             yield
-        by_job[path] = spans
+        by_job[path] = [TimeSpan(*span) for span in union(spans)]
     return by_job
 
 

@@ -25,7 +25,7 @@ from agent.days.problems.tick_ranges import LAST_MS, UNFINISHED, Ticks, one_tick
 from agent.days.stale.stale_ticks import StaleTicks
 from agent.errors import Refusal
 from agent.lineage.job_keys import job_of
-from agent.lineage.times import Stretch, TimeSpan
+from agent.lineage.times import Stretch, TimeSpan, intersection
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import FOR_EVER, TickState
@@ -220,12 +220,11 @@ class Dismissing:
         """
         first_ms = NEVER + 1 if request.since_ms is None else request.since_ms
         last_ms = latest_ms if request.until_ms is None else request.until_ms
-        periods = [Stretch(first_ms, last_ms)]
+        of_days = [Stretch(NEVER, FOR_EVER)]
         if request.days is not None:
             windows = await self._problems.data_days.of_jobs([path])
-            of_days = windows.spans(path, request.days, latest_ms)
-            periods = [Stretch(max(first_ms, from_ms), min(last_ms, to_ms)) for from_ms, to_ms in of_days]
-        return [period for period in periods if period.first_ms <= period.last_ms]
+            of_days = [Stretch(*span) for span in windows.spans(path, request.days, latest_ms)]
+        return intersection(of_days, [Stretch(first_ms, last_ms)])
 
     async def _store(self, census: Census, by_root: ByRoot, seen: int | None, caller: Caller) -> int:
         """Propose the dismissals, and return the log index of the last one.

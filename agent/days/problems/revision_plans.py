@@ -8,20 +8,20 @@ from collections.abc import Mapping, Sequence
 
 from agent.days.problems.survey.survey import stale_id
 from agent.days.stale.examination import Examination
-from agent.days.stale.tick_links import TickLinks, parts
+from agent.days.stale.tick_links import TickLinks
 from agent.lineage import partitions
 from agent.lineage.job_keys import path_of, schedule_of
 from agent.lineage.older_ticks import needs_older
 from agent.lineage.times import Tick
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.tick_rows import Ranges, Span, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import revisions
 from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependency_plans import DependencyPlanView, PlannedRevisionView, RestatedView, terms_in
 from agent.service.jobs.notes.schedule_notes import NO_EFFECT
+from agent.util.time_sets import Periods, union
 
 
 async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes], reach: Reach) -> DependencyPlanView:
@@ -37,7 +37,7 @@ async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes]
     read = catalog.readers().of_job
     plan = DependencyPlanView([], [])
     links = TickLinks(table, read)
-    all_outdated = dict[JobKey, Ranges]()
+    all_outdated = dict[JobKey, Periods]()
     examination = Examination(table, read, table.rows.results_count)
     for name, terms in planned.items():
         key = project, name
@@ -53,7 +53,7 @@ async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes]
         if not revisions.has_effect(row, terms):  # the job has state, or another scheduler runs it
             plan.warnings.append(f"{name}: {NO_EFFECT}")
             continue
-        outdated: dict[JobKey, Ranges] = {}
+        outdated: dict[JobKey, Periods] = {}
         for member in families.expanded(table.rows, project, [name]):
             found = await examination.outdate((project, member), terms.revision_since, table.rows.time_ms)
             _merge_into(outdated, found)
@@ -65,15 +65,13 @@ async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes]
     return plan
 
 
-def _merge_into(all_outdated: dict[JobKey, Ranges], outdated: Mapping[JobKey, Ranges]) -> None:
+def _merge_into(all_outdated: dict[JobKey, Periods], outdated: Mapping[JobKey, Periods]) -> None:
     """Add the ticks that one revision outdates to those of the others, so that each tick counts once."""
     for job, ticks in outdated.items():
-        for after_ms, through_ms in parts(ticks):
-            known = all_outdated.get(job, Ranges())
-            all_outdated[job] = known.put(Span(after_ms, through_ms, TickState.STALE))
+        all_outdated[job] = union(all_outdated.get(job, ()), ticks)
 
 
-async def _view(table: Table, links: TickLinks, key: JobKey, outdated: Mapping[JobKey, Ranges]) -> PlannedRevisionView:
+async def _view(table: Table, links: TickLinks, key: JobKey, outdated: Mapping[JobKey, Periods]) -> PlannedRevisionView:
     """Return how many ticks the new revision of a job outdates, of its own and below it, and how to repair them."""
     below = await _counts(table, links, outdated)
     own_count = below.pop(key, 0)
@@ -81,7 +79,7 @@ async def _view(table: Table, links: TickLinks, key: JobKey, outdated: Mapping[J
     return PlannedRevisionView(path_of(key), own_count, below.total(), len(below), command)
 
 
-async def _repair_command(table: Table, links: TickLinks, key: JobKey, outdated: Mapping[JobKey, Ranges]) -> str:
+async def _repair_command(table: Table, links: TickLinks, key: JobKey, outdated: Mapping[JobKey, Periods]) -> str:
     """Return the command that repairs the ticks which the new revision of a job outdates."""
     job = await links.job(key)
     needs_only_latest = job is not None and job.own.latest
@@ -96,28 +94,21 @@ async def _repair_command(table: Table, links: TickLinks, key: JobKey, outdated:
     return command
 
 
-async def _counts(table: Table, links: TickLinks, outdated: Mapping[JobKey, Ranges]) -> Counter[JobKey]:
+async def _counts(table: Table, links: TickLinks, outdated: Mapping[JobKey, Periods]) -> Counter[JobKey]:
     """Count the outdated ticks by job, with all members under their family."""
     counts = Counter[JobKey]()
     for key, ticks in outdated.items():
-        counts[partitions.family_key(table, key)] += await _count(links, key, ticks)
+        job = await links.job(key)
+        count = 0 if job is None else sum(job.own.bundle.timeline.count(*span) for span in ticks)
+        counts[partitions.family_key(table, key)] += count
     return counts
 
 
-async def _count(links: TickLinks, key: JobKey, ticks: Ranges) -> int:
-    """Return how many ticks a job has in some ranges."""
-    job = await links.job(key)
-    if job is None:
-        return 0
-    timeline = job.own.bundle.timeline
-    return sum(timeline.count(after_ms, through_ms) for after_ms, through_ms in parts(ticks))
-
-
-async def _first_needs_older(table: Table, links: TickLinks, key: JobKey, ticks: Ranges) -> bool:
+async def _first_needs_older(table: Table, links: TickLinks, key: JobKey, ticks: Periods) -> bool:
     """Return whether a repair needs `--older` for the first of these ticks."""
     job = await links.job(key)
     if job is None:
         return False
-    first_span = next(parts(ticks))
-    first_ms = job.own.bundle.timeline.next_ms(first_span.after_ms)
+    after_ms, _through_ms = ticks[0]
+    first_ms = job.own.bundle.timeline.next_ms(after_ms)
     return first_ms is not None and needs_older(table, job.own.kind, Tick(*key, first_ms))

@@ -36,6 +36,7 @@ from agent.runtable.ticks.replay_ticks import has_had_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
+from agent.util.time_sets import union
 
 log = logging.getLogger("agent.leader.repairs.reconciler")
 
@@ -591,10 +592,6 @@ async def _unrecorded_spans(table: Table, job: ReplayJob, blocked: list[int]) ->
         tick = (job.project, job.job, tick_ms)
         if state_of(table, *tick) not in UNRECORDED or is_to_come(table, *tick):
             continue
-        after_ms = previous_ms(table, *tick) or tick_ms - 1
-        continues_last_span = bool(spans) and spans[-1][1] == after_ms
-        if continues_last_span:
-            after_ms, _through_ms = spans.pop()
-        spans.append((after_ms, tick_ms))
+        spans.append((previous_ms(table, *tick) or tick_ms - 1, tick_ms))
     spans_max = RANGES_MAX // 2  # the gap after each span takes a range too
-    return tuple(spans[-spans_max:])
+    return union(spans)[-spans_max:]

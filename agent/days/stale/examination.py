@@ -36,6 +36,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import Ranges, Span, StaleCause, StaleEdit, TickResult, TickState
 from agent.runtable.table import Table
+from agent.util.time_sets import Periods, union
 
 log = logging.getLogger("agent.service.stale.examination")
 
@@ -103,7 +104,7 @@ class Examination:
 
     # -- a new revision ----------------------------------------------------------------------------------------------
 
-    async def outdate(self, key: JobKey, since: str, through_ms: int) -> dict[JobKey, Ranges]:
+    async def outdate(self, key: JobKey, since: str, through_ms: int) -> dict[JobKey, Periods]:
         """Make the ticks stale that a new revision of a job outdates, and all ticks that have read them.
 
         Args:
@@ -117,7 +118,7 @@ class Examination:
         job = await self._links.job(key)
         if job is None:
             return {}
-        found: dict[JobKey, Ranges] = {}
+        found: dict[JobKey, Periods] = {}
 
         async def visit(span: JobSpan) -> list[TimeSpan]:
             """Make the ticks with data in a span stale, add them to `found`, and return them."""
@@ -127,8 +128,7 @@ class Examination:
                 # `found` omits the ticks whose data a later success has replaced.
                 after_ms = max(ticks.after_ms, await self._superseded_ms(span.key))
                 if after_ms < ticks.through_ms:
-                    stale = Span(after_ms, ticks.through_ms, TickState.STALE)
-                    found[span.key] = found.get(span.key, Ranges()).put(stale)
+                    found[span.key] = union(found.get(span.key, ()), [(after_ms, ticks.through_ms)])
             return [ticks.times for ticks in with_data]
 
         revised_jobs = {key: job} | await self._links.readers_of_build(key)

@@ -13,7 +13,7 @@ from agent.days.repair.planning.planning import Planning
 from agent.errors import Refusal
 from agent.jobspec.reads import Reader, readers
 from agent.lineage.job_keys import path_of
-from agent.lineage.times import Stretch, TimeSpan, merge_overlapping
+from agent.lineage.times import Stretch, TimeSpan, intersection, merge_overlapping
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.replay_rows import TICKS_MAX
@@ -143,12 +143,9 @@ class TickSearch:
         """Yield the missing, queued and stale ticks of a job in some periods."""
         if not periods:
             return
-        timeline = self._planning.timeline(key)
-        lacking_ranges = self._finder.lacking_ticks(path_of(key))
+        lacking = [Stretch(ticks.first_ms, ticks.last_ms) for ticks in self._finder.lacking_ticks(path_of(key))]
         for period in periods:
-            for lacking in lacking_ranges:
-                common = Stretch(max(period.first_ms, lacking.first_ms), min(period.last_ms, lacking.last_ms))
-                yield from timeline.within(*common.as_span())
+            yield from self._all_ticks(key, intersection([period], lacking))
 
     def _concerned_ticks(self, job: PlannedJob, periods: list[Stretch]) -> Iterator[int]:
         """Yield the ticks in some periods that new input can concern, even if they are no problem now.

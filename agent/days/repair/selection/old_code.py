@@ -11,7 +11,7 @@ from agent.days.repair.selection.request import Selection
 from agent.errors import Refusal
 from agent.jobspec.timeline import Timeline
 from agent.lineage.job_keys import path_of, record_of
-from agent.lineage.times import Stretch
+from agent.lineage.times import Stretch, intersection
 from agent.runtable.rows.code_rows import EARLIER, Codes
 from agent.runtable.rows.tick_rows import TickRecord
 from agent.service.code_records import is_recorded_job
@@ -72,8 +72,5 @@ def _old_ticks(
         if number == codes.present:
             continue
         why = "it was written by earlier code" if number == EARLIER else f"it was written by code version {number}"
-        for period in periods:
-            first_ms = max(written.first_ms, period.first_ms)
-            last_ms = min(written.last_ms, period.last_ms)
-            if first_ms <= last_ms:
-                yield from ((tick_ms, why) for tick_ms in timeline.listed(first_ms - 1, last_ms, at_most))
+        for period in intersection(periods, [Stretch(written.first_ms, written.last_ms)]):
+            yield from ((tick_ms, why) for tick_ms in timeline.listed(*period.as_span(), at_most))

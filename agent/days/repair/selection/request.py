@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from agent.days.problems.tick_ranges import Ticks, Timelines
 from agent.errors import Refusal
 from agent.jobspec.job_patterns import is_pattern
-from agent.lineage.times import Stretch, Tick
+from agent.lineage.times import Stretch, Tick, intersection
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import NEVER
@@ -161,7 +161,7 @@ class Selection:
 
     def narrow(self, key: JobKey, limits: list[Stretch]) -> None:
         """Keep only those selected times of a job that lie within some limits."""
-        self.periods[key] = _intersection(self.periods[key], limits)
+        self.periods[key] = intersection(self.periods[key], limits)
 
     def names(self, key: JobKey, tick_ms: int) -> bool:
         """Return whether the operator has named a tick."""
@@ -230,7 +230,7 @@ def select(
     if matching is not None:
         for key, periods in times.items():
             matched = _periods_of(matching.get(key, ()))
-            times[key] = _intersection(periods, matched)
+            times[key] = intersection(periods, matched)
     excepted = set(choice.called(table, readable, choice.excepted))
     named = _named_ticks(table, request, now_ms)
     return Selection(times, named, excepted, reach=reach, named_jobs=named_jobs(table, request))
@@ -270,7 +270,7 @@ def _requested_times(
         parts = [(key, periods) for key, periods in parts if key in chosen]
     for key, periods in parts:
         if choice.is_in_place(table, key):  # it is applied in the request's project and namespace
-            times.setdefault(key, []).extend(_intersection(periods, [limits]))
+            times.setdefault(key, []).extend(intersection(periods, [limits]))
     return times
 
 
@@ -298,18 +298,6 @@ def _named_ticks(table: Table, request: RepairRequest, now_ms: int) -> dict[JobK
 def _periods_of(ranges: Iterable[Ticks]) -> list[Stretch]:
     """Return the first and the last time of each range of ticks."""
     return [Stretch(ticks.first_ms, ticks.last_ms) for ticks in ranges]
-
-
-def _intersection(periods: list[Stretch], others: list[Stretch]) -> list[Stretch]:
-    """Return the times that lie in both lists: March 1 to 5 and March 4 to 9 give March 4 to 5."""
-    common: list[Stretch] = []
-    for period in periods:
-        for other in others:
-            first_ms = max(period.first_ms, other.first_ms)
-            last_ms = min(period.last_ms, other.last_ms)
-            if first_ms <= last_ms:
-                common.append(Stretch(first_ms, last_ms))
-    return common
 
 
 def _single_job(table: Table, readable: Reach, project: str | None, name: str) -> JobKey:
