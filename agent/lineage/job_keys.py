@@ -13,6 +13,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Job, tested_project
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import FinishedRow, Run
+from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Schedule
 from agent.runtable.rows.tick_rows import TickRecord
 from agent.runtable.table import Table
@@ -70,6 +71,12 @@ def record_of(table: Table, key: JobKey) -> TickRecord:
 def has_record(table: Table, key: JobKey) -> bool:
     """Return whether a job has a tick record, because it has or once had a schedule."""
     return record_of(table, key) is not _NO_RECORD
+
+
+def replays_of(table: Table, key: JobKey) -> list[tuple[Replay, int]]:
+    """Return the running replays, repairs and backfills of a job, each with the job's position in its plan."""
+    positions = table.replaying.of_jobs.get(key, {})
+    return [(table.rows.replays[replay_id], position) for replay_id, position in positions.items()]
 
 
 # -- renamed jobs ------------------------------------------------------------------------------------------------------

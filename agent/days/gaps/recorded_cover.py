@@ -9,6 +9,7 @@ from agent.days.stale.tick_links import parts
 from agent.jobspec.coverage.gaps import Coverage, GapCause
 from agent.jobspec.timeline import Timeline, WindowRule
 from agent.leader.schedules.timelines import replaced_eras
+from agent.lineage.job_keys import job_of, replays_of
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import FOR_EVER, WITHOUT_RUN, Ranges, Span, TickRecord, TickState
 from agent.runtable.table import Table
@@ -93,9 +94,8 @@ def _undecided(table: Table, path: str, record: TickRecord, span: Span) -> Itera
 
 def _in_replays(table: Table, path: str) -> Iterable[Period]:
     """Yield the spans of the ticks of a job that unfinished replays and repairs have."""
-    project, _, job = path.partition("/")
-    for replay_id, position in table.replaying.of_jobs.get((project, job), {}).items():
-        for first_ms, last_ms in table.rows.replays[replay_id].plan.jobs[position].stretches:
+    for replay, position in replays_of(table, job_of(path)):
+        for first_ms, last_ms in replay.plan.jobs[position].stretches:
             yield first_ms - 1, last_ms
 
 

@@ -15,6 +15,7 @@ from agent.days.reconciler.agenda import CLOSED, Limit, Line, Wait
 from agent.days.reconciler.goals import Part
 from agent.days.reconciler.headway import Headway, lead_over
 from agent.days.reconciler.watermarks import MovingWork
+from agent.lineage.job_keys import replays_of
 from agent.runtable import codec
 from agent.runtable.commands import EndRepairPart, StartRepairBatch, StartRepairTick
 from agent.runtable.indexes.dependencies import JobKey
@@ -69,11 +70,10 @@ class Pass:
     def parts_of(self, key: JobKey) -> dict[Part, Replay]:
         """Return the unfinished shares that a job has in the repairs of this pass, each with its replay."""
         found = {}
-        for replay_id, position in self.table.replaying.of_jobs.get(key, {}).items():
-            replay = self.table.rows.replays[replay_id]
+        for replay, position in replays_of(self.table, key):
             is_in_pass = replay.public_id in self.repairs  # False for a repair that was created during this pass
             if is_in_pass and not replay.progress[position].exhausted:  # the job has ticks left
-                found[Part(replay_id, position, replay.round)] = replay
+                found[Part(replay.id, position, replay.round)] = replay
         return found
 
     def start(self, replay: Replay, command: StartRepairTick | StartRepairBatch) -> None:

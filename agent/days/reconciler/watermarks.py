@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from agent.lineage.job_keys import replays_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind
@@ -70,9 +71,8 @@ class MovingWork:
     def _next_ticks_of_replays(self, key: JobKey) -> Iterator[int]:
         """Yield the earliest time that each replay of a job has yet to run. Repairs and stuck replays are left out."""
         table = self._table
-        for replay_id, position in table.replaying.of_jobs.get(key, {}).items():
-            replay = table.rows.replays[replay_id]
-            if replay.plan.repair is None and not is_stuck(table, replay_id):
+        for replay, position in replays_of(table, key):
+            if replay.plan.repair is None and not is_stuck(table, replay.id):
                 remaining_from_ms, _remaining_to_ms = time_ahead(replay, position)
                 yield max(remaining_from_ms, replay.plan.jobs[position].first_ms)
 

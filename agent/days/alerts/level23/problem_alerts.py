@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -29,10 +29,10 @@ from agent.days.alerts.announcements import (
 )
 from agent.days.alerts.ending_alerts import ENDING_KINDS
 from agent.days.alerts.level23.doubt_alerts import OldDoubtAlerts
+from agent.days.alerts.missing_inputs import backfilled_ticks
 from agent.days.alerts.missing_source import affected_jobs, is_undecided
 from agent.days.alerts.problem_messages import lasting_command, oldest_root, problem_facts
 from agent.days.problems.census.open_kinds import OpenKind
-from agent.days.problems.census.queued_ticks import is_of_backfill
 from agent.days.problems.problems import REUSE_TIME_FACTOR, Problems
 from agent.days.problems.scopes import ALL_JOBS
 from agent.days.problems.survey.excluded_ticks import Excluded
@@ -240,16 +240,8 @@ class _Index:
         """Return whether the anchor of an announcement is open or in a backfill. It need not be a root any more."""
         census = self.survey.census
         key = self._job(row)
-        found = (*census.open.get(key, ()), *census.finder.queued_ticks(key), *self._backfilled(key))
+        found = (*census.open.get(key, ()), *backfilled_ticks(census.finder, key))
         return any(ticks.first_ms <= row.root_ms <= ticks.last_ms for ticks in found)
-
-    def _backfilled(self, key: str) -> Iterator[Ticks]:
-        finder = self.survey.census.finder
-        return (
-            one
-            for one in finder.unfinished_ticks(key)
-            if (run := finder.tick(one).run) and is_of_backfill(finder.table, run)
-        )
 
     def _with_root(self, row: Announcement) -> Group | None:
         found = self.roots.get(self._job(row), ())

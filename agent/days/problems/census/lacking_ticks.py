@@ -12,7 +12,7 @@ from agent.days.problems.census.queued_ticks import Backfills, is_of_backfill, i
 from agent.days.problems.census.recorded_ticks import RecordedTicks
 from agent.days.problems.census.unrecorded_ticks import UnrecordedTicks
 from agent.days.problems.tick_ranges import FIRST_MS, Ticks, Timelines
-from agent.lineage.job_keys import job_of
+from agent.lineage.job_keys import job_of, replays_of
 from agent.runtable.rows.model import NEVER, Run
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.table import Table
@@ -63,7 +63,8 @@ class LackingTicks:
 
     def _read(self, path: str) -> Lacking:
         """Collect the ticks that a job lacks, from its record and its schedule. A deleted job lacks none."""
-        replays = self._replays_with(path)  # the running replays that have the job
+        running = replays_of(self._table, job_of(path))
+        replays = tuple(ReplayShare(replay, position, self._table.rows.index) for replay, position in running)
         record = self._records.of_applied_job(path)
         if record is None:
             return Lacking((), (), (), replays)
@@ -76,16 +77,6 @@ class LackingTicks:
         if ended and self._has_backfills:  # ticks that wait for their turn in a backfill are not open
             ended, queued = self._set_queued_aside(path, ended)
         return Lacking(tuple(ended), tuple(unfinished), tuple(queued), replays)
-
-    def _replays_with(self, path: str) -> tuple[ReplayShare, ...]:
-        """Return the running replays, repairs and backfills that have a job in their plan."""
-        positions = self._table.replaying.of_jobs.get(job_of(path))
-        if not positions:
-            return ()
-        rows = self._table.rows
-        return tuple(
-            ReplayShare(rows.replays[replay_id], position, rows.index) for replay_id, position in positions.items()
-        )
 
     def coming_replay(self, path: str, tick_ms: int) -> str | None:
         """Return the id of a replay that had yet to run a tick when the ticks of its job were read."""

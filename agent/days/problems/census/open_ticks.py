@@ -18,7 +18,7 @@ from agent.days.problems.census.recorded_ticks import RecordedTicks
 from agent.days.problems.census.unrecorded_ticks import UnrecordedTicks
 from agent.days.problems.census.waits import awaited_by, ended_without_success
 from agent.days.problems.tick_ranges import FIRST_MS, UNFINISHED, Ticks, Timelines, one_tick
-from agent.lineage.job_keys import path_in
+from agent.lineage.job_keys import path_in, replays_of
 from agent.runtable.indexes import sla
 from agent.runtable.rows.model import (
     INSTANCE_SUCCESSFUL,
@@ -151,8 +151,7 @@ class OpenTickFinder:
         for run in table.replaying.of_repairs_of(ticks.key):
             if run.scheduled_at_ms > ticks.last_ms and run.cancelled_by is None:
                 return table.rows.replays[run.replay].public_id
-        for replay_id, position in table.replaying.of_jobs.get(ticks.key, {}).items():
-            replay = table.rows.replays[replay_id]
+        for replay, position in replays_of(table, ticks.key):
             if replay.plan.repair is None or replay.progress[position].exhausted:
                 continue
             _first_ms, last_ms = replay.plan.jobs[position].stretches[-1]

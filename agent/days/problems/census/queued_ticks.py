@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from agent.days.problems.tick_ranges import Ticks, Timelines
-from agent.lineage.job_keys import job_of
+from agent.lineage.job_keys import job_of, replays_of
 from agent.lineage.times import Stretch
 from agent.runtable.rows.model import NEVER, Run
 from agent.runtable.rows.replay_rows import Replay
@@ -39,8 +39,7 @@ class Backfills:
         self._timelines = timelines
         self._key = job_of(path)
         self._backfills: list[tuple[Replay, int]] = []  # each with the position of the job in its plan
-        for replay_id, position in table.replaying.of_jobs.get(self._key, {}).items():
-            replay = table.rows.replays[replay_id]
+        for replay, position in replays_of(table, self._key):
             if replay.kind == "backfill" and not replay.progress[position].exhausted:
                 self._backfills.append((replay, position))
 

@@ -9,6 +9,7 @@ from agent.days.problems.census.open_kinds import ONLY_NAMED
 from agent.days.repair.planning.plan import Exclusion, LeftOut, PlannedJob
 from agent.days.repair.planning.planning import Candidate, Planning
 from agent.days.risk_kinds import RiskKind
+from agent.lineage.job_keys import replays_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import NEVER, Run
@@ -151,9 +152,7 @@ class Dangers:
     def _find_last_replayed(self, key: JobKey) -> tuple[int, str]:
         """Return the newest tick of a job that a replay or repair may run, and that replay's id, or (NEVER, "")."""
         found = [(run.scheduled_at_ms, run.replay) for run in self._unfinished_runs(key) if run.replay]
-        positions = self._table.replaying.of_jobs.get(key, {})
-        for replay_id, position in positions.items():
-            replay = self._table.rows.replays[replay_id]
+        for replay, position in replays_of(self._table, key):
             _first_ms, last_ms = replay.plan.jobs[position].stretches[-1]
             repair = replay.plan.repair
             # A repair lists a withheld tick only to keep it from starting.

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from agent.days.problems.tick_ranges import one_tick
 from agent.days.repair.planning.plan import PlannedTick
 from agent.days.repair.planning.planning import Candidate, Planning
-from agent.lineage.job_keys import path_in
+from agent.lineage.job_keys import path_in, replays_of
 from agent.lineage.times import Tick
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, WhenDisabled
 from agent.runtable.rows.model import Run
@@ -55,15 +55,12 @@ class OtherWork:
     def replays_with(self, case: Candidate) -> Iterator[Replay]:
         """Yield the unfinished replays and repairs that may still start a tick, or that have made its present run."""
         tick = case.tick
-        replays = self._table.rows.replays
-        positions = self._table.replaying.of_jobs.get(tick.key, {})
-        for replay_id, position in positions.items():
-            replay = replays[replay_id]
+        for replay, position in replays_of(self._table, tick.key):
             has_tick = replay.plan.jobs[position].has(tick.tick_ms)
             if has_tick and is_ahead(replay, (position, tick.tick_ms)):  # the replay has not come to it yet
                 yield replay
         run = case.unfinished_run
-        maker = None if run is None else replays.get(run.replay)
+        maker = None if run is None else self._table.rows.replays.get(run.replay)
         if maker is not None and not maker.final:
             yield maker
 
