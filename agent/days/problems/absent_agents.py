@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from agent.days.problems.scopes import Scope
@@ -29,7 +29,11 @@ def absence_notes(table: Table, silent: Collection[str], scope: Scope, reach: Re
     waiting = yield from waiting_runs(table, absent)
     notes = []
     for name, run_ids in waiting.items():
-        selected = yield from _selected_runs(table, run_ids, scope, reach)
+        selected = []
+        for run in filter(None, map(table.rows.runs.get, run_ids)):  # a run can end between two steps
+            if reach.has(run.project, run.namespace) and scope.has(table, path_in(run)):
+                selected.append(run.id)
+            yield
         if selected:
             state = "is lost" if absent[name].lost else "does not respond"
             runs = "1 run waits" if len(selected) == 1 else f"{len(selected)} runs wait"
@@ -53,16 +57,3 @@ def waiting_runs(table: Table, absent: Mapping[str, Agent]) -> Steps[dict[str, s
                     waiting[name].update(run_id for run_id, _instance in queue.keys)
         yield
     return waiting
-
-
-def _selected_runs(table: Table, run_ids: Iterable[str], scope: Scope, reach: Reach) -> Steps[list[str]]:
-    """Return those of some runs that are unfinished, belong to a scope, and that the caller may read."""
-    selected = []
-    for run_id in run_ids:
-        run = table.rows.runs.get(run_id)
-        if run is None:
-            continue
-        if reach.has(run.project, run.namespace) and scope.has(table, path_in(run)):
-            selected.append(run_id)
-        yield
-    return selected

@@ -16,7 +16,7 @@ from agent.days.problems.report.remedies import remedy_of
 from agent.days.problems.report.repair_options import Remedy, stale_remedy
 from agent.days.problems.scopes import Scope
 from agent.days.problems.survey.root_causes import cause_of, jobs_in_causes
-from agent.days.problems.survey.survey import Census, Survey, stale_id
+from agent.days.problems.survey.survey import Census, stale_id
 from agent.days.problems.survey.wait_graph import WaitGraph, open_below, reachable
 from agent.days.problems.tick_ranges import one_tick
 from agent.lineage.job_keys import job_of, path_in, present_path
@@ -29,7 +29,7 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.data_days import JobWindows
 from agent.service.jobs.dependencies import relative_name
 from agent.util.clock import loop_time
-from agent.util.pacing import Steps, paced
+from agent.util.pacing import Steps, in_slices, paced
 from agent.util.suggested_commands import Argument
 from agent.util.timestamps import moment
 
@@ -117,7 +117,8 @@ class Outlooks:
         if root.why_open is None and not ended_without_success(ticks):
             return None, Remedy()
         survey = await self._problems.survey(reach=graph.reach)
-        in_survey = await paced(_root_with(survey, ticks.path, ticks.last_ms))
+        of_job = [other async for other in in_slices(survey.group_of) if survey.graph.path_of(other) == ticks.path]
+        in_survey = next((other for other in of_job if survey.graph.nodes[other].ticks.has(ticks.last_ms)), None)
         if in_survey is None:  # the survey is of another moment, and lacks this root
             return None, Remedy()
 
@@ -126,7 +127,8 @@ class Outlooks:
         if group.closed and not graph.finder.records.is_dismissed(ticks.path, ticks.last_ms):
             own_roots = [in_survey]  # the command is for one root
         else:  # other projects share only the cause
-            own_roots = await paced(_in_project(survey.graph, group.roots, ticks.project))
+            nodes = survey.graph.nodes
+            own_roots = [other async for other in in_slices(group.roots) if nodes[other].ticks.project == ticks.project]
 
         below = await paced(open_below(survey.graph, group.roots))
         if len(own_roots) == len(group.roots):
@@ -221,23 +223,3 @@ def _one_for_each_job(graph: WaitGraph, roots: list[int]) -> list[int]:
     preferred_last = sorted(roots, key=lambda number: (number in stuck, graph.last_ms(number)))
     by_job = {graph.path_of(number): number for number in preferred_last}  # the last one of each job stays
     return sorted(by_job.values(), key=lambda number: (number not in stuck, graph.path_of(number)))
-
-
-def _in_project(graph: WaitGraph, numbers: Sequence[int], project: str) -> Steps[list[int]]:
-    """Return those of some nodes whose job belongs to a project."""
-    found = []
-    for number in numbers:
-        if graph.nodes[number].ticks.project == project:
-            found.append(number)
-        yield
-    return found
-
-
-def _root_with(survey: Survey, path: str, tick_ms: int) -> Steps[int | None]:
-    """Return the root of a survey that has a tick of a job, or None."""
-    for number in survey.group_of:
-        ticks = survey.graph.nodes[number].ticks
-        if ticks.path == path and ticks.has(tick_ms):
-            return number
-        yield
-    return None

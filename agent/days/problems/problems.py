@@ -191,7 +191,7 @@ class Problems:
             began_s = time.thread_time()
             if census is None:
                 whole = await self.census(min_index)
-                census = await paced(part_of(whole, reach))
+                census = await part_of(whole, reach)
             survey = await paced(take_survey(census, self.endings, reach))
             self._forget_old_surveys(now)
             took_s = time.thread_time() - began_s

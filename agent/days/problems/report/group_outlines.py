@@ -19,7 +19,7 @@ from agent.days.problems.tick_ranges import FIRST_MS, Ticks
 from agent.lineage.job_keys import job_of
 from agent.service.auth.reach import namespace_of
 from agent.service.data_days import JobWindows
-from agent.util.pacing import Steps
+from agent.util.pacing import Steps, in_slices
 from agent.util.timestamps import moment
 
 NodesByJob = dict[str, tuple[int, ...]]
@@ -138,14 +138,9 @@ def node_view(graph: WaitGraph, numbers: Sequence[int], end: End | None, windows
     )
 
 
-def job_views(graph: WaitGraph, jobs: NodesByJob, ends: ExpectedEnds, windows: JobWindows) -> Steps[list[JobTicksView]]:
+async def job_views(graph: WaitGraph, jobs: NodesByJob, ends: ExpectedEnds, windows: JobWindows) -> list[JobTicksView]:
     """Return one entry for the nodes of each job."""
-    views = []
-    for numbers in jobs.values():
-        end = ends.of_node[numbers[-1]]
-        views.append(node_view(graph, numbers, end, windows))
-        yield
-    return views
+    return [node_view(graph, numbers, ends.of_node[numbers[-1]], windows) async for numbers in in_slices(jobs.values())]
 
 
 def deadline_view(graph: WaitGraph, deadline: Deadline, ends: ExpectedEnds, windows: JobWindows) -> DeadlineView:

@@ -76,17 +76,12 @@ def concerns_scope(census: Census, root: str, scope: Scope, selected: ByJob) -> 
     return False
 
 
-def groups_with_roots(survey: Survey, numbers: Iterable[int] | None) -> Steps[list[Group]]:
+async def groups_with_roots(survey: Survey, numbers: Iterable[int] | None) -> list[Group]:
     """Return the groups that have a root among some nodes. None stands for all nodes."""
     if numbers is None:
         return list(survey.groups.values())
-    groups = {}
-    for number in numbers:
-        group = survey.group_of.get(number)
-        if group is not None:
-            groups[group.id] = group
-        yield
-    return list(groups.values())
+    groups = [survey.group_of[number] async for number in in_slices(numbers) if number in survey.group_of]
+    return list({group.id: group for group in groups}.values())
 
 
 def first_groups(graph: WaitGraph, groups: Sequence[Group], limit: int) -> Steps[list[Group]]:

@@ -97,7 +97,7 @@ class Reports:
         stale_ticks = await ticks_in_scope(census.finder, census.stale, scope, self._days)
 
         relevant = await paced(relevant_nodes(survey, open_ticks, all_days=scope.days is None))
-        groups = await paced(groups_with_roots(survey, relevant))
+        groups = await groups_with_roots(survey, relevant)
         stale_roots = [root for root in census.stale_by if concerns_scope(census, root, scope, stale_ticks)]
         if only is not None:
             groups = [group for group in groups if only in group.ids]
@@ -206,7 +206,7 @@ class Reports:
         if relevant is not None:
             remedy = await paced(remedy_of(survey, group, outline.below, windows, scope, relevant))
 
-        roots = await paced(job_views(graph, outline.listed_roots, ends, windows))
+        roots = await job_views(graph, outline.listed_roots, ends, windows)
         await self._mark_changed_jobs(graph, newest_roots, roots)
         # Only a hook has failed, but the job was edited since, so its task may run again.
         if any(root.changed and root.state is TickState.FAILED_AFTER_TASK for root in roots):
@@ -236,7 +236,7 @@ class Reports:
             roots=roots,
             root_jobs=len(outline.roots),
             root_ticks=group.tick_count,
-            blocks=await paced(job_views(graph, outline.listed_blocks, ends, windows)),
+            blocks=await job_views(graph, outline.listed_blocks, ends, windows),
             blocked_jobs=len(outline.blocks),
             grouped_roots=job_groups(graph.finder.table, outline.listed_roots | outline.roots),
             grouped_blocks=job_groups(graph.finder.table, outline.listed_blocks | outline.blocks),

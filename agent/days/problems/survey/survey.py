@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import Final
+from typing import Final, TypeVar
 
 from agent.days.problems.census.open_kinds import OpenKind, OpenTicks
 from agent.days.problems.census.open_ticks import OpenTickFinder
@@ -19,9 +19,10 @@ from agent.lineage.stale_causes import causes_at
 from agent.runtable.rows.tick_rows import Doubt, StaleCause, TickRecord, TickState
 from agent.runtable.ticks import job_names, stale_ticks
 from agent.service.auth.reach import Reach
-from agent.util.pacing import Steps
+from agent.util.pacing import Steps, in_slices
 
 APART_TOTAL: Final = 20_000  # ticks with a cause of their own, beyond one for each range (P12)
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,29 +131,21 @@ def _add_stale_ticks(census: Census, path: str, record: TickRecord) -> None:
             by_job.setdefault(path, []).extend(stale)
 
 
-def part_of(census: Census, within: Reach) -> Steps[Census]:
+async def part_of(census: Census, within: Reach) -> Census:
     """Return the part of a census whose jobs a caller may read. Its `kinds` are not counted."""
     if within.everywhere:
         return census
-    table = census.finder.table
-    part = Census(census.finder, census.index, open={}, stale={}, stale_by={})
-    for path, open_ticks in census.open.items():
-        if within.has_job(table, path):
-            part.open[path] = open_ticks
-        yield
-    for path, stale in census.stale.items():
-        if within.has_job(table, path):
-            part.stale[path] = stale
-        yield
-    for root, by_job in census.stale_by.items():
-        readable = {path: stale for path, stale in by_job.items() if path in part.stale}
-        if readable:
-            part.stale_by[root] = readable
-        yield
-    for path, doubts in census.doubts.items():
-        if within.has_job(table, path):
-            part.doubts[path] = doubts
-        yield
+
+    async def readable(by_job: dict[str, T]) -> dict[str, T]:
+        table = census.finder.table
+        return {path: value async for path, value in in_slices(by_job.items()) if within.has_job(table, path)}
+
+    open_ticks = await readable(census.open)
+    stale = await readable(census.stale)
+    part = Census(census.finder, census.index, open_ticks, stale, stale_by={}, doubts=await readable(census.doubts))
+    async for root, by_job in in_slices(census.stale_by.items()):
+        if of_root := {path: ticks for path, ticks in by_job.items() if path in stale}:
+            part.stale_by[root] = of_root
     return part
 
 
