@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from agent.jobspec.needed_ticks import PastKind
 from agent.lineage.job_keys import path_of, record_of, schedule_of
+from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER, FinishedRow
 from agent.runtable.rows.schedule_rows import OffReason, OnStale
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.runs import past
 from agent.runtable.table import Table
-from agent.runtable.ticks.tick_data import Reading, changed_at
+from agent.runtable.ticks.tick_data import Reading, changed_at, has_newer_data
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, counting_run
 
@@ -123,3 +125,12 @@ def is_undated(table: Table, key: JobKey, tick_ms: int) -> bool:
     if state_of(table, *key, tick_ms) not in _CHANGED:  # it has neither written data nor been marked as failed
         return False
     return changed_at(table, key, (tick_ms,)) == 0  # 0 = no run in the table has changed it
+
+
+def needs_older(table: Table, kind: PastKind, tick: Tick) -> bool:
+    """Return whether a repair or backfill runs a tick only with `--older`. Every printed command asks here.
+
+    The tick of 3 March needs it if 4 March has data, and only the job's window suggests that both are needed. Each run
+    of such a job might replace all data.
+    """
+    return kind.may_need_older and has_newer_data(table, *tick)

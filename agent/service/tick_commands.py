@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
+from agent.lineage.changes import needs_older
 from agent.lineage.job_keys import job_of
-from agent.lineage.older_ticks import needs_older
 from agent.lineage.times import Tick
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.table import Table

@@ -6,7 +6,7 @@ import asyncio
 import re
 from bisect import bisect_left
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date, datetime, time, timedelta
 from functools import lru_cache, partial
 from itertools import chain, pairwise
@@ -19,10 +19,11 @@ from agent.days.board.build_days import BuildDays, DayData, TickDay
 from agent.days.board.code_marks import code_marks
 from agent.days.board.day_views import SOURCES_MAX, Day, DayCell, JobDays
 from agent.days.board.family_days import family_row, worst_first
-from agent.days.board.gap_marks import uncovered_days
+from agent.days.gaps.readers import shared_gaps
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.census.queued_ticks import Backfills
 from agent.days.problems.problems import Problems
+from agent.days.problems.report.gap_entries import within_days
 from agent.days.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 from agent.days.tables.ledgers import Ledgers
 from agent.errors import Refusal
@@ -34,9 +35,11 @@ from agent.lineage.job_keys import has_record, job_of, path_of, record_of
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.ticks import job_names
 from agent.runtable.views.run_progress import asking_ticks
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
+from agent.service.data_days import DaySpan
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.graph import Graphs
 from agent.service.jobs.schedules import LOOKED_AT_MAX, SLICE
@@ -229,8 +232,13 @@ class DayGrids:
 
     async def _with_gaps(self, path: str, days: Sequence[Day], cells: list[DayCell]) -> list[DayCell]:
         """Return the cells of a job, in which the days that no run has covered are marked."""
+        table = self._catalog.table
         dates = [day.day for day in days]
-        uncovered = await uncovered_days(self._catalog.table, self._problems.gaps, path, dates)
+        uncovered: set[date] = set()
+        for owner, of_job in (await self._problems.gaps.find([path, *job_names.followed_jobs(table, path)])).items():
+            for gaps in of_job:
+                own = gaps if owner == path else replace(gaps, periods=shared_gaps(table, path, gaps))
+                uncovered.update(day for day in dates if within_days([own], DaySpan(day, day)))
         if not uncovered:
             return cells
         pairs = zip(dates, cells, strict=True)

@@ -10,8 +10,8 @@ from agent.days.problems.survey.survey import stale_id
 from agent.days.stale.examination import Examination
 from agent.days.stale.tick_links import TickLinks
 from agent.lineage import partitions
+from agent.lineage.changes import needs_older
 from agent.lineage.job_keys import path_of, schedule_of
-from agent.lineage.older_ticks import needs_older
 from agent.lineage.times import Tick
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agent.jobspec.data_windows import DataWindows
 from agent.lineage import job_links
-from agent.lineage.older_ticks import needs_older
+from agent.lineage.changes import needs_older
 from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.table import Table

@@ -8,7 +8,7 @@ from typing import Final
 
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.tick_ranges import Ticks
-from agent.lineage.older_ticks import needs_older
+from agent.lineage.changes import needs_older
 from agent.lineage.times import Tick
 from agent.runtable.rows.tick_rows import TickState
 from agent.service.data_days import JobWindows

@@ -9,7 +9,7 @@ from agent.days.repair.planning.model_work import ModelAction
 from agent.days.repair.planning.plan import Including, PlannedTick, PlanRisk
 from agent.days.repair.planning.planning import Planning
 from agent.days.risk_kinds import RiskKind
-from agent.lineage.older_ticks import needs_older
+from agent.lineage.changes import needs_older
 from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import TickState

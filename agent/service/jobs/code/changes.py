@@ -22,8 +22,8 @@ from agent.jobspec.needed_ticks import PastKind
 from agent.jobspec.render.launch import TASK_IMAGE
 from agent.leader.schedules.timelines import timeline_of
 from agent.lineage import job_links, partitions
+from agent.lineage.changes import needs_older
 from agent.lineage.job_keys import has_record, path_of, record_of
-from agent.lineage.older_ticks import needs_older
 from agent.lineage.times import Stretch, Tick
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, reached
