@@ -18,6 +18,7 @@ from agent.jobspec.data_windows import Bounds, DataWindows
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of, path_of, record_of
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.base_row import FOR_EVER
 from agent.runtable.rows.tick_rows import Ranges, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
@@ -54,19 +55,13 @@ class FirstGap(NamedTuple):
     day: date
 
 
-class _FirstRead(NamedTuple):
-    """The start of the first gap that a job has read, or None if it has read none."""
-
-    start_ms: int | None
-
-
 class GapReaders:
     """Follows gaps downstream. It applies no rights."""
 
     def __init__(self, catalog: Catalog, finder: GapFinder) -> None:
         self._catalog = catalog
         self._finder = finder
-        self._first_reads = Recent[tuple[DataWindows, Periods, Gaps], _FirstRead](SEARCHES_KEPT)
+        self._first_reads = Recent[tuple[DataWindows, Periods, Gaps], int](SEARCHES_KEPT)
 
     async def below(self, path: str, gaps: Gaps) -> AsyncGenerator[Affected, None]:
         """Yield the jobs that lack data because of the gaps of the job `path`, the nearest first."""
@@ -123,19 +118,16 @@ class GapReaders:
             log.debug("the windows of a reader are unknown", extra={"job": path, "error": str(error)})
             return None
         shared = shared_gaps(table, path, gaps) if origin in job_names.followed_jobs(table, path) else ()
-        starts = [start_ms for start_ms, _end_ms in shared[:1]]
-        if read_ms is not None:
-            starts.append(read_ms)
-        return Affected(path, min(starts), has_read=read_ms is not None) if starts else None
+        since_ms = min([read_ms, *(start_ms for start_ms, _end_ms in shared)])
+        return None if since_ms == FOR_EVER else Affected(path, since_ms, has_read=read_ms != FOR_EVER)
 
-    async def _first_read_gap(self, windows: DataWindows, successes: Periods, gaps: Gaps) -> int | None:
+    async def _first_read_gap(self, windows: DataWindows, successes: Periods, gaps: Gaps) -> int:
         """Return the result of `_search_first_read`. It is kept, because many readers have the same schedule."""
         question = (windows, successes, gaps)
         known = self._first_reads.get(question)
         if known is None:
-            start_ms = await paced(_search_first_read(windows, successes, gaps))
-            known = self._first_reads.put(question, _FirstRead(start_ms))
-        return known.start_ms
+            known = self._first_reads.put(question, await paced(_search_first_read(windows, successes, gaps)))
+        return known
 
 
 def first_day(gaps: Gaps, start_ms: int) -> date:
@@ -158,8 +150,8 @@ def _successes(states: Ranges) -> Periods:
     return tuple((span.after_ms, span.through_ms) for span in states.within() if span.state is TickState.SUCCESS)
 
 
-def _search_first_read(windows: DataWindows, successes: Periods, gaps: Gaps) -> Steps[int | None]:
-    """Return the start of the first gap that the window of a successful tick overlaps, or None. Raises ValueError."""
+def _search_first_read(windows: DataWindows, successes: Periods, gaps: Gaps) -> Steps[int]:
+    """Return the start of the first gap that a successful tick's window overlaps, or FOR_EVER. Raises ValueError."""
     _after_ms, last_success_ms = successes[-1]
     # The gap of a job without a window is the span of its tick, which has its end and lacks its start.
     shift_ms = 1 if gaps.by_tick else 0
@@ -168,7 +160,7 @@ def _search_first_read(windows: DataWindows, successes: Periods, gaps: Gaps) -> 
         if any(_has_success(windows, ticks, successes) for ticks in series):
             return start_ms
         yield
-    return None
+    return FOR_EVER
 
 
 def _has_success(windows: DataWindows, ticks: Bounds, successes: Periods) -> bool:

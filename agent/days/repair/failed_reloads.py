@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import pairwise
 
+from agent.days.stale.lookback import finished_runs
 from agent.jobspec.lookback import AGE_MAX_MS
 from agent.lineage.changes import finished_run
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.model import RUN_SUCCESSFUL, FinishedRow, RunState
+from agent.runtable.rows.model import RUN_SUCCESSFUL, RunState
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_data import ended_at
 
@@ -46,9 +47,7 @@ class FailedReloads:
 
     def _note_retries(self, tick_ms: int) -> None:
         """Note when the retries of one tick have failed and succeeded."""
-        finished = self._table.rows.finished
-        run_ids = self._table.awaiting.runs_of(*self._key, tick_ms)
-        runs: list[FinishedRow] = [finished[run_id] for run_id in run_ids if run_id in finished]
+        runs = finished_runs(self._table, self._key, tick_ms)
         for previous, run in pairwise(sorted(runs, key=ended_at)):
             if previous.state is not RunState.FAILED:
                 continue

@@ -47,7 +47,7 @@ def looks_back(table: Table, key: JobKey, result: TickResult, *, was_stale: bool
     if record_of(table, key).states.at(result.tick_ms) is TickState.MARKED_FAILED:
         return False
 
-    earlier_runs = [row for row in _finished_runs(table, key, result.tick_ms) if row.finished_at_ms < result.at_ms]
+    earlier_runs = [row for row in finished_runs(table, key, result.tick_ms) if row.finished_at_ms < result.at_ms]
     if earlier_runs:
         return not _has_looked_back(earlier_runs)
     return not was_stale  # a stale tick had data, although the table has dropped that run
@@ -65,7 +65,8 @@ def _has_looked_back(runs: Sequence[FinishedRow]) -> bool:
     return TickState.MARKED_FAILED not in states and any(run.has_read and run.changed_index for run in runs)
 
 
-def _finished_runs(table: Table, key: JobKey, tick_ms: int) -> list[FinishedRow]:
+def finished_runs(table: Table, key: JobKey, tick_ms: int) -> list[FinishedRow]:
+    """Return the ended runs of a tick that the table still has."""
     run_ids = table.awaiting.runs_of(*key, tick_ms)
     return [table.rows.finished[run_id] for run_id in run_ids if run_id in table.rows.finished]
 
@@ -73,7 +74,7 @@ def _finished_runs(table: Table, key: JobKey, tick_ms: int) -> list[FinishedRow]
 def _last_to_look_back(table: Table, key: JobKey, after_ms: int, through_ms: int) -> int | None:
     """Return the newest tick in a period that caused its reloads, even if it has failed or restarted since."""
     for tick_ms in reversed(table.past.within(key, after_ms, through_ms)):
-        if _has_looked_back(_finished_runs(table, key, tick_ms)):
+        if _has_looked_back(finished_runs(table, key, tick_ms)):
             return tick_ms
     return None
 

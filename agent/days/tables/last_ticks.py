@@ -181,8 +181,6 @@ def _has(ranges: Sequence[Ticks], tick_ms: int) -> bool:
 
 def _seconds(run: Run | None) -> float | None:
     """Return how long a run took, or None unless it has started and ended."""
-    if run is None:
-        return None
-    if run.started_at_ms is None or run.finished_at_ms is None:
+    if run is None or run.started_at_ms is None or run.finished_at_ms is None:
         return None
     return max(0, run.finished_at_ms - run.started_at_ms) / 1000

@@ -14,6 +14,7 @@ from agent.days.problems.report.repair_options import stale_remedy
 from agent.days.problems.scopes import JOBS_MAX, Scope, selection
 from agent.days.problems.survey.survey import Survey, stale_id, total
 from agent.days.problems.tick_ranges import FIRST_MS, LAST_MS, ByJob
+from agent.jobspec.coverage.gaps import data_days
 from agent.jobspec.data_windows import DataDays
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of
@@ -138,7 +139,4 @@ async def _stale_days(finder: OpenTickFinder, by_job: ByJob, days: DataDayFinder
     periods = {data for data in of_ranges if data is not None}
     if len(periods) <= 1:
         return next(iter(periods), None)
-    first = min(data.first for data in periods)
-    last = max(data.last for data in periods)
-    label = str(first) if first == last else f"{first}..{last}"
-    return DataDays(label, first, last)
+    return data_days(min(data.first for data in periods), max(data.last for data in periods))

@@ -8,10 +8,9 @@ from itertools import filterfalse
 from typing import Final, NamedTuple
 
 from agent.days.problems.census.job_needs import ON_PURPOSE
-from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.census.waits import ended_without_success, strict_gates
-from agent.days.problems.survey.endings import Ending, Endings
-from agent.days.problems.survey.wait_nodes import APART_MAX, Node, WaitNodes
+from agent.days.problems.survey.endings import Ending
+from agent.days.problems.survey.wait_nodes import Node, WaitNodes
 from agent.days.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 from agent.lineage import job_links
 from agent.lineage.job_keys import path_in, path_of
@@ -20,7 +19,6 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import past
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.job_names import followed_jobs
-from agent.service.auth.reach import UNLIMITED, Reach
 from agent.util.graphs import breadth_first
 from agent.util.pacing import Steps
 
@@ -36,12 +34,6 @@ class Edges(NamedTuple):
 
 class WaitGraph(WaitNodes):
     """Nodes with the edges between them. The graph grows upwards on demand. Hidden ticks are always roots."""
-
-    def __init__(
-        self, finder: OpenTickFinder, endings: Endings, reach: Reach = UNLIMITED, apart: int = APART_MAX
-    ) -> None:
-        super().__init__(finder, endings, reach, apart)
-        self.below: dict[int, list[int]] = {}
 
     def awaited(self, number: int) -> tuple[int, ...]:
         """Return all nodes that a node waits for. The first call for a node adds its edges to the graph.

@@ -73,6 +73,7 @@ class WaitNodes:
 
     Attributes:
         unread: the runs whose endings are lacking, each with the number of newer ticks in its range.
+        below: the nodes that each node holds up. `WaitGraph` adds them.
     """
 
     def __init__(
@@ -83,6 +84,7 @@ class WaitNodes:
         self.reach = reach
         self.nodes: list[Node] = []
         self.unread: dict[EndedRun, int] = {}
+        self.below: dict[int, list[int]] = {}
         self._endings = endings
         self._own_nodes_max = apart
         self._ended_by_job: dict[str, tuple[int, ...]] = {}

@@ -6,12 +6,12 @@ from collections.abc import Iterable
 
 from agent.days.repair.planning.model_work import ModelAction
 from agent.days.repair.planning.planning import Planning
+from agent.days.stale import lookback
 from agent.days.tables.ledgers import Ledgers
 from agent.errors import Refusal
 from agent.jobspec.lookback import ticks_before
 from agent.lineage import job_links
 from agent.lineage.exemptions import trusted_tables, warning_on_trust
-from agent.lineage.job_keys import schedule_of
 from agent.lineage.ledger_sources import News
 from agent.lineage.stale_causes import causes_at
 from agent.runtable.indexes.dependencies import JobKey
@@ -63,8 +63,7 @@ async def _of_job(planning: Planning, ledgers: Ledgers, key: JobKey, loads: dict
 def _unusual_days(planning: Planning, news: News, load: JobKey, late: Iterable[int]) -> str:
     """Return words for the late ticks of a load, unless all are ordinary reloads within its lookback. Else ""."""
     timeline = planning.timeline(load)
-    schedule = schedule_of(planning.table, load)
-    lookback_ms = 0 if schedule is None else schedule.terms.lookback_ms
+    lookback_ms = lookback.length_ms(planning.table, load)
     newest_ms = news.newest_read[load]
     oldest_usual_ms = min(ticks_before(timeline, newest_ms, lookback_ms), default=newest_ms)
     for tick_ms in late:
