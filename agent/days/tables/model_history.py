@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Container, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -159,19 +159,15 @@ class History:
 
     # -- the attempts of a node --------------------------------------------------------------------------------------
 
-    def _attempts_for(self, node: Node | Model) -> list[_Attempt]:
-        """Return the attempts of the step or item that selects a node, the newest first."""
-        return self._attempts[node.instance, node.item]
-
-    async def _with_results(self, attempt: _Attempt, node: Node | Model) -> Ended | None:
-        """Return an attempt with dbt's results, or None unless these show that it has run or skipped a node."""
-        outputs_id = (attempt.run.id, attempt.outputs)
-        if outputs_id not in self._read_outcomes:
-            self._read_outcomes[outputs_id] = await self._outcomes.of(attempt.run, attempt.outputs)
-        outcome = self._read_outcomes[outputs_id]
-        if outcome is None or not outcome.has_met(node):
-            return None
-        return Ended(attempt.run, attempt.at_ms, outcome)
+    async def _attempts_with(self, node: Node | Model) -> AsyncIterator[Ended]:
+        """Yield the attempts whose results show that they have run or skipped a node, the newest first."""
+        for attempt in self._attempts[node.instance, node.item]:
+            outputs_id = (attempt.run.id, attempt.outputs)
+            if outputs_id not in self._read_outcomes:
+                self._read_outcomes[outputs_id] = await self._outcomes.of(attempt.run, attempt.outputs)
+            outcome = self._read_outcomes[outputs_id]
+            if outcome is not None and outcome.has_met(node):
+                yield Ended(attempt.run, attempt.at_ms, outcome)
 
     async def _newest(
         self, node: Node | Model, *, only: Container[str] | None = None, never: Container[str] = ()
@@ -182,10 +178,7 @@ class History:
             only: the letters of which the node must have one. None = any.
             never: the letters that it must not have.
         """
-        for attempt in self._attempts_for(node):
-            ended = await self._with_results(attempt, node)
-            if ended is None:
-                continue
+        async for ended in self._attempts_with(node):
             letter = ended.outcome.state(node)
             is_wanted = only is None or letter in only
             if is_wanted and letter not in never:
@@ -290,20 +283,16 @@ class History:
 
     async def _builds(self, model: Model) -> list[v.ModelBuildView]:
         """Return each attempt that has run or skipped a model, the newest first."""
-        builds = []
-        for attempt in self._attempts_for(model):
-            ended = await self._with_results(attempt, model)
-            if ended is None:
-                continue
-            build = v.ModelBuildView(
+        return [
+            v.ModelBuildView(
                 run=ended.run.id,
                 finished_at=moment(ended.at_ms),
                 result=model_result([ended.outcome.state(model)]),
                 seconds=ended.outcome.seconds(model),
                 rows=ended.outcome.rows(model),
             )
-            builds.append(build)
-        return builds
+            async for ended in self._attempts_with(model)
+        ]
 
     # -- compiled SQL ------------------------------------------------------------------------------------------------
 
