@@ -6,15 +6,15 @@ from collections.abc import Iterable, Sequence
 
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.timeline import BEGINNING_MS
-from agent.lineage import job_links, periods
+from agent.lineage import job_links
 from agent.lineage.job_keys import key_meant, record_of
 from agent.lineage.ledger_rows import Correction, head_of
 from agent.lineage.listing import Listing, identity
-from agent.lineage.periods import Periods
 from agent.lineage.times import Stretch, TimeSpan
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.table import Table
 from agent.util.table_names import WILDCARD
+from agent.util.time_sets import Periods, overlaps
 
 
 def corrections_of(table: Table, key: JobKey) -> tuple[Correction, ...]:
@@ -49,7 +49,7 @@ def has_days(windows: DataWindows, tick_ms: int, days: Periods) -> bool:
     if windows.latest or not windows.has_length:
         first_day_ms, _end_ms = days[0]
         return tick_ms >= first_day_ms
-    return periods.overlaps(days, *windows.at(tick_ms))
+    return overlaps(days, *windows.at(tick_ms))
 
 
 def spans_of_days(windows: DataWindows, days: Periods, until_ms: int) -> list[TimeSpan]:

@@ -9,16 +9,15 @@ from functools import cached_property
 import msgspec
 
 from agent.jobspec.tables.dbt_models import Incremental, Model, Node
-from agent.lineage import periods
 from agent.lineage.corrections import ModelReaders
 from agent.lineage.job_keys import path_of
 from agent.lineage.ledger import Draft, Work
 from agent.lineage.ledger_rows import NAMED_MAX, AttemptKey, Backfill, Correction, Ledger, OpenAttempt, with_correction
 from agent.lineage.ledger_sources import DbtJob, News
 from agent.lineage.listing import Listing
-from agent.lineage.periods import Periods
 from agent.lineage.standing import Standing
 from agent.util.dbt_report import Results
+from agent.util.time_sets import Periods, union
 from prime._dbt_contract import ABSENT, DONE, ERROR, PASSED, WARNED
 
 Builder = tuple[str, str]  # a task or step, and its item
@@ -114,7 +113,7 @@ class DbtAttempt:
             entry = draft.tables[table]
             # A batch that was built from an out-of-date parent has kept that parent's removed rows.
             still_wrong = () if entry.gap is None else entry.gap.days
-            if days := periods.union(entry.reloaded, still_wrong):
+            if days := union(entry.reloaded, still_wrong):
                 found[self._models[table].id] = days
         return found
 
@@ -206,9 +205,7 @@ class DbtAttempt:
         table_at = {position: table_of[node] for position, node in enumerate(self.listing.order) if node in table_of}
         from_nothing = {table_at[position] for position in results.from_nothing if position in table_at}
         batches = {
-            table_at[position]: periods.union(days)
-            for position, days in results.batches.items()
-            if position in table_at
+            table_at[position]: union(days) for position, days in results.batches.items() if position in table_at
         }
         return Work(
             built=built,

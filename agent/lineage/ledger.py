@@ -19,8 +19,9 @@ from agent.lineage import periods
 from agent.lineage.ledger_rows import AttemptKey, Entry, Gap, Ledger, OpenAttempt, OutdatedCause, joined, weightier
 from agent.lineage.model_flow import Flow
 from agent.lineage.origins import OriginsDraft, tables_by_cause
-from agent.lineage.periods import Periods, batch_start
+from agent.lineage.periods import batch_start
 from agent.runtable.rows.tick_rows import FOR_EVER
+from agent.util.time_sets import Periods, common, union, without
 from agent.util.timestamps import moment
 
 _CHANGED: Final = Gap(OutdatedCause.CHANGED)
@@ -162,8 +163,8 @@ class Draft:
             if built_before:
                 replaced[table] = Gap(OutdatedCause.LATE, built_before)
             mended = joined(entry.mended, replaced.get(table))
-            needed = periods.union(entry.days, days[table])
-            reloaded = periods.union(entry.reloaded, days[table])
+            needed = union(entry.days, days[table])
+            reloaded = union(entry.reloaded, days[table])
             self.tables[table] = replace(entry, days=needed, reloaded=reloaded, mended=mended)
         for gap, tables in tables_by_cause(replaced).items():
             self._note_new_data(self._flow.strictly_below(tables) - self._flow.microbatch.keys(), gap)
@@ -215,8 +216,8 @@ class Draft:
         """Note that the next build of a microbatch model needs the batches that can have rows of some days."""
         entry = self.tables[table]
         batches = self.batches_of(table, days)
-        reloaded = periods.union(entry.reloaded, batches) if are_reloaded else entry.reloaded
-        self.tables[table] = replace(entry, days=periods.union(entry.days, batches), reloaded=reloaded)
+        reloaded = union(entry.reloaded, batches) if are_reloaded else entry.reloaded
+        self.tables[table] = replace(entry, days=union(entry.days, batches), reloaded=reloaded)
 
     def _lack_until_rebuilt(self, tables: set[str], gap: Gap) -> None:
         """Note that some tables lack the data of `gap` until their next build.
@@ -389,21 +390,19 @@ def _after_batches(entry: Entry, built: Periods, began_ms: int) -> Entry:
     """
     _start_ms, end_ms = built[-1]
     if end_ms >= began_ms:  # the build has reached the present; the next attempt adds the later days anew
-        built = periods.union(built, [(end_ms, FOR_EVER)])
+        built = union(built, [(end_ms, FOR_EVER)])
     gap = entry.gap
     mended = entry.mended
     if gap is not None and gap.days:  # it was out of date for known days, and those that are built are mended
-        lacking = periods.without(gap.days, built)
-        if filled := periods.common(gap.days, built):
+        lacking = without(gap.days, built)
+        if filled := common(gap.days, built):
             mended = joined(mended, Gap(gap.cause, filled))
         gap = Gap(gap.cause, lacking) if lacking else None
-    days = periods.without(entry.days, built)
+    days = without(entry.days, built)
     if left := periods.before(days, end_ms):  # needed batches that this build has passed over
         gap = joined(gap, Gap(OutdatedCause.LATE, left))
     through_ms = max(end_ms - 1, began_ms)
-    return Entry(
-        entry.code, gap, mended, periods.without(days, left), through_ms, periods.without(entry.reloaded, built)
-    )
+    return Entry(entry.code, gap, mended, without(days, left), through_ms, without(entry.reloaded, built))
 
 
 def _usual_batches(batching: Batching, at_ms: int) -> Periods:
@@ -440,4 +439,4 @@ def _whole_batches(batching: Batching, days: Periods, earlier: int = 0) -> Perio
         from_ms = max(first_ms, batch_start(start_ms, size, offset=-earlier))
         until_ms = batch_start(end_ms - 1, size, offset=1)
         widened.append((from_ms, until_ms))
-    return periods.union(widened)
+    return union(widened)

@@ -10,9 +10,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from agent.lineage.periods import Periods, union
 from agent.runtable.rows.base_row import FrozenRow
 from agent.runtable.rows.tick_rows import LEDGER_BYTES_MAX
+from agent.util.time_sets import Periods, union
 
 CORRECTIONS_MAX: Final = 64  # P12: older ones are merged
 NAMED_MAX: Final = 200  # P12: a correction of more tables, or with more readers, counts for all

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.reads import Reader
-from agent.lineage import job_links, periods
+from agent.lineage import job_links
 from agent.lineage.builds import newest_tick, read_indexes, readings_of_builds
 from agent.lineage.corrections import corrected_at, corrections_of
 from agent.lineage.job_keys import has_record, path_of, present_key, record_of, schedule_of
@@ -32,7 +32,6 @@ from agent.lineage.ledger_rows import (
 )
 from agent.lineage.listing import Listing, identity
 from agent.lineage.origins import not_as_applied
-from agent.lineage.periods import Periods
 from agent.lineage.readers import Readers
 from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
@@ -41,6 +40,7 @@ from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_data import Reading, changed_at
 from agent.util.pacing import Steps
+from agent.util.time_sets import Periods, union
 from agent.util.timestamps import moment
 
 _TICKS_SAMPLED: Final = 32  # to find the longest pause of a schedule
@@ -203,7 +203,7 @@ class DbtJob:
         found = {}
         for table in sorted(flow.below(unwritten) & flow.microbatch.keys()):
             is_protected = flow.microbatch[table].full_refresh is False and not backfill.again
-            if not is_protected and (batches := draft.batches_of(table, periods.union(backfill.days))):
+            if not is_protected and (batches := draft.batches_of(table, union(backfill.days))):
                 found[table] = batches
         return found
 
@@ -294,9 +294,9 @@ class News:
             tables = job.entrances(source)
             if late := [tick_ms for tick_ms, is_late in ticks.items() if is_late]:
                 newest_day = job.newest_day({source: self.newest_read[source]})
-                yield Change(tables, Gap(OutdatedCause.LATE, periods.union(map(windows.at, late))), newest_day)
+                yield Change(tables, Gap(OutdatedCause.LATE, union(map(windows.at, late))), newest_day)
             if in_order := [tick_ms for tick_ms, is_late in ticks.items() if not is_late]:
-                yield Change(tables, Gap(None, periods.union(map(windows.at, in_order))))
+                yield Change(tables, Gap(None, union(map(windows.at, in_order))))
         for build, correction in self.corrections:
             if not correction.is_advisory:
                 gap = Gap(OutdatedCause.LATE, correction.days)

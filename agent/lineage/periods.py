@@ -1,25 +1,12 @@
-"""Sets of time, and the batches of dbt's microbatch models. Times are milliseconds; a period lacks its end."""
+"""The batches of dbt's microbatch models. Times are milliseconds; a period lacks its end."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from agent.util.time_sets import Period, Periods, common, overlaps, union, without
+from agent.util.time_sets import Periods, union
 from agent.util.timestamps import milliseconds, moment
-
-__all__ = [
-    "Period",
-    "Periods",
-    "batch_start",
-    "before",
-    "common",
-    "earlier_ms",
-    "fits_into_batch",
-    "overlaps",
-    "union",
-    "without",
-]
 
 HOUR_MS: Final = 3_600_000
 DAY_MS: Final = 24 * HOUR_MS

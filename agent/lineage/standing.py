@@ -8,13 +8,12 @@ from typing import NamedTuple
 
 from agent.jobspec.tables import dbt_models
 from agent.jobspec.tables.dbt_models import Incremental, Model
-from agent.lineage import periods
 from agent.lineage.corrections import ModelReaders
 from agent.lineage.ledger import Draft
 from agent.lineage.ledger_rows import Backfill, OutdatedCause, joined, weightier
 from agent.lineage.ledger_sources import DbtJob
-from agent.lineage.periods import Periods
 from agent.runtable.indexes.dependencies import JobKey
+from agent.util.time_sets import Periods, union
 
 
 class Outdated(NamedTuple):
@@ -110,7 +109,7 @@ class Standing:
             if entry is None:
                 continue
             missed = () if entry.gap is None else entry.gap.days
-            if days := periods.union(entry.days, missed):
+            if days := union(entry.days, missed):
                 found[table] = days
         return found
 

@@ -15,7 +15,8 @@ from agent.lineage.ledger import Change, Draft, Work
 from agent.lineage.ledger_rows import CORRECTIONS_MAX, Correction, Entry, Gap, Ledger, OpenAttempt, OutdatedCause
 from agent.lineage.ledger_sources import late_ticks
 from agent.lineage.model_flow import Flow
-from agent.lineage.periods import DAY_MS, HOUR_MS, Periods
+from agent.lineage.periods import DAY_MS, HOUR_MS
+from agent.util.time_sets import Periods
 from agent.util.timestamps import milliseconds
 
 LATE = OutdatedCause.LATE

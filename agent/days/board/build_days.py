@@ -16,12 +16,13 @@ from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.tables.ledgers import Ledgers
 from agent.jobspec.data_windows import Bounds, DataWindows
 from agent.jobspec.timeline import Timeline
-from agent.lineage import job_links, periods
+from agent.lineage import job_links
 from agent.lineage.compared_jobs import compares_data
 from agent.lineage.job_keys import applied_job, has_record, record_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER
 from agent.runtable.ticks.tick_data import Reading, changed_at
+from agent.util.time_sets import overlaps, union
 
 TICKS_MAX: Final = 1500  # P12: of one source on one day. With more, the day counts as changed whenever its job has
 
@@ -162,10 +163,10 @@ class BuildDays:
         standing = await self._ledgers.of_job(job)
         lacking = {model.days for model in standing.outdated.values()} if standing is not None else set()
         lacks_all_days = () in lacking
-        lacking_time = periods.union(*lacking)
+        lacking_time = union(*lacking)
         found = []
         for day, one in zip(self._days, held, strict=True):
-            is_covered = lacks_all_days or periods.overlaps(lacking_time, *windows.period(day, day))
+            is_covered = lacks_all_days or overlaps(lacking_time, *windows.period(day, day))
             if is_covered and one.state in (DayData.COMPLETE, DayData.STALE):
                 one = HeldDay(DayData.STALE, is_outdated=True, is_undated=one.is_undated, awaits_load=one.awaits_load)
             found.append(one)

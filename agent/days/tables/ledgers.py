@@ -20,7 +20,6 @@ from agent.lineage.ledger import Draft
 from agent.lineage.ledger_rows import Backfill, Correction, Ledger
 from agent.lineage.ledger_sources import DbtJob, News, can_have_ledger, find_news, first_ledger
 from agent.lineage.listing import Listing
-from agent.lineage.periods import Periods
 from agent.lineage.standing import Standing
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import FOR_EVER
@@ -28,6 +27,7 @@ from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import paced
 from agent.util.recent import Recent
+from agent.util.time_sets import Periods
 
 MODELS_MAX: Final = 100_000  # P12: of the jobs whose standing is in memory
 

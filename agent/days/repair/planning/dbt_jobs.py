@@ -13,17 +13,17 @@ from agent.days.repair.planning.planning import Planning
 from agent.days.tables.ledgers import Ledgers, corrections_by_refresh
 from agent.jobspec.reads import Reader
 from agent.jobspec.tables.dbt_models import Incremental
-from agent.lineage import ledger_rows, periods
+from agent.lineage import ledger_rows
 from agent.lineage.corrections import has_days, spans_of_days
 from agent.lineage.flag_parents import refresh_warnings
 from agent.lineage.ledger_sources import can_have_ledger
-from agent.lineage.periods import Periods
 from agent.lineage.standing import Outdated, Standing
 from agent.lineage.times import Stretch
 from agent.runtable.indexes.dependencies import JobKey
 from agent.service.jobs.dependencies import relative_name
 from agent.service.submit.selections import OLD_CODE_CONFIG, days_config, refresh_config
 from agent.util.text import listed
+from agent.util.time_sets import Periods, without
 
 
 class WrongDays(NamedTuple):
@@ -223,7 +223,7 @@ class DbtJobs:
         outdated: set[JobKey] = set()
         for wrong in dbt_job.corrected:  # each group of models that the run puts right
             has_known_days = bool(wrong.days)  # otherwise all its days were wrong
-            is_within_backfill = has_known_days and not periods.without(wrong.days, ((start_ms, end_ms),))
+            is_within_backfill = has_known_days and not without(wrong.days, ((start_ms, end_ms),))
             if is_within_backfill:  # the readers in the plan run these days again
                 outdated |= wrong.readers - self._plan.jobs.keys()
             else:

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from agent.jobspec.tables.dbt_models import Incremental, Model
 from agent.lineage import periods
 from agent.lineage.ledger_rows import OutdatedCause
-from agent.lineage.periods import Periods
 from agent.lineage.standing import Outdated, Standing
+from agent.util.time_sets import Periods, common, union, without
 
 
 class ModelAction(StrEnum):
@@ -74,7 +74,7 @@ def work_of_run(standing: Standing, now_ms: int, *, full_refresh: bool) -> Itera
         batches = () if is_refreshed else _batches_to_show(standing, table, now_ms)
         built = batches if adds_batches else ()
         if not is_refreshed:
-            built = periods.union(built, _merged_reloads(standing, table, now_ms))
+            built = union(built, _merged_reloads(standing, table, now_ms))
         if built:
             shown = replace(model, removed_rows="") if flow.is_shared(table) else model  # prime deletes none of them
             yield ModelWork(shown, ModelAction.BATCHES, cause, built, may_refresh)
@@ -95,7 +95,7 @@ def _batches_to_show(standing: Standing, table: str, now_ms: int) -> Periods:
     outdated = standing.binding.get(table)
     if outdated is None:
         return older
-    return periods.union(older, periods.common(needed, outdated.days))
+    return union(older, common(needed, outdated.days))
 
 
 def _merged_reloads(standing: Standing, table: str, now_ms: int) -> Periods:
@@ -104,7 +104,7 @@ def _merged_reloads(standing: Standing, table: str, now_ms: int) -> Periods:
     if model.removed_rows != "kept":
         return ()
     reloaded = standing.reloaded(table)
-    return periods.without(reloaded, _beyond_usual(model, reloaded, now_ms))
+    return without(reloaded, _beyond_usual(model, reloaded, now_ms))
 
 
 def work_without_run(standing: Standing) -> Iterator[ModelWork]:
