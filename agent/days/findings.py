@@ -12,14 +12,13 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from agent.days.problems.absent_agents import absence_notes, needs_agents
 from agent.days.problems.deadlocks import deadlocks
 from agent.days.problems.failed_callbacks import FailedCallbacks
 from agent.days.problems.failed_events import FailedEvent, FailedEvents
-from agent.days.problems.lost_upstreams import upstream_notes
 from agent.days.problems.problem_views import FindingView, ProblemReport
 from agent.days.problems.problems import Problems
 from agent.days.problems.scopes import ALL_JOBS, Scope
+from agent.days.problems.wait_notes import absence_notes, needs_agents, upstream_notes
 from agent.days.tables.doubts import Doubts
 from agent.days.tables.outdated_models import OutdatedModels
 from agent.jobspec.coverage.gaps import GapCause

@@ -10,10 +10,10 @@ from unittest import mock
 
 import pytest
 
-from agent.days.problems.absent_agents import absence_notes
 from agent.days.problems.report import closed_remedies
 from agent.days.problems.scopes import ALL_JOBS
 from agent.days.problems.survey.causes import Cause
+from agent.days.problems.wait_notes import absence_notes
 from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.rows.tick_rows import Span, TickState
