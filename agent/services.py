@@ -25,11 +25,10 @@ from agent.days.repair.automatic import AutomaticRepairs
 from agent.days.repair.repairs import Repairs
 from agent.days.repair.retries import Retries
 from agent.days.stale.stale_ticks import StaleTicks
-from agent.days.tables.affected import affected_by
+from agent.days.tables.affected import affected_by, stale_tables
 from agent.days.tables.doubts import Doubts
 from agent.days.tables.outdated_models import OutdatedModels
 from agent.days.tables.shared import Shared
-from agent.days.tables.stale_tables import stale_tables
 from agent.days.tables.tables import Tables
 from agent.service.access.access_files import AccessFiles
 from agent.service.actions.dismissals import Dismissals

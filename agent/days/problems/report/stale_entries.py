@@ -30,7 +30,7 @@ from agent.util.graphs import breadth_first
 from agent.util.pacing import in_slices, paced
 
 StaleTables = Callable[[Table, Collection[str], Collection[str]], Awaitable[list[str]]]
-"""Takes the roots and the jobs that they made stale, and returns their stale tables (`tables/stale_tables.py`)."""
+"""Takes the roots and the jobs that they made stale, and returns their stale tables (`tables/affected.py`)."""
 
 
 async def stale_entry(
