@@ -123,9 +123,7 @@ class Service:
         self.problem_counts = ProblemCounts(context, self.findings)
         self.stale_alerts = StaleAlerts(sources, self.catalog, self.tick_alerts, self.automatic_repairs)
         self.outlooks = Outlooks(self.problems)
-        self.alert_causes = AlertCauses(
-            context, self.queries, self.problems.endings, self.outlooks, self.data_days, of_tables.failed
-        )
+        self.alert_causes = AlertCauses(context, self.queries, self.problems, self.outlooks, of_tables.failed)
         self.problem_alerts = ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts, self.doubts)
         self.rerun_notes = RerunNotes(context, self.run_specs, self.outlooks, self.problems)
         self.dismissing = Dismissing(

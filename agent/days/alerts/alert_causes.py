@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from agent.days.problems.outlooks import Outlooks
-from agent.days.problems.survey.endings import Endings
+from agent.days.problems.problems import Problems
 from agent.days.problems.survey.error_lines import ErrorLines
 from agent.days.tables.failed_models import FailedModels
 from agent.errors import Refusal
@@ -24,7 +24,6 @@ from agent.runtable.views.explain_gates import gate_sentence
 from agent.runtable.views.run_progress import ASKING, asks
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
-from agent.service.data_days import DataDayFinder
 from agent.service.queries import Queries
 from agent.service.tick_commands import command_for_ticks
 from agent.store.errors import StoreError
@@ -48,20 +47,14 @@ class AlertCauses:
     """The use case."""
 
     def __init__(
-        self,
-        context: Context,
-        queries: Queries,
-        endings: Endings,
-        outlooks: Outlooks,
-        days: DataDayFinder,
-        models: FailedModels,
+        self, context: Context, queries: Queries, problems: Problems, outlooks: Outlooks, models: FailedModels
     ) -> None:
         self._context = context
         self._models = models
         self._queries = queries
-        self._endings = endings
+        self._endings = problems.endings
         self._outlooks = outlooks
-        self._days = days
+        self._days = problems.data_days
 
     async def _data(self, event: Event) -> DataDays | None:
         """Return the data of the run or the ticks of an event, or of the oldest tick of its problem."""

@@ -10,14 +10,12 @@ from collections.abc import Collection, Mapping
 from itertools import chain, product
 from typing import Final
 
-from agent.days.alerts.announcements import Subscriptions, announce, endpoints_of
+from agent.days.alerts.announcements import Subscriptions, announce, endpoints_of, new_announcement
 from agent.days.alerts.doubt_source import DoubtSource
-from agent.days.alerts.source import Draft
 from agent.days.problems.census.recorded_ticks import RecordedTicks
 from agent.days.problems.problems import Problems
 from agent.days.tables.doubts import Doubts
 from agent.errors import Refusal
-from agent.lineage.job_keys import job_of
 from agent.runtable.rows.notification_rows import Announcement, EventKind
 from agent.runtable.ticks import job_names
 from agent.service.context import Context
@@ -59,7 +57,9 @@ class OldDoubtAlerts:
                 if (endpoint, job, finding.doubt.tick_ms) in known:
                     continue
                 try:
-                    await self._announce(await source.draft(endpoint, [finding]), endpoint, places[endpoint], term)
+                    draft = await source.draft(endpoint, [finding])
+                    row = await new_announcement(self._alerts, endpoint, places[endpoint], job, draft)
+                    await announce(self._context, draft.facts.key, row, term)
                 except (Refusal, StoreError) as error:
                     log.warning("a doubtful tick was not announced", extra={"job": job, "error": str(error)})
 
@@ -76,10 +76,3 @@ class OldDoubtAlerts:
             else:
                 await announce(self._context, key, None, term)
         return standing
-
-    async def _announce(self, draft: Draft, endpoint: str, place: str, term: int) -> None:
-        """Notify one endpoint of a doubtful tick. Raises Refusal, StoreError."""
-        project, job = job_of(draft.root)
-        bundle, digest = await self._alerts.stored_bundle(project, job)
-        row = Announcement(endpoint, place, project, bundle.namespace, job, digest, *draft)
-        await announce(self._context, draft.facts.key, row, term)

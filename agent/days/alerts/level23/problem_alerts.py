@@ -26,12 +26,14 @@ from agent.days.alerts.announcements import (
     announce,
     announcement_key,
     endpoints_of,
+    new_announcement,
 )
 from agent.days.alerts.ending_alerts import ENDING_KINDS
 from agent.days.alerts.level23.doubt_alerts import OldDoubtAlerts
 from agent.days.alerts.missing_inputs import backfilled_ticks
 from agent.days.alerts.missing_source import affected_jobs, is_undecided
 from agent.days.alerts.problem_messages import lasting_command, oldest_root, problem_facts
+from agent.days.alerts.source import Draft
 from agent.days.problems.census.open_kinds import OpenKind
 from agent.days.problems.problems import REUSE_TIME_FACTOR, Problems
 from agent.days.problems.scopes import ALL_JOBS
@@ -41,7 +43,6 @@ from agent.days.problems.survey.survey import Survey
 from agent.days.problems.tick_ranges import Ticks
 from agent.days.tables.doubts import Doubts
 from agent.errors import Refusal
-from agent.lineage.job_keys import job_of
 from agent.runtable import levels
 from agent.runtable.rows.notification_rows import Announcement, EventKind
 from agent.runtable.ticks import job_names
@@ -176,20 +177,9 @@ class OldProblemAlerts:
 
     async def _announcement(self, survey: Survey, wanted: _Wanted, root: Ticks, key: str) -> Announcement:
         (view,) = (await self._problems.reports.of(survey, ALL_JOBS, wanted.group.id, 1)).problems
-        project, job = job_of(wanted.job)
-        bundle, digest = await self._alerts.stored_bundle(project, job)
-        return Announcement(
-            endpoint=wanted.endpoint,
-            place=wanted.place,
-            project=project,
-            namespace=bundle.namespace,
-            job=job,
-            bundle=digest,
-            facts=problem_facts(view, key, with_exception=self._context.replica.table.rows.level >= levels.EXCEPTIONS),
-            problem=wanted.group.id,
-            root=root.path,
-            root_ms=root.first_ms,
-        )
+        facts = problem_facts(view, key, with_exception=self._context.replica.table.rows.level >= levels.EXCEPTIONS)
+        draft = Draft(facts, wanted.group.id, root.path, root.first_ms)
+        return await new_announcement(self._alerts, wanted.endpoint, wanted.place, wanted.job, draft)
 
 
 @dataclass(frozen=True, slots=True)
