@@ -7,10 +7,11 @@ still have to run.
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Sequence
+from itertools import chain
 
 from agent.days.repair.selection.request import Backfill, Selection
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.replay_rows import RepairTerms, Replay, ReplayJob
+from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.runs.replays import parts_of
 from agent.runtable.table import Table
 from agent.util.pacing import in_slices
@@ -31,45 +32,29 @@ async def repeated_repairs(
     async for replays in in_slices(_unfinished(table, days)):
         if not any(key in below for key in _jobs_with_work(table, replays)):
             continue
-        if any(_has_selected_tick(table, selection, job) for job in _jobs(replays)):
+        if any(_has_selected_tick(table, selection, job) for replay in replays for job in replay.plan.jobs):
             repair_ids.append(replays[0].public_id)
     return repair_ids
 
 
 def jobs_in_repair(table: Table) -> set[JobKey]:
     """Return the jobs of the unfinished repairs. Backfills do not count."""
-    keys: set[JobKey] = set()
-    for parts in _unfinished(table, days=None):
-        keys.update((job.project, job.job) for job in _jobs(parts))
-    return keys
+    replays = chain.from_iterable(_unfinished(table, days=None))
+    return {(job.project, job.job) for replay in replays for job in replay.plan.jobs}
 
 
 def _unfinished(table: Table, days: Backfill | None) -> list[list[Replay]]:
     """Return each unfinished repair as the replays that store it. With `days`, return the backfills of those."""
+    wanted_days = None if days is None else (days.first.isoformat(), days.last.isoformat())
     by_repair_id = {}
     for replay in table.rows.replays.values():
         terms = replay.plan.repair
         if replay.final or terms is None:
             continue
-        if _has_days(terms, days):
+        stored_days = None if terms.backfill is None else (terms.backfill.first, terms.backfill.last)
+        if stored_days == wanted_days:
             by_repair_id[replay.public_id] = replay
     return [parts_of(table, replay) for replay in by_repair_id.values()]
-
-
-def _has_days(terms: RepairTerms, days: Backfill | None) -> bool:
-    """Return whether a stored repair is a backfill of exactly these days. For None, whether it is no backfill."""
-    stored = terms.backfill
-    if days is None:
-        return stored is None
-    if stored is None:
-        return False
-    return stored.first == days.first.isoformat() and stored.last == days.last.isoformat()
-
-
-def _jobs(parts: Sequence[Replay]) -> Iterator[ReplayJob]:
-    """Yield the jobs of all replays that store one repair."""
-    for replay in parts:
-        yield from replay.plan.jobs
 
 
 def _jobs_with_work(table: Table, parts: Sequence[Replay]) -> Iterator[JobKey]:
