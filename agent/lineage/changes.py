@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from typing import Final
 
 from agent.jobspec.needed_ticks import PastKind
@@ -95,17 +96,14 @@ def has_changed_up_to(table: Table, key: JobKey, until_ms: int, index: int, read
     entries_since = table.rows.index - index
     if len(known_ticks) <= entries_since:
         return changed_at(table, key, known_ticks, readings) > index
-    recent_ticks = (tick_ms for tick_ms in _ticks_ended_since(table, key, index) if tick_ms <= until_ms)
+    recent_ticks = (tick_ms for tick_ms in ticks_ended_since(table, key, index) if tick_ms <= until_ms)
     return changed_at(table, key, recent_ticks, readings) > index
 
 
-def _ticks_ended_since(table: Table, key: JobKey, index: int) -> Iterator[int]:
+def ticks_ended_since(table: Table, key: JobKey, index: int) -> Iterator[int]:
     """Yield the scheduled times of a job's runs that have ended after a log index, the last end first."""
-    for row in reversed(table.rows.finished.values()):
-        if row.index <= index:
-            return
-        if (row.project, row.job) == key:
-            yield row.scheduled_at_ms
+    ended = takewhile(lambda row: row.index > index, reversed(table.rows.finished.values()))
+    return (row.scheduled_at_ms for row in ended if (row.project, row.job) == key)
 
 
 def may_have_forgotten(table: Table, index: int, *, stale: bool) -> bool:

@@ -15,6 +15,7 @@ from agent.lineage.ledger import Draft, Work
 from agent.lineage.ledger_rows import NAMED_MAX, AttemptKey, Backfill, Correction, Ledger, OpenAttempt, with_correction
 from agent.lineage.ledger_sources import DbtJob, News
 from agent.lineage.listing import Listing
+from agent.lineage.origins import tables_by_cause
 from agent.lineage.standing import Standing
 from agent.util.dbt_report import Results
 from agent.util.time_sets import Periods, union
@@ -169,9 +170,7 @@ class DbtAttempt:
             draft.end(self.key, Work())  # it has done nothing
         news.enter(self.job, draft)  # after its work, because it may have missed what has changed meanwhile
 
-        by_days: dict[Periods, list[str]] = {}
-        for table, gap in settled.items():
-            by_days.setdefault(gap.days, []).append(table)
+        by_days = tables_by_cause({table: gap.days for table, gap in settled.items()})
         ledger = news.ledger(self.job, draft)
         for days, tables in by_days.items():
             ledger = with_correction(ledger, self._correction(news, tables, days))

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
-from itertools import pairwise, takewhile
+from itertools import pairwise
 from typing import Final
 from zoneinfo import ZoneInfo
 
@@ -16,8 +16,9 @@ from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.reads import Reader
 from agent.lineage import job_links
 from agent.lineage.builds import newest_tick, read_indexes, readings_of_builds
+from agent.lineage.changes import ticks_ended_since
 from agent.lineage.corrections import corrected_at, corrections_of
-from agent.lineage.job_keys import has_record, path_of, present_key, record_of, schedule_of
+from agent.lineage.job_keys import applied_job, has_record, path_of, present_key, record_of, schedule_of
 from agent.lineage.ledger import Change, Draft
 from agent.lineage.ledger_rows import (
     AttemptKey,
@@ -76,8 +77,7 @@ def is_known_clean(table: Table, key: JobKey) -> bool:
 
 def _spec_of(table: Table, key: JobKey) -> str:
     """Return the hash of a job's applied spec, or "" if the job is not applied."""
-    project, name = key
-    row = table.rows.jobs.get(project, {}).get(name)
+    row = applied_job(table, key)
     return "" if row is None else row.spec
 
 
@@ -415,11 +415,9 @@ def _changed_ticks(table: Table, job: JobKey, index: int, readings: Sequence[Rea
     rows = table.rows
     ticks: Collection[int] = table.past.within(job, NEVER, FOR_EVER)
     if len(ticks) > rows.index - index:  # the log entries since are fewer, so search the recent runs
-        ended = takewhile(lambda row: row.index > index, reversed(rows.finished.values()))
         # An unfinished run may have ended before, and been retried.
         of_unfinished = {rows.runs[run_id].scheduled_at_ms for run_id in table.listing.newest(*job)}
-        of_ended = {row.scheduled_at_ms for row in ended if (row.project, row.job) == job}
-        ticks = of_unfinished | of_ended
+        ticks = of_unfinished.union(ticks_ended_since(table, job, index))
     indexes = {tick_ms: changed_at(table, job, (tick_ms,), readings) for tick_ms in ticks}
     return {tick_ms: at for tick_ms, at in indexes.items() if at > index}
 

@@ -18,7 +18,7 @@ from agent.days.problems.scopes import Scope
 from agent.days.problems.survey.root_causes import cause_of, jobs_in_causes
 from agent.days.problems.survey.survey import Census, stale_id
 from agent.days.problems.survey.wait_graph import WaitGraph, open_below, reachable
-from agent.days.problems.tick_ranges import one_tick
+from agent.days.problems.tick_ranges import UNFINISHED, one_tick
 from agent.lineage.job_keys import job_of, path_in, present_path
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind
@@ -199,7 +199,8 @@ def _first_nodes(graph: WaitGraph, run: Run) -> Steps[tuple[Sequence[int], Seque
         return (), _own_node(graph, run)
     awaited_ticks = awaited_by(graph.finder.table, run)  # the ticks that it waits for
     for ticks in awaited_ticks:
-        yield from graph.prepare(ticks)
+        if ticks.state in UNFINISHED:  # follow its waits in steps, so that `of_waits` does not stall the event loop
+            yield from graph.finder.trace(graph.finder.tick(ticks))
     return graph.of_waits(awaited_ticks, run)
 
 

@@ -20,6 +20,7 @@ from agent.lineage.ledger import Draft
 from agent.lineage.ledger_rows import Backfill, Correction, Ledger
 from agent.lineage.ledger_sources import DbtJob, News, can_have_ledger, find_news, first_ledger
 from agent.lineage.listing import Listing
+from agent.lineage.origins import tables_by_cause
 from agent.lineage.standing import Standing
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import FOR_EVER
@@ -27,7 +28,6 @@ from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import paced
 from agent.util.recent import Recent
-from agent.util.time_sets import Periods
 
 MODELS_MAX: Final = 100_000  # P12: of the jobs whose standing is in memory
 
@@ -165,10 +165,7 @@ def corrections_by_refresh(standing: Standing, *, is_asked: bool) -> list[Correc
 
     Only a refresh that `is_asked` for mends advisory gaps.
     """
-    tables_by_days: dict[Periods, list[str]] = {}
-    for table, outdated in standing.binding.items():
-        if outdated.refreshable:
-            tables_by_days.setdefault(outdated.days, []).append(table)
+    tables_by_days = tables_by_cause({table: one.days for table, one in standing.binding.items() if one.refreshable})
     # The refresh has no log index yet. FOR_EVER puts it after all that has happened.
     found = [Correction(FOR_EVER, days, tuple(tables)) for days, tables in tables_by_days.items()]
     advisory = tuple(table for table, outdated in standing.mendable.items() if outdated.is_advisory)

@@ -14,7 +14,7 @@ from agent.days.problems.census.open_kinds import KIND_BY_ENDED_STATE, OpenTicks
 from agent.days.problems.tick_ranges import UNFINISHED, Ticks, Timelines, one_tick
 from agent.days.stale.tick_links import parts
 from agent.lineage.changes import repeats_skips
-from agent.lineage.job_keys import job_of
+from agent.lineage.job_keys import applied_job, job_of
 from agent.lineage.times import TimeSpan
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, WROTE, Doubt, Ranges, TickRecord, TickState
@@ -45,11 +45,7 @@ class RecordedTicks:
 
     def of_applied_job(self, path: str) -> TickRecord | None:
         """Return the record of a job, or None if the job is deleted or has never had a schedule."""
-        project, job = job_of(path)
-        rows = self._table.rows
-        if job not in rows.jobs.get(project, ()):
-            return None
-        return rows.records.get(path)
+        return None if applied_job(self._table, job_of(path)) is None else self._table.rows.records.get(path)
 
     def succeeded_ms(self, path: str) -> int:
         """Return the time of the latest successful tick of a job, or NEVER."""

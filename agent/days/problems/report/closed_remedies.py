@@ -11,6 +11,7 @@ from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.report.lost_inputs import lost_inputs
 from agent.days.problems.report.repair_options import Remedy, import_command, needed_options
 from agent.days.problems.scopes import selection_by_name
+from agent.days.problems.survey.survey import total
 from agent.days.problems.survey.wait_graph import WaitGraph, reachable
 from agent.days.problems.survey.wait_nodes import Node
 from agent.days.problems.tick_ranges import Ticks, one_tick
@@ -106,10 +107,8 @@ def add_dismissed_inputs(remedy: Remedy, graph: WaitGraph, inputs: Collection[Ti
         return
     names = listed(sorted({ticks.job_name for ticks in dismissed}))
     remedy.advice.append(f"it needs dismissed days of {names}. Repair them too, or mark their runs as a success")
-    nodes = (Node(ticks, why_open=None) for ticks in dismissed)
-    oldest = heapq.nsmallest(DISMISSED_MAX + 1, nodes, key=_oldest_first)  # one more shows that the list is cut
-    remedy.inputs = [node.ticks for node in oldest[:DISMISSED_MAX]]
-    _name_dismissed(remedy, finder, oldest, windows)
+    remedy.inputs = heapq.nsmallest(DISMISSED_MAX, dismissed, key=_oldest_first)
+    _name_dismissed(remedy, finder, dismissed, windows)
 
 
 def _dismissed_roots(finder: OpenTickFinder, roots: Sequence[Node]) -> Steps[list[Node]]:
@@ -131,25 +130,24 @@ def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWi
         what = f"{count} runs were dismissed, but others wait for them. To continue without the last one's data"
     else:
         what = "it was dismissed, but other runs wait for it. To continue without its data"
-    newest = max(nodes, key=_oldest_first)
+    newest = max(nodes, key=lambda node: _oldest_first(node.ticks))
     remedy = Remedy(SuggestedCommand(Verb.REPAIR), advice=[f"{what}: `{_give_up_command(newest, windows)}`"])
-    _name_dismissed(remedy, finder, nodes, windows)
+    _name_dismissed(remedy, finder, [node.ticks for node in nodes], windows)
     return remedy
 
 
-def _name_dismissed(remedy: Remedy, finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> None:
+def _name_dismissed(remedy: Remedy, finder: OpenTickFinder, ranges: Sequence[Ticks], windows: JobWindows) -> None:
     """Name the oldest of some dismissed ticks in the command, with the options that they need."""
     options = set[str]()
     arguments: list[Argument] = []
-    for node in heapq.nsmallest(DISMISSED_MAX, nodes, key=_oldest_first):
-        options.update(needed_options(finder, node.ticks))
-        times = islice(finder.timelines.times(node.ticks), DISMISSED_MAX - len(arguments))
-        path = node.ticks.path
-        arguments += [tick_argument(path, windows.known.get(path), tick_ms) for tick_ms in times]
+    for ticks in heapq.nsmallest(DISMISSED_MAX, ranges, key=_oldest_first):
+        options.update(needed_options(finder, ticks))
+        times = islice(finder.timelines.times(ticks), DISMISSED_MAX - len(arguments))
+        arguments += [tick_argument(ticks.path, windows.known.get(ticks.path), tick_ms) for tick_ms in times]
     remedy.add_options(sorted(options.difference(remedy.options)))
     remedy.add_arguments(arguments)
     remedy.names_ticks = True
-    if sum(node.ticks.count for node in nodes) > DISMISSED_MAX:
+    if total(ranges) > DISMISSED_MAX:
         remedy.advice.append(f"the command names the oldest {DISMISSED_MAX}; `prime problems` then names the next")
 
 
@@ -244,6 +242,6 @@ def _give_up_command(node: Node, windows: JobWindows) -> SuggestedCommand:
     return import_command(node.ticks, node.ticks.last_ms, windows)  # it has no run to mark, so import a success
 
 
-def _oldest_first(node: Node) -> tuple[int, str]:
-    """Return the key that sorts nodes by their first tick, and then by their job."""
-    return node.ticks.first_ms, node.ticks.path
+def _oldest_first(ticks: Ticks) -> tuple[int, str]:
+    """Return the key that sorts ranges by their first tick, and then by their job."""
+    return ticks.first_ms, ticks.path

@@ -18,7 +18,6 @@ from agent.days.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.util.pacing import Steps
 
 APART_MAX: Final = 100  # the newest ticks of a range have their own cause; older ones share the last of these (P12)
 ENDED_BY_RUN: Final = frozenset(
@@ -134,11 +133,6 @@ class WaitNodes:
             numbers = (self._add_unfinished(ticks),) if is_unfinished else tuple(self._cover_ended(ticks))
             self._by_ticks[ticks] = numbers
         return numbers
-
-    def prepare(self, ticks: Ticks) -> Steps[None]:
-        """Follow the waits of an unfinished tick in steps, so that `of_ticks` does not stall the event loop later."""
-        if ticks.state in UNFINISHED:
-            yield from self.finder.trace(self.finder.tick(ticks))
 
     def _add(self, node: Node) -> int:
         """Add a node, and return its number."""

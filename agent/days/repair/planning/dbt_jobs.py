@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -17,6 +16,7 @@ from agent.lineage import ledger_rows
 from agent.lineage.corrections import has_days, spans_of_days
 from agent.lineage.flag_parents import refresh_warnings
 from agent.lineage.ledger_sources import can_have_ledger
+from agent.lineage.origins import tables_by_cause
 from agent.lineage.standing import Outdated, Standing
 from agent.lineage.times import Stretch
 from agent.runtable.indexes.dependencies import JobKey
@@ -305,9 +305,7 @@ def _wrong_days(standing: Standing, tables: Mapping[str, Outdated]) -> list[Wron
 
     Models that prime must not refresh form groups of their own, which come first.
     """
-    groups = defaultdict[tuple[bool, Periods], list[str]](list)
-    for table, outdated in tables.items():
-        groups[outdated.refreshable, outdated.days].append(table)
+    groups = tables_by_cause({table: (outdated.refreshable, outdated.days) for table, outdated in tables.items()})
     return [
         WrongDays(standing.job.key, days, refreshable, frozenset(standing.readers(group)))
         for (refreshable, days), group in sorted(groups.items())
