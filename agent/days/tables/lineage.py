@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Iterable
-from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from agent.days.tables import views as v
@@ -27,11 +26,6 @@ class Link(NamedTuple):
 
     job: str
     table: Entry
-
-
-class _Direction(Enum):
-    UP = auto()
-    DOWN = auto()
 
 
 class Lineage:
@@ -93,19 +87,20 @@ class Lineage:
         tables = {entry: None}
         edges: dict[v.LineageEdgeView, None] = {}
         is_cut = False
-        queue = deque([(entry, _Direction.UP), (entry, _Direction.DOWN)])
+        queue = deque([(entry, True), (entry, False)])  # each table with whether the walk goes up from it
         seen = set(queue)
         while queue and len(edges) < EDGES_MAX:
-            near, direction = queue.popleft()
-            links = await self.above(near) if direction is _Direction.UP else await self.below(near)
+            near, goes_up = queue.popleft()
+            links = await self.above(near) if goes_up else await self.below(near)
             async for link in in_slices(links):
                 table_fits = link.table in tables or len(tables) < TABLES_MAX
                 if not table_fits or len(edges) >= EDGES_MAX:
                     is_cut = True
                     continue
                 tables[link.table] = None
-                edges[_edge(near, link, direction)] = None
-                step = (link.table, direction)
+                source, made = (link.table, near) if goes_up else (near, link.table)
+                edges[v.LineageEdgeView(source=source.name, to=made.name, job=link.job)] = None
+                step = (link.table, goes_up)
                 if step not in seen:
                     seen.add(step)
                     queue.append(step)
@@ -120,10 +115,3 @@ class Lineage:
             v.LineageTableView(name=entry.name, state=look.state(entry), blocked=look.is_blocked(entry))
             async for entry in in_slices(entries)
         ]
-
-
-def _edge(near: Entry, link: Link, direction: _Direction) -> v.LineageEdgeView:
-    """Return a link that was followed from the table `near`, as an edge in the direction in which the data flows."""
-    if direction is _Direction.UP:
-        return v.LineageEdgeView(source=link.table.name, to=near.name, job=link.job)
-    return v.LineageEdgeView(source=near.name, to=link.table.name, job=link.job)
