@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.instances import tasks_of
@@ -23,6 +24,13 @@ from agent.store.run_records import run_of
 from agent.util.value_file import header_of
 from agent.worker.start.inputs import tick_run_id
 from agent.worker.start.wanted import NoInput, Wanted, wanted_by
+
+
+class GoneValue(NamedTuple):
+    """The successful run whose value is gone, and why it is gone."""
+
+    run: Run
+    cause: str
 
 
 def wanted_in(bundle: Bundle) -> dict[str, Wanted]:
@@ -65,15 +73,15 @@ async def successful_run(context: Context, project: str, job: str, tick_ms: int)
     return run_of(row)
 
 
-async def gone_tick(context: Context, project: str, job: str, tick_ms: int) -> tuple[Run, str] | None:
+async def gone_tick(context: Context, project: str, job: str, tick_ms: int) -> GoneValue | None:
     """Return the successful run of a tick and why its value is gone; None if it is not."""
     if (run := await successful_run(context, project, job, tick_ms)) is None:
         return None
     if run.batch:
-        return run, "a batch returns no value for each tick"
+        return GoneValue(run, "a batch returns no value for each tick")
     last = last_steps(run)
     cause = await cause_of(context, _with_items(run, *last)) if len(last) == 1 else ""
-    return (run, cause) if cause else None
+    return GoneValue(run, cause) if cause else None
 
 
 async def gone_steps(context: Context, run: Run, bundle: Bundle, done: Collection[str]) -> dict[str, str]:

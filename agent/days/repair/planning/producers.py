@@ -6,9 +6,9 @@ from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
-from agent.days.gone_values import gone_steps, gone_tick, successful_run, wanted_in
+from agent.days.gone_values import GoneValue, gone_steps, gone_tick, successful_run, wanted_in
 from agent.days.repair.planning.plan import LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.days.repair.reuse.inheritance import EarlierRuns
 from agent.days.repair.selection.request import Rules, Selection
@@ -35,13 +35,6 @@ DISPLACED: Final = "it must make room in values-max for the earlier days of this
 MakePlan = Callable[[], Awaitable[RepairPlan]]
 
 
-class _Gone(NamedTuple):
-    """The successful run whose value is gone, and why it is gone."""
-
-    run: Run
-    cause: str
-
-
 class Producers:
     """The successful ticks whose values are gone, although ticks in the plans of one request would read them."""
 
@@ -49,7 +42,7 @@ class Producers:
         self._context = context
         self._catalog = catalog
         self._reader_namespaces: dict[Tick, str] = {}  # for each examined producer, that of its first reader
-        self._gone: dict[Tick, _Gone] = {}
+        self._gone: dict[Tick, GoneValue] = {}
         self._marked: set[Tick] = set()
         self._has_estimated_room = False
 
@@ -107,11 +100,8 @@ class Producers:
             return
         self._reader_namespaces[producer] = namespace
         found = await gone_tick(self._context, *producer)
-        if found is None:  # no value of it is gone
-            return
-        run, cause = found
-        if run.namespace == namespace:  # only a value of the reader's own namespace counts
-            self._gone[producer] = _Gone(run, cause)
+        if found is not None and found.run.namespace == namespace:  # only the reader's own namespace counts
+            self._gone[producer] = found
 
     def _producers_of(self, reader: Reader, tick: PlannedTick, jobs: Container[JobKey]) -> Iterator[Tick]:
         """Yield the ticks of some upstream jobs whose values a tick would get if it ran now."""
@@ -146,7 +136,7 @@ class Producers:
             tick = _tick_of(held)
             run = await successful_run(self._context, *tick)
             if run is not None and run.id == held.run:  # the value is that of the tick's present success
-                self._gone[tick] = _Gone(run, DISPLACED)
+                self._gone[tick] = GoneValue(run, DISPLACED)
 
     def _is_read(self, held: Held) -> bool:
         """Return whether a tick of the plan reads a stored value, and the plan does not produce it again."""
