@@ -65,27 +65,23 @@ class Dangers:
         advice = f"to run this one first, use `{command} cancel {replay_id}`"
         return Exclusion(LeftOut.SUPERSEDED, f"a later run in {replay_id} covers it", advice)
 
-    def risks(self, case: Candidate, *, repeats_success: bool) -> list[Risk]:
-        """Return the risks of a run that the request has not accepted.
-
-        With `repeats_success`, a task that has succeeded would run again.
-        """
+    def risks(self, case: Candidate) -> list[Risk]:
+        """Return the risks of a run that the request has not accepted."""
         tick = case.tick
         risks = []
-        why_by_name = self.why_only_if_named(case)  # for example, it was cancelled or dismissed
         if self._rules.is_backfill and self._is_dismissed(case) and self._planning.must_not_repeat(tick):
             name = f"the job's name {case.job.name}"
             option = name if self._rules.again else f"--again and {name}"
             risks.append(Risk(LeftOut.NAMED, "it was dismissed, and its job has `on_stale: ignore`", option))
-        elif why_by_name and not self._planning.is_named(tick):
+        elif tick.why_only_if_named and not self._planning.is_named(tick):  # it was cancelled, for example
             option = "--again" if self._rules.is_backfill else self._planning.plan.option_for(tick.key, tick.tick_ms)
-            risks.append(Risk(LeftOut.NAMED, why_by_name.short_text, option))
-        elif repeats_success and self._is_protected_by_ignore(case):
+            risks.append(Risk(LeftOut.NAMED, tick.why_only_if_named.short_text, option))
+        elif tick.repeats_success and self._is_protected_by_ignore(case):
             option = f"the job's name {case.job.name}"
             if self._rules.all_listed:  # there, the name of a job only chooses it
                 option = self._planning.plan.option_for(tick.key, tick.tick_ms)
             risks.append(Risk(LeftOut.NAMED, "its job has `on_stale: ignore`", option))
-        if repeats_success and not self._may_repeat(case.job):
+        if tick.repeats_success and not self._may_repeat(case.job):
             risks.append(Risk(LeftOut.STALE, _why_repeated(tick.state), "--stale"))
         if self.is_overtaken(case):  # a later tick has run, and this one could overwrite its data
             risks.append(Risk(LeftOut.OLDER, _OLDER, "--older"))

@@ -52,21 +52,17 @@ class Exclusions:
         self._dangers = Dangers(planning)
         self._inputs = MissingInputs(planning, other_work)
 
-    def decide(self, case: Candidate, *, repeats_success: bool) -> None:
+    def decide(self, case: Candidate) -> None:
         """Leave a tick out if there is a reason, and note on it the facts with which the plan explains it.
 
         If the load of 3 March has failed and nothing runs it again, the report of 3 March is left out.
-
-        Args:
-            repeats_success: a task that has succeeded would run again.
         """
         tick = case.tick
-        tick.repeats_success = repeats_success
         # A cancelled or dismissed tick, for example, runs only if the request names it.
         tick.why_only_if_named = self._dangers.why_only_if_named(case)
         tick.stale_input = self._inputs.first_stale(case)
         missing = self._inputs.first_missing(case)
-        reason = self._first_reason(case, missing, repeats_success=repeats_success)
+        reason = self._first_reason(case, missing)
         if reason is not None:
             self._leave_out(case, reason, lacks_input=missing is not None)
             # A backfill names the load that has had no run, because another scheduler may have filled its table.
@@ -75,19 +71,14 @@ class Exclusions:
 
         corrects_dbt_models = bool(case.job.why_models_need_run)  # its newest tick then runs even as a fresh success
         request_allows_repeats = self._rules.stale or self._rules.is_backfill or corrects_dbt_models
-        is_unrequested_repeat = repeats_success and not request_allows_repeats
+        is_unrequested_repeat = tick.repeats_success and not request_allows_repeats
         # Only a build gets here with a repeat that was not requested. If none of its readers runs, it needs
         # `--stale` like any other job.
         if is_unrequested_repeat and tick.if_no_reader_runs is WithoutReaders.RUNS:
             tick.if_no_reader_runs = WithoutReaders.NEEDS_STALE
 
-    def _first_reason(self, case: Candidate, missing: Tick | None, *, repeats_success: bool) -> Exclusion | None:
-        """Return the weightiest reason to leave a tick out, or None.
-
-        Args:
-            missing: an input of the tick that nothing runs.
-            repeats_success: a task that has succeeded would run again.
-        """
+    def _first_reason(self, case: Candidate, missing: Tick | None) -> Exclusion | None:
+        """Return the weightiest reason to leave a tick out, or None. `missing` is an input that nothing runs."""
         tick = case.tick
         if reason := self._taken_by_other_work(case):
             return reason
@@ -97,9 +88,9 @@ class Exclusions:
             return reason
         if reason := self._dangers.superseded(case):
             return reason
-        if reason := self._would_read_outdated_model(case, repeats_success=repeats_success):
+        if reason := self._would_read_outdated_model(case):
             return reason
-        if reason := self._too_risky(case, repeats_success=repeats_success):
+        if reason := self._too_risky(case):
             return reason
         if missing is not None:
             return below_input(self._planning, tick, missing, "it needs")
@@ -185,7 +176,7 @@ class Exclusions:
             return Exclusion(LeftOut.EXCEPTED, "you excluded its job")
         return None
 
-    def _would_read_outdated_model(self, case: Candidate, *, repeats_success: bool) -> Exclusion | None:
+    def _would_read_outdated_model(self, case: Candidate) -> Exclusion | None:
         """Return a reason if a tick would read a dbt model that lacks data of its day, and that the plan leaves so.
 
         A tick that the request names runs anyway. So does a build, which also serves other days.
@@ -206,14 +197,14 @@ class Exclusions:
             return Exclusion(reason, f"{cause}; {obstacle}", f"see `prime problems --job {path}`")
         if not self._dbt.would_refresh(wrong.job):  # adding `--full-refresh` to this request would not help
             return Exclusion(reason, cause, f"first run `prime repair {path} --full-refresh --stale`")
-        risks = self._dangers.risks(case, repeats_success=repeats_success)
+        risks = self._dangers.risks(case)
         flags = " ".join(["--full-refresh", *(risk.option for risk in risks)])
         options = (Including.FULL_REFRESH, *(INCLUDED_BY[risk.reason] for risk in risks))
         return Exclusion(reason, cause, f"add {flags} to run it", options)
 
-    def _too_risky(self, case: Candidate, *, repeats_success: bool) -> Exclusion | None:
+    def _too_risky(self, case: Candidate) -> Exclusion | None:
         """Return a reason if a run could damage data. It names all options that the operator must add to run anyway."""
-        risks = self._dangers.risks(case, repeats_success=repeats_success)
+        risks = self._dangers.risks(case)
         if not risks:
             return None
         flags = " ".join(risk.option for risk in risks)

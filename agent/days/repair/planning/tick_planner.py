@@ -236,8 +236,8 @@ class TickPlanner:
         tick.job_changed = await self._has_job_changed(case)
         kept = await self._kept(case)
         assert job.prepared is not None
-        repeats_success = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept, job.prepared.plans)
-        self._exclusions.decide(case, repeats_success=repeats_success)
+        tick.repeats_success = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept, job.prepared.plans)
+        self._exclusions.decide(case)
         edits = await self._words_on_edited_steps(case)
         if tick.runs:
             tick.why = why_anyway or self._why_it_runs(tick, edits)
