@@ -19,14 +19,6 @@ from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import has_had_run, is_ahead, key_of
 
 
-class ReplayShare(msgspec.Struct, frozen=True, gc=False):
-    """A running replay whose plan has a job at `position`, as it was at the log index `index`."""
-
-    replay: Replay
-    position: int
-    index: int
-
-
 class Lacking(msgspec.Struct, frozen=True, gc=False):
     """What one job lacks, oldest first. Unlike lists, tuples cost the cycle collector nothing.
 
@@ -35,12 +27,14 @@ class Lacking(msgspec.Struct, frozen=True, gc=False):
         unfinished: the ticks that run or wait, one by one. Whether they are open is not decided here.
         queued: the ticks that would be in `ended`, but wait for their turn in a backfill.
         replays: the job's replays. They are read with the ticks, because one may soon start a tick that is failed here.
+        index: the log index at which all this was read.
     """
 
     ended: tuple[OpenTicks, ...]
     unfinished: tuple[Ticks, ...]
     queued: tuple[Ticks, ...]
-    replays: tuple[ReplayShare, ...]
+    replays: tuple[tuple[Replay, int], ...]
+    index: int
 
 
 class LackingTicks:
@@ -63,11 +57,11 @@ class LackingTicks:
 
     def _read(self, path: str) -> Lacking:
         """Collect the ticks that a job lacks, from its record and its schedule. A deleted job lacks none."""
-        running = replays_of(self._table, job_of(path))
-        replays = tuple(ReplayShare(replay, position, self._table.rows.index) for replay, position in running)
+        replays = tuple(replays_of(self._table, job_of(path)))
+        index = self._table.rows.index
         record = self._records.of_applied_job(path)
         if record is None:
-            return Lacking((), (), (), replays)
+            return Lacking((), (), (), replays, index)
 
         ended, unfinished = self._records.still_needed(path, record)
         unrecorded = self._unrecorded.missed_or_overdue(path, record)  # its schedule has stopped or is behind
@@ -76,31 +70,22 @@ class LackingTicks:
         queued: list[Ticks] = []
         if ended and self._has_backfills:  # ticks that wait for their turn in a backfill are not open
             ended, queued = self._set_queued_aside(path, ended)
-        return Lacking(tuple(ended), tuple(unfinished), tuple(queued), replays)
+        return Lacking(tuple(ended), tuple(unfinished), tuple(queued), replays, index)
 
     def coming_replay(self, path: str, tick_ms: int) -> str | None:
         """Return the id of a replay that had yet to run a tick when the ticks of its job were read."""
-        for share in self.of(path).replays:
-            replay = share.replay
-            if not replay.plan.jobs[share.position].has(tick_ms):
+        lacking = self.of(path)
+        rows = self._table.rows
+        for replay, position in lacking.replays:
+            if not replay.plan.jobs[position].has(tick_ms) or not is_ahead(replay, (position, tick_ms)):
                 continue
             # A repair has no cursor, so all its ticks seem ahead until it is done with the job.
-            if is_ahead(replay, (share.position, tick_ms)) and not self._had_finished(share, tick_ms):
+            finished = rows.finished.get(rows.ticks.get(key_of(replay, position, tick_ms), ""))
+            had_ended = finished is not None and finished.index <= lacking.index
+            # A resumed replay may run the tick once more.
+            if not (had_ended and has_had_run(self._table, replay, position, tick_ms)):
                 return replay.public_id
         return None
-
-    def _had_finished(self, share: ReplayShare, tick_ms: int) -> bool:
-        """Return whether a replay's run of a tick had already ended when the share was read.
-
-        A share is a running replay that has the job, as it was at the log index `share.index`.
-        """
-        rows = self._table.rows
-        run_id = rows.ticks.get(key_of(share.replay, share.position, tick_ms), "")
-        finished = rows.finished.get(run_id)
-        if finished is None or finished.index > share.index:
-            return False
-        # A resumed replay may run the tick once more.
-        return has_had_run(self._table, share.replay, share.position, tick_ms)
 
     def without_queued(self, ticks: Ticks) -> list[Ticks]:
         """Return the parts of a range that do not wait for their turn in a backfill."""
