@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -63,73 +63,63 @@ class _Troubles(NamedTuple):
         return "complete" if recorded_state == TickState.SUCCESS else "gap"
 
 
-class LastTicks:
-    """Reads the newest ticks of jobs."""
+async def last_ticks(look: Look, endings: Endings, path: str, entry: Entry) -> list[TableTickView]:
+    """Return the 20 newest ticks of the job `path`, as they count for one of its tables, the newest first."""
+    finder = look.finder
+    project, job = job_of(path)
+    state_by_tick = dict(islice(_past_ticks(finder, path), TICKS))
+    troubles = _troubles(look, path, entry)
+    skipped = look.skipped(path, entry)
+    runs = await look.shared.runs.runs([(path, tick_ms) for tick_ms in state_by_tick], look.reach)
+    rows = await _rows(look, path, entry, runs)
+    await endings.read([RunEnd.of(run) for run in runs.values() if run.state in RUN_UNSUCCESSFUL], TICKS, PATIENCE_S)
+    windows = await look.shared.ends.windows(finder, path)
+    asking = asking_ticks(finder.table, project, job)
+    doubts = {doubt.tick_ms: doubt_in_words(doubt, project) for doubt in finder.records.doubts(path)}
 
-    def __init__(self, endings: Endings) -> None:
-        self._endings = endings
+    views = []
+    for tick_ms, state in state_by_tick.items():
+        run = runs.get((path, tick_ms))
+        end = None if windows is None else end_of(windows, tick_ms)
+        cell = troubles.cell(tick_ms, state)
+        if tick_ms in troubles.spared:
+            ending = Ending(SPARED)
+        elif tick_ms in asking:
+            ending = Ending(ASKING)
+        else:
+            ending = _failure(endings, run, look.reach)
+        usual_words = STALE if cell == "stale" else MEANING[state]
+        view = TableTickView(
+            job=path,
+            scheduled_at=moment(tick_ms),
+            until=moment(end.until_ms) if end else None,
+            day=end.day if end else None,
+            data=end.data if end else None,
+            state=state,
+            cell=cell,
+            run=None if run is None else run.id,
+            seconds=_seconds(run),
+            rows=rows.get((path, tick_ms)),
+            why=ending.why or usual_words,
+            output=ending.output,
+            exception=ending.exception,
+            asking=tick_ms in asking,
+            doubt=doubts.get(tick_ms, ""),
+            blocked=cell == "missing" and (tick_ms in skipped or _has(troubles.blocked, tick_ms)),
+        )
+        views.append(view)
+    return views
 
-    async def of(self, look: Look, path: str, entry: Entry) -> list[TableTickView]:
-        """Return the 20 newest ticks of the job `path`, as they count for one of its tables, the newest first."""
-        finder = look.finder
-        project, job = job_of(path)
-        state_by_tick = dict(islice(_past_ticks(finder, path), TICKS))
-        troubles = _troubles(look, path, entry)
-        skipped = look.skipped(path, entry)
-        runs = await look.shared.runs.runs([(path, tick_ms) for tick_ms in state_by_tick], look.reach)
-        rows = await _rows(look, path, entry, runs)
-        await self._read_causes(runs.values())
-        windows = await look.shared.ends.windows(finder, path)
-        asking = asking_ticks(finder.table, project, job)
-        doubts = {doubt.tick_ms: doubt_in_words(doubt, project) for doubt in finder.records.doubts(path)}
 
-        views = []
-        for tick_ms, state in state_by_tick.items():
-            run = runs.get((path, tick_ms))
-            end = None if windows is None else end_of(windows, tick_ms)
-            cell = troubles.cell(tick_ms, state)
-            if tick_ms in troubles.spared:
-                ending = Ending(SPARED)
-            elif tick_ms in asking:
-                ending = Ending(ASKING)
-            else:
-                ending = self._failure(run, look.reach)
-            usual_words = STALE if cell == "stale" else MEANING[state]
-            view = TableTickView(
-                job=path,
-                scheduled_at=moment(tick_ms),
-                until=moment(end.until_ms) if end else None,
-                day=end.day if end else None,
-                data=end.data if end else None,
-                state=state,
-                cell=cell,
-                run=None if run is None else run.id,
-                seconds=_seconds(run),
-                rows=rows.get((path, tick_ms)),
-                why=ending.why or usual_words,
-                output=ending.output,
-                exception=ending.exception,
-                asking=tick_ms in asking,
-                doubt=doubts.get(tick_ms, ""),
-                blocked=cell == "missing" and (tick_ms in skipped or _has(troubles.blocked, tick_ms)),
-            )
-            views.append(view)
-        return views
-
-    async def _read_causes(self, runs: Iterable[Run]) -> None:
-        """Read the logs of the failed ones among some runs. Wait at most a second for them."""
-        failed = [RunEnd.of(run) for run in runs if run.state in RUN_UNSUCCESSFUL]
-        await self._endings.read(failed, TICKS, PATIENCE_S)
-
-    def _failure(self, run: Run | None, reach: Reach) -> Ending:
-        """Return why a run has failed, with the last line of its log if that is read. Empty if it has not failed."""
-        if run is None or run.state not in RUN_UNSUCCESSFUL:
-            return Ending()
-        from_log = self._endings.get(RunEnd.of(run), reach)
-        if from_log:
-            return from_log
-        _instance, why = cause(run)
-        return Ending(why)
+def _failure(endings: Endings, run: Run | None, reach: Reach) -> Ending:
+    """Return why a run has failed, with the last line of its log if that is read. Empty if it has not failed."""
+    if run is None or run.state not in RUN_UNSUCCESSFUL:
+        return Ending()
+    from_log = endings.get(RunEnd.of(run), reach)
+    if from_log:
+        return from_log
+    _instance, why = cause(run)
+    return Ending(why)
 
 
 def _troubles(look: Look, path: str, entry: Entry) -> _Troubles:

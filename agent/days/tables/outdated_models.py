@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC
+from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
@@ -140,18 +141,11 @@ class OutdatedModels:
         tables = [table for table, outdated in standing.outdated.items() if _has_days(standing, outdated, scope.days)]
         has_dbt_job = scope.has(self._catalog.table, path_of(standing.job.key))
         if not has_dbt_job:
-            read = standing.read_by(self._readers_in_scope(readers, scope))
+            is_in_scope = partial(scope.has, self._catalog.table)
+            read = standing.read_by(reader for reader, paths in readers.items() if any(map(is_in_scope, paths)))
             tables = [table for table in tables if table in read]
         below_others = standing.job.listing.flow.strictly_below(tables)
         return sorted(tables, key=lambda table: table in below_others)
-
-    def _readers_in_scope(self, readers: _Readers, scope: Scope) -> list[JobKey]:
-        """Return the direct readers through which a job of a scope gets data."""
-        in_scope = []
-        for direct_reader, paths in readers.items():
-            if any(scope.has(self._catalog.table, path) for path in paths):
-                in_scope.append(direct_reader)
-        return in_scope
 
     async def _views(self, standing: Standing, tables: Sequence[str], readers: _Readers) -> list[OutdatedModelView]:
         """Return the entries of some out-of-date tables of a job, each with the command that mends it."""

@@ -15,7 +15,7 @@ from agent.days.problems.survey.survey import Census
 from agent.days.tables import views as v
 from agent.days.tables.columns import Columns, Facts
 from agent.days.tables.index import Entry, place_of
-from agent.days.tables.last_ticks import LastTicks
+from agent.days.tables.last_ticks import last_ticks
 from agent.days.tables.lineage import Lineage, Link
 from agent.days.tables.look import Look
 from agent.days.tables.model_graph import JobModelsView, model_graph
@@ -50,7 +50,6 @@ class Tables:
         self._problems = problems
         self._shared = shared
         self._gaps = GapReaders(catalog, problems.gaps)
-        self._last_ticks = LastTicks(problems.endings)
         self._ends = TableEnds({}, left_out=0)
         self._census_of_ends: Census | None = None
 
@@ -169,7 +168,7 @@ class Tables:
         """Return the newest ticks of some writers of a table in one list, the newest first."""
         ticks = []
         for path in writers:
-            ticks += await self._last_ticks.of(look, path, entry)
+            ticks += await last_ticks(look, self._problems.endings, path, entry)
         return sorted(ticks, key=attrgetter("scheduled_at"), reverse=True)
 
     async def _job_views(self, look: Look, paths: Iterable[str]) -> list[v.TableJobView]:
