@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from agent.jobspec.bundle import timing_bundle
@@ -10,6 +11,8 @@ from agent.jobspec.intervals import rule_of
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.needed_ticks import followed_input
 from agent.jobspec.timeline import WindowRule
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
 from agent.service.schedules.windows import Presets
 
 
@@ -37,3 +40,16 @@ def declaration_of(project: str, job: JobSpec, presets: Presets) -> Declaration:
         expects_gaps=bool(job.behavior.expect_gaps),
         takes_followed=bool(followed_input(project, job)),
     )
+
+
+def cursor_of(table: Table, path: str, declarations: Mapping[str, Declaration]) -> str:
+    """Return the job with state whose batches a job takes, also through other jobs that it runs after. Else ""."""
+    taker = path
+    for followed in job_names.followed_jobs(table, path):
+        takes_value = taker in declarations and declarations[taker].takes_followed
+        if not takes_value or followed not in table.rows.records:
+            break
+        if table.rows.schedules[followed].terms.has_state:
+            return followed
+        taker = followed
+    return ""

@@ -8,10 +8,9 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 from weakref import ref
 
-from agent.days.gaps import batches
-from agent.days.gaps.declarations import Declaration, declaration_of
+from agent.days.gaps.declarations import Declaration, cursor_of, declaration_of
 from agent.days.gaps.entries import JudgedJob, entries_of
-from agent.days.gaps.recorded_cover import coverage_of, idle_ticks, judged_after_ms, judged_ticks, marked
+from agent.days.gaps.recorded_cover import coverage_of, idle_ticks, judged_after_ms, judged_ticks, lost_batches, marked
 from agent.days.spec_facts import SpecFacts
 from agent.jobspec.coverage.gaps import Gaps
 from agent.jobspec.coverage.seams import DAY_MS, SEARCHED_MS
@@ -146,8 +145,8 @@ def _judged(table: Table, path: str, declarations: Mapping[str, Declaration]) ->
     try:
         timeline = timeline_of(table, *path.split("/", 1))
         if declared.window is None:
-            cursor = batches.cursor_of(table, path, declarations)
-            lost = batches.lost_batches(table, path, timeline, cursor) if cursor else ()
+            cursor = cursor_of(table, path, declarations)
+            lost = lost_batches(table, path, timeline, cursor) if cursor else ()
             return JudgedJob(timeline, None, (0, 0), lost, dismissed, declared.expects_gaps, followed) if lost else None
         ticks = judged_ticks(table, path, timeline)
         if ticks is None or not timeline.parts:

@@ -6,18 +6,19 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from agent.days.stale.tick_links import parts
-from agent.jobspec.coverage.gaps import Coverage, GapCause
+from agent.jobspec.coverage.gaps import Coverage, GapCause, Uncovered
 from agent.jobspec.timeline import Timeline, WindowRule
+from agent.jobspec.timing.cron import load_location
 from agent.leader.schedules.timelines import replaced_eras
 from agent.lineage.job_keys import job_of, replays_of
 from agent.runtable.rows.model import NEVER
-from agent.runtable.rows.tick_rows import FOR_EVER, WITHOUT_RUN, Ranges, Span, TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, WITHOUT_RUN, WROTE, Ranges, Span, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, overlap_skips
 from agent.runtable.ticks.former_windows import timetables_known_after_ms, windows_known_after_ms
 from agent.service.schedules.undecided_ticks import EARLIER, reasons
 from agent.service.schedules.windows import timeline_for_new_runs
-from agent.util.time_sets import Period, Periods, union, without
+from agent.util.time_sets import Period, Periods, common, union, without
 
 Idle = tuple[tuple[GapCause, Periods], ...]
 """By cause, the spans (after, through) of the ticks that cover nothing."""
@@ -102,3 +103,18 @@ def _in_replays(table: Table, path: str) -> Iterable[Period]:
 def marked(ranges: Ranges, after_ms: int = NEVER, through_ms: int = FOR_EVER) -> Periods:
     """Return the times at which some ranges have any state."""
     return union(parts(ranges, after_ms, through_ms))
+
+
+def lost_batches(table: Table, path: str, timeline: Timeline, cursor: str) -> tuple[Uncovered, ...]:
+    """Return the spans of a job's disabled and overlapped ticks for which its cursor has a batch. Raises ValueError."""
+    written = (span for span in table.rows.records[cursor].states.within() if span.state in WROTE)
+    batches = union((span.after_ms, span.through_ms) for span in written)
+    found = []
+    for cause, spans in idle_ticks(table, path, NEVER, FOR_EVER, is_incremental=False):
+        if cause is GapCause.EARLIER:  # the job was not there yet
+            continue
+        ticks = filter(None, (timeline.bounds(*span) for span in common(spans, batches)))
+        periods = union((timeline.previous_ms(first_ms) or first_ms - 1, last_ms) for first_ms, last_ms in ticks)
+        if periods:
+            found.append(Uncovered(cause, load_location(timeline.location), periods))
+    return tuple(found)
