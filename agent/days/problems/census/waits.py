@@ -154,10 +154,7 @@ def _parts_by_state(
     With `one_by_one`, each tick is a part of its own.
     """
     state = _state_at_gate(table, plan, times[0])
-    if len(times) == 1:
-        yield times, state
-        return
-    if not one_by_one and _state_at_gate(table, plan, times[-1]) == state:
+    if len(times) == 1 or (not one_by_one and _state_at_gate(table, plan, times[-1]) == state):
         yield times, state
         return
     middle = len(times) // 2

@@ -17,7 +17,7 @@ from agent.days.problems.survey.survey import Census, Survey
 from agent.days.problems.survey.wait_graph import WaitGraph, reachable
 from agent.days.problems.tick_ranges import ByJob, Ticks
 from agent.service.data_days import DataDayFinder
-from agent.util.pacing import Steps, in_slices
+from agent.util.pacing import Steps, in_slices, paced
 
 
 async def ticks_in_scope(finder: OpenTickFinder, by_job: ByJob, scope: Scope, days: DataDayFinder) -> ByJob:
@@ -84,26 +84,14 @@ async def groups_with_roots(survey: Survey, numbers: Iterable[int] | None) -> li
     return list({group.id: group for group in groups}.values())
 
 
-def first_groups(graph: WaitGraph, groups: Sequence[Group], limit: int) -> Steps[list[Group]]:
+async def first_groups(graph: WaitGraph, groups: Sequence[Group], limit: int) -> list[Group]:
     """Return the most urgent groups. If not all fit in the limit, prefer those that can endanger a deadline."""
     harmless = set[str]()
-    if len(groups) > limit:
-        harmless = yield from _harmless_groups(graph, groups)
+    if len(groups) > limit and (critical_jobs := await paced(above_deadlines(graph))):
+        async for group in in_slices(groups):
+            if group.kind == OpenKind.REPAIRING or critical_jobs.isdisjoint(map(graph.path_of, group.roots)):
+                harmless.add(group.id)
     return heapq.nsmallest(limit, groups, key=lambda group: (group.id in harmless, group.order))
-
-
-def _harmless_groups(graph: WaitGraph, groups: Sequence[Group]) -> Steps[set[str]]:
-    """Return the ids of the groups that are being repaired or are above no deadline. Empty if no job has a deadline."""
-    critical_jobs = yield from above_deadlines(graph)
-    harmless = set[str]()
-    if not critical_jobs:
-        return harmless
-    for group in groups:
-        root_jobs = map(graph.path_of, group.roots)
-        if group.kind == OpenKind.REPAIRING or critical_jobs.isdisjoint(root_jobs):
-            harmless.add(group.id)
-        yield
-    return harmless
 
 
 def by_next_deadline(problem: ProblemGroupView) -> tuple[bool, float]:

@@ -103,7 +103,7 @@ class Reports:
             groups = [group for group in groups if only in group.ids]
             stale_roots = list(set(stale_roots).intersection(deployments.stale_roots(census, [only])))
 
-        shown_groups = await paced(first_groups(survey.graph, groups, limit))
+        shown_groups = await first_groups(survey.graph, groups, limit)
         problems = await self._problems(survey, shown_groups, list_length, scope, relevant, open_ticks)
         entries_of = partial(self._stale_groups, survey, scope, limit, list_length, stale_ticks)
         separate = [[root] for root in stale_roots]
@@ -157,7 +157,7 @@ class Reports:
 
         tally = Tally(survey.census.finder.timelines, selected)
         for index, entry in enumerate(entries):
-            counted = await paced(tally.add_nodes(survey.graph, nodes_by_id[entry.id]))
+            counted = await tally.add_nodes(survey.graph, nodes_by_id[entry.id])
             entries[index] = replace(entry, counted_ticks=counted)
         return entries
 

@@ -9,7 +9,7 @@ from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.tick_ranges import ByJob, Ticks, Timelines
 from agent.days.stale.tick_links import parts
 from agent.runtable.rows.tick_rows import Ranges, Span
-from agent.util.pacing import Steps
+from agent.util.pacing import Steps, in_slices
 
 
 class Tally:
@@ -22,17 +22,12 @@ class Tally:
         self._counted_nodes: set[int] = set()
         self._counted_times: dict[str, Ranges] = {}
 
-    def add_nodes(self, graph: WaitGraph, numbers: Iterable[int]) -> Steps[int]:
+    async def add_nodes(self, graph: WaitGraph, numbers: Iterable[int]) -> int:
         """Return how many selected open ticks some nodes have, without the nodes of earlier calls."""
         new_nodes = set(numbers) - self._counted_nodes
         self._counted_nodes |= new_nodes
-        count = 0
-        for number in new_nodes:
-            node = graph.nodes[number]
-            if node.why_open is not None:
-                count += self._count_selected(node.ticks)
-            yield
-        return count
+        nodes = in_slices(graph.nodes[number] for number in new_nodes)
+        return sum([self._count_selected(node.ticks) async for node in nodes if node.why_open is not None])
 
     def add_ranges(self, by_job: ByJob) -> Steps[int]:
         """Return how many selected ticks some ranges have, without the ticks of earlier calls.
