@@ -64,10 +64,10 @@ class AutomaticJobs:
         It waits while it is in another repair or backfill, and while it or a job that it reads is a build with a run in
         progress.
         """
-        if not self.runs_by_itself(key) or self._is_busy(key):
+        if not self.runs_by_itself(key) or key in self._in_repair:
             return False
         inputs = job_links.across_builds(self._table, key, job_links.upstreams)
-        return not any(map(self.is_building, inputs))
+        return not any(map(self.is_building, (key, *inputs)))
 
     def would_overlap_build(self, key: JobKey) -> bool:
         """Return whether a job has `compare_data`, and a build below it runs. Each reload would outdate that build."""
@@ -131,10 +131,6 @@ class AutomaticJobs:
         if not above or not below:
             return False
         return any(place_of(self._table, job) == place_of(self._table, key) for job in above + below)
-
-    def _is_busy(self, key: JobKey) -> bool:
-        """Return whether a job is in another repair or backfill, or is a build that runs right now."""
-        return key in self._in_repair or self.is_building(key)
 
     def is_building(self, key: JobKey) -> bool:
         """Return whether a job is a build with a run in progress.

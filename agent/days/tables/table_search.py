@@ -6,7 +6,7 @@ from bisect import bisect_right
 from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import chain, islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from agent.days.tables.columns import Columns
 from agent.days.tables.index import Entry, place_of
@@ -48,13 +48,6 @@ class TableFilter:
     reach: Reach = UNLIMITED
 
 
-class TablePage(NamedTuple):
-    """Some tables, each with the columns that the search has found. `next_cursor` is None on the last page."""
-
-    matched_columns: dict[Entry, list[str]]
-    next_cursor: str | None
-
-
 class TableSearch:
     """The search of one request."""
 
@@ -64,8 +57,8 @@ class TableSearch:
         self._words = wanted.search.lower().split()
         self._columns = Columns(look)
 
-    async def page(self, limit: int, cursor: str) -> TablePage:
-        """Return at most `limit` of the wanted tables after a cursor. The first page has the cursor ""."""
+    async def page(self, limit: int, cursor: str) -> tuple[dict[Entry, list[str]], str | None]:
+        """Return at most `limit` tables with their matched columns, and the next cursor. The first cursor is ""."""
         words_in_names = await self._words_in_names()
         found: dict[Entry, list[str]] = {}
         async for entry in self._candidates(cursor):
@@ -74,9 +67,9 @@ class TableSearch:
                 continue
             if len(found) == limit:  # this table shows that there is another page
                 last = next(reversed(found))
-                return TablePage(found, self._cursor_after(last))
+                return found, self._cursor_after(last)
             found[entry] = matched
-        return TablePage(found, next_cursor=None)
+        return found, None
 
     def _cursor_after(self, entry: Entry) -> str:
         """Return the cursor of the page that begins after a table: its name, with its first writer if that sorts."""

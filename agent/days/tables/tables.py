@@ -57,9 +57,8 @@ class Tables:
         """Return a page of tables, and the cursor of the next one. Raises Refusal as `require_namespace` does."""
         wanted.reach.require_namespace(self._context.replica.table, wanted.project, wanted.namespace)
         look = await self._look(wanted.reach)
-        page = await TableSearch(look, wanted).page(limit, cursor)
-        views = await summaries(look, self._gaps, page.matched_columns)
-        return views, page.next_cursor
+        matched_columns, next_cursor = await TableSearch(look, wanted).page(limit, cursor)
+        return await summaries(look, self._gaps, matched_columns), next_cursor
 
     async def sql(self, name: str, project: str | None, test: str, reach: Reach = UNLIMITED) -> v.TableSqlView:
         """Return the compiled SQL of a table's model, or that of one of its tests, by its id or its name.
