@@ -472,9 +472,7 @@ def project_name(name: str | None) -> str:
     folder = folder_here()
     if folder is None:
         fail(f"{no_project('.')}, change to a project folder, or pass --project", USAGE)
-    project = checked(folder).project
-    assert project is not None
-    return project.name
+    return checked(folder).valid_project.name
 
 
 def project_option(command: F) -> F:

@@ -142,6 +142,12 @@ class Folder(Reader):
         self.importer = jobs_files.Importer(self._real_root, self.packer)
         self.followers = Followers(self._as_written)
 
+    @property
+    def valid_project(self) -> ProjectConfig:
+        """The content of optimus.yaml, for a caller that has already ruled out errors in it."""
+        assert self.project is not None
+        return self.project
+
     def set_project(self, project: ProjectConfig | None) -> None:
         """Take the content of optimus.yaml, which also decides what the packer refuses."""
         self.project = project
@@ -218,8 +224,7 @@ class Folder(Reader):
                 self.ignore(path, f"jobs in this file are ignored due to its name; rename it to {path.stem}_jobs.py")
 
     def _job_folders(self) -> list[str]:
-        assert self.project is not None
-        return [os.path.normpath(space.job_path) for space in self.project.namespaces if space.job_path]
+        return [os.path.normpath(space.job_path) for space in self.valid_project.namespaces if space.job_path]
 
     def dag_problems(self, below: Path | None = None) -> list[Problem]:
         """Return the refusals and warnings of the DAG files that have been read. below: only those that concern it."""
@@ -266,9 +271,10 @@ class Folder(Reader):
         return [job.file for job in self._without_assets(inherits_windows=True).jobs()]
 
     def _as_written(self) -> WrittenProject:
-        assert self.project is not None
         plain = self._without_assets(inherits_windows=False)
-        return WrittenProject(self.project.name, self.presets, lambda: (job.file for job in plain.jobs()), plain.unread)
+        return WrittenProject(
+            self.valid_project.name, self.presets, lambda: (job.file for job in plain.jobs()), plain.unread
+        )
 
     def _without_assets(self, *, inherits_windows: bool) -> Folder:
         """Return a folder with its own `problems`, which shares the results of this one's imports."""
@@ -424,9 +430,8 @@ class Folder(Reader):
 
     def _bases(self) -> dict[str, Path]:
         """Return the folder of each namespace. A missing folder, or one with two namespaces, is a problem."""
-        assert self.project is not None
         bases: dict[str, Path] = {}
-        for index, namespace in enumerate(self.project.namespaces):
+        for index, namespace in enumerate(self.valid_project.namespaces):
             if not namespace.job_path:
                 continue
             base = (self.root / namespace.job_path).resolve()

@@ -71,8 +71,7 @@ def _changed_names(index: JobIndex, cases: Iterable[Case], paths: Collection[Pat
     """Return the changed files of the project by their names in it. A link has changed if its target has."""
     folder = index.folder
     root = index.folder.root.resolve()
-    assert folder.project is not None
-    bases = [root, *((root / path).resolve() for space in folder.project.namespaces for path in space.paths)]
+    bases = [root, *((root / path).resolve() for space in folder.valid_project.namespaces for path in space.paths)]
     found = {os.path.relpath(path, root) for path in paths if any(map(path.is_relative_to, bases))}
     for name in {*_files_read(index), *(case.file for case in cases)}:
         if any(place in paths for step in _links_from(root / name) for place in (step, *step.parents)):
@@ -112,8 +111,7 @@ def _files_read(index: JobIndex) -> Iterator[str]:
 
 def _of_project(folder: Folder) -> list[str]:
     """Return the files that concern all jobs."""
-    assert folder.project is not None
-    presets = [os.path.normpath(folder.project.preset_path)] if folder.project.preset_path else []
+    presets = [os.path.normpath(folder.valid_project.preset_path)] if folder.valid_project.preset_path else []
     return [PROJECT_FILE, ENVIRONMENTS_FILE, *presets]
 
 

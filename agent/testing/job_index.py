@@ -36,9 +36,8 @@ class JobIndex:
 
     def __init__(self, folder: Folder, first: Iterable[FolderJob] | None = None) -> None:
         """Read all jobs. first: begin with these, and read the folder only if another job is needed."""
-        assert folder.project is not None
         self.folder = folder
-        self.project = folder.project.name
+        self.project = folder.valid_project.name
         self._is_whole = first is None
         self._take(folder.jobs() if first is None else first)
         self._read: dict[str, IndexedJob] = {}

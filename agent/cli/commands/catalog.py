@@ -90,8 +90,7 @@ def _show_project(response: api.ProjectView) -> None:
 def apply_project_command(client: api.Client, where: Path) -> None:
     """Apply the project in optimus.yaml: its variables, presets and namespaces."""
     folder = open_folder(where)
-    assert folder.project is not None
-    name = folder.project.name
+    name = folder.valid_project.name
     own = own_namespaces(client, name)
     settings = apply_project(client, folder, own, switch=switches())
     what = f"project {name}" if own is None else f"the settings of your namespaces in project {name}"
@@ -113,19 +112,18 @@ def apply_plugins(client: api.Client, where: Path) -> None:
     from agent.project.layout import PLUGINS, PROJECT_FILE
 
     folder = open_folder(where)
-    assert folder.project is not None
     selected = folder.name(where) if where.is_file() and where.name != PROJECT_FILE else None
     plugins = [(file, text) for file, text in folder.plugin_files if selected in (None, file)]
     if not plugins:
         fail(f"{where} has no plugin: expected *.yaml files in {folder.root / PLUGINS}", USAGE)
     settings = apply_project(client, folder, switch=switches())
     body: api.PluginsBody = {"plugins": [{"path": file, "yaml": text} for file, text in plugins]}
-    response = client.post(("projects", folder.project.name, "plugins"), body)
+    response = client.post(("projects", folder.valid_project.name, "plugins"), body)
     show_applied(response, folder)
     names = response["names"]
     formatting.output(
-        {"project": folder.project.name, "plugins": names, "settings": settings},
-        f"applied {count(len(names), 'plugin')} to project {folder.project.name}: {listed(names)}",
+        {"project": folder.valid_project.name, "plugins": names, "settings": settings},
+        f"applied {count(len(names), 'plugin')} to project {folder.valid_project.name}: {listed(names)}",
     )
 
 

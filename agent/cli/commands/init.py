@@ -328,8 +328,7 @@ def _deploying_files(folder: Path, new: dict[str, str], ci: str, source: Source,
         environment = "production"
     elif image:
         found = open_folder(folder)
-        assert found.project is not None
-        has_dags = any(space.airflow for space in found.project.namespaces)
+        has_dags = any(space.airflow for space in found.valid_project.namespaces)
         environment = "production" if "production" in read_environments(found)[0] else ""
         if own := [file for file, _text in CI.values() if os.path.lexists(folder / file)]:
             formatting.note(
@@ -360,8 +359,7 @@ def _place_for(root: Path, tasks: list[str]) -> tuple[str, str]:
     from agent.project.checks.offline_checks import has_job
 
     folder = open_folder(root)
-    assert folder.project is not None
-    paths = [space.job_path for space in folder.project.namespaces if space.job_path]
+    paths = [space.job_path for space in folder.valid_project.namespaces if space.job_path]
     if not paths:
         remedy = "create one and set a namespace's job.path to it"
         fail(f"{folder.shown('optimus.yaml')} has no jobs folder; {remedy}", USAGE)
@@ -370,7 +368,7 @@ def _place_for(root: Path, tasks: list[str]) -> tuple[str, str]:
             fail(f"the project already has a {job_name(task)} job; remove {task} from --with", USAGE)
         if task in folder.plugins:
             fail(f"the example may not work with the project's own {task} plugin; remove it from --with", USAGE)
-    return folder.project.name, paths[0]
+    return folder.valid_project.name, paths[0]
 
 
 def _create(folder: Path, files: dict[str, str]) -> None:

@@ -416,8 +416,7 @@ def apply(
     if yes and not prune:
         fail("--yes is only valid with --prune", USAGE)
     folder = open_folder(where)
-    assert folder.project is not None
-    name = folder.project.name
+    name = folder.valid_project.name
     selection = read_jobs(client, folder, where, force=force)
     stale = confirm_deletions(client, selection, where, yes=yes) if prune else {}
     settings = apply_project(client, folder, selection.own, switch=switches())

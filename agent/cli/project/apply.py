@@ -42,8 +42,7 @@ def apply_jobs(
 
     folder = selection.folder
     jobs = selection.jobs
-    assert folder.project is not None
-    refuse_unapplied(client, folder.project.name, folder, jobs)
+    refuse_unapplied(client, folder.valid_project.name, folder, jobs)
     requests = batches_of(jobs, selection.unchanged)
     options = {"move": True} if move else {}
     if prune and unlisted_members(client, selection):  # older agents refuse the key
@@ -101,8 +100,7 @@ def _post(
     client: api.Client, jobs: Sequence[FolderJob], selection: Selection, options: Mapping[str, object]
 ) -> api.JobsAppliedView:
     """Send the changed ones among some jobs of one namespace."""
-    assert selection.folder.project is not None
-    url: Final = ("projects", selection.folder.project.name, "namespaces", jobs[0].namespace, "jobs")
+    url: Final = ("projects", selection.folder.valid_project.name, "namespaces", jobs[0].namespace, "jobs")
     specs = [job_body(job) for job in jobs if job.file.path not in selection.unchanged]
     return post_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **options})
 
@@ -128,11 +126,10 @@ def drop_settled_warnings(responses: Sequence[api.JobsAppliedView], folder: Fold
 
     responses: all responses of one command, in order. An agent warns about jobs that are not applied at that moment.
     """
-    assert folder.project is not None
     warnings = (warning for response in responses for warning in response["warnings"])
     files = {warning["file"] for warning in warnings if warning["key"].startswith(("dependencies", "schedule.after"))}
     warned = [job for job in jobs if job.file.path in files or any(path in files for path, _text in job.file.parents)]
-    upstreams = _upstream_jobs(folder.project.name, warned)
+    upstreams = _upstream_jobs(folder.valid_project.name, warned)
     later: set[str] = set()
     for response in reversed(responses):
         response["warnings"] = [
@@ -232,8 +229,7 @@ def _with_advice(error: Refused, client: api.Client, folder: Folder, jobs: Seque
     """Return the refusal, with advice at each plugin that the folder has but the project does not have yet."""
     if not error.problems:
         return error
-    assert folder.project is not None
-    applied = client.get(("projects", folder.project.name, "plugins"))["plugins"]
+    applied = client.get(("projects", folder.valid_project.name, "plugins"))["plugins"]
     missing = folder.plugins.keys() - {plugin["name"] for plugin in applied}
     positions = {position for position, plugin in _plugins_named(jobs).items() if plugin in missing}
     remedy = "; it is in plugins/: run `prime plugin apply` first"
@@ -301,7 +297,6 @@ def unapplied_match_notes(client: api.Client, selection: Selection) -> list[str]
     """Return a note for each job outside the applied path that does not wait yet for a job that its pattern matches."""
     folder = selection.folder
     notes: list[str] = []
-    assert folder.project is not None
     changed = set(map(selection.name_of, selection.changed)) if selection.below is not None else set()
     paths = {job.file.path for job in selection.jobs}
     if not changed:
@@ -310,7 +305,7 @@ def unapplied_match_notes(client: api.Client, selection: Selection) -> list[str]
         if file.path in paths or changed.isdisjoint(file.matches) or (job := file.parsed.job) is None:
             continue
         try:
-            applied = client.get(("projects", folder.project.name, "jobs", job.name))["spec"]["dependencies"]
+            applied = client.get(("projects", folder.valid_project.name, "jobs", job.name))["spec"]["dependencies"]
         except Refused as error:
             if error.status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
                 raise
@@ -331,15 +326,14 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
 
     folder = selection.folder
     own = selection.own
-    assert folder.project is not None
     whole = [
         namespace.name
-        for namespace in folder.project.namespaces
+        for namespace in folder.valid_project.namespaces
         if all(_is_below(folder.root / path, where) for path in namespace.paths)
         if (own is None or namespace.name in own) and namespace.name not in selection.unchecked
     ]
     try:
-        jobs = client.get(("projects", folder.project.name, "jobs"))["jobs"] if whole else []
+        jobs = client.get(("projects", folder.valid_project.name, "jobs"))["jobs"] if whole else []
     except Refused as error:
         if error.code != "unknown_project":
             raise
@@ -350,7 +344,7 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
     missing = {namespace: list[str]() for namespace in whole}
     homes = {job["name"]: job["namespace"] for job in jobs if not job.get("family")}
     if whole:
-        homes |= {family["name"]: family["namespace"] for family in applied_families(client, folder.project.name)}
+        homes |= {family["name"]: family["namespace"] for family in applied_families(client, folder.valid_project.name)}
     for name, namespace in homes.items():
         if name not in present and namespace in missing and not split_member(name, families):
             missing[namespace].append(name)
@@ -361,8 +355,7 @@ def unlisted_members(client: api.Client, selection: Selection) -> list[str]:
     """Return the active members whose keys were deleted from the fixed lists of the selected jobs."""
     from agent.jobspec.partitions import member_name
 
-    assert selection.folder.project is not None
-    families = {family["name"]: family for family in applied_families(client, selection.folder.project.name)}
+    families = {family["name"]: family for family in applied_families(client, selection.folder.valid_project.name)}
     specs = (job.file.parsed.job for job in selection.jobs if selection.name_of(job) in families)
     return [
         member_name(spec.name, key["key"])
@@ -385,11 +378,10 @@ def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch
 
     switch: the project may have another environment than the folder.
     """
-    assert folder.project is not None
     before = applied_settings(client, folder, consistent=True)
     refuse_other(before, folder, own, switch=switch)
     show_unexpanded(folder)
-    project = folder.project.name
+    project = folder.valid_project.name
     settings = own_settings(folder, own)
     environment = {"environment": folder.environment} if folder.environment else {}
     if own is None:
@@ -404,7 +396,7 @@ def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch
     note_kept(before, folder, own)
     changes = changes_of(before, folder, own)
     if before is not None:
-        for line in lines_of(folder.project.name, changes):
+        for line in lines_of(folder.valid_project.name, changes):
             formatting.note(line)
     for response in responses:
         show_applied(response)

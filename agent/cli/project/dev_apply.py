@@ -155,7 +155,6 @@ class Applier:
 
     def _settings(self, folder: Folder) -> list[str]:
         """Apply optimus.yaml and the presets if they have changed. Return what to call that."""
-        assert folder.project is not None
         settings = {**project_body(folder), "environment": folder.environment}
         if settings == self._applied.settings:
             return []
@@ -164,7 +163,7 @@ class Applier:
         except Refused as error:
             self._refuse(folder, PROJECT_FILE, settings, _problems_of(error, PROJECT_FILE))
             return []
-        self._applied.project = folder.project.name
+        self._applied.project = folder.valid_project.name
         self._applied.settings = settings
         return ["the project's settings"]
 

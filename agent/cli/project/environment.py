@@ -85,8 +85,7 @@ def show_unused(folder: Folder, jobs: Sequence[FolderJob]) -> None:
 
 def refuse_other(applied: api.ProjectView | None, folder: Folder, own: Own, *, switch: bool) -> None:
     """Exit with the code of a refusal if an apply would change the project's environment and may not (as agents do)."""
-    assert folder.project is not None
-    project = folder.project.name
+    project = folder.valid_project.name
     theirs = applied.get("environment", "") if applied else ""
     ours = folder.environment
     if theirs == ours:

@@ -106,9 +106,8 @@ class Selection:
             return []
         from agent.util.graphs import circle
 
-        assert self.folder.project is not None
         specs = [spec for job in self.changed if (spec := job.file.parsed.draft) is not None]
-        prefix = f"{self.folder.project.name}/"
+        prefix = f"{self.folder.valid_project.name}/"
         upstreams |= {spec.name: [one.job.removeprefix(prefix) for one in spec.dependencies] for spec in specs}
         found = circle(
             lambda key: [("", name) for name in upstreams.get(key[1], ())], [("", one.name) for one in specs]
@@ -119,12 +118,11 @@ class Selection:
         """Return a note if a project from Optimus has scheduled jobs that Optimus would retry and prime does not."""
         from agent.jobspec.files.project import retry_of
 
-        assert self.folder.project is not None
         parsed = (job.file.parsed for job in self.changed)
         scheduled = (one for one in parsed if one.job is not None and one.job.schedule.text)
         missing = sum("behavior.retry" not in one.positions for one in scheduled)
         missing += sum(job["lacks_retry"] for job in self.unchanged.values())
-        config = self.folder.project.config
+        config = self.folder.valid_project.config
         if not missing or retry_of(config) is not None or OF_OPTIMUS.isdisjoint(map(str.lower, config)):
             return []
         text = "without behavior.retry, which prime will not retry (Optimus retries 3 times, 5m apart)"
@@ -191,8 +189,7 @@ def _unchanged(
     """Yield the path of each unchanged job, and what the agent reports about it."""
     folder = selection.folder
     jobs = selection.jobs
-    assert folder.project is not None
-    project = folder.project.name
+    project = folder.valid_project.name
     settings = applied_settings(client, folder, consistent=not is_plan)
     if settings is None or changes_of(settings, folder, selection.own):
         return

@@ -75,8 +75,7 @@ MARKS: Final = {"new": "+", "changed": "~"}
 def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> None:  # noqa: FBT001  click gives flags so
     """Preview what `job apply` would change. Exits with 5 if there are changes, otherwise 0."""
     folder = open_folder(where)
-    assert folder.project is not None
-    project = folder.project.name
+    project = folder.valid_project.name
     if capture is not None and where.resolve() != folder.root.resolve():
         fail("--capture compares the whole project; omit PATH", USAGE)
     airflow = with_dags(capture) if capture is not None else None
@@ -145,8 +144,7 @@ def _check(client: api.Client, selection: Selection) -> None:
     if errors := selection.errors():
         show_problems(errors, folder)
         fail(f"the jobs cannot be applied: {count(len(errors), 'error')}", REFUSED)
-    assert folder.project is not None
-    unapplied = unapplied_problems(client, folder.project.name, folder, selection.jobs)
+    unapplied = unapplied_problems(client, folder.valid_project.name, folder, selection.jobs)
     show_problems([{**problem, "severity": "warning"} for problem in unapplied], folder)
 
 
@@ -154,8 +152,7 @@ def _planned(client: api.Client, selection: Selection) -> list[api.PlannedJobVie
     """Return what the agent says about each job that may have changed."""
     folder = selection.folder
     jobs = selection.changed
-    assert folder.project is not None
-    project = folder.project.name
+    project = folder.valid_project.name
     settings = own_settings(folder, selection.own)
     found: list[api.PlannedJobView] = []
     with Progress("planning jobs", len(jobs)) as progress:
@@ -281,10 +278,9 @@ def _show(folder: Folder, lines: Iterable[str]) -> None:
         for line in lines:
             formatting.exact(line)
         return
-    assert folder.project is not None
     *changes, summary = lines
     place = f" in {_code(folder.environment)}" if folder.environment else ""
-    formatting.exact(f"### Plan for {_code(folder.project.name)}{place}\n\n{summary}")
+    formatting.exact(f"### Plan for {_code(folder.valid_project.name)}{place}\n\n{summary}")
     if text := "\n".join(changes):
         fence = _longer_fence(text, 3)
         formatting.exact(f"\n{fence}diff\n{text}\n{fence}")
@@ -470,8 +466,7 @@ def confirm_deletions(client: api.Client, selection: Selection, where: Path, *, 
     number = sum(map(len, missing.values()))
     if yes or not number:
         return missing
-    assert selection.folder.project is not None
-    between = _between_jobs(client, selection.folder.project.name, [], missing)
+    between = _between_jobs(client, selection.folder.valid_project.name, [], missing)
     _warn(between["warnings"])
     _warn(one["note"] for one in unused_state_in([between]))
     if not click.confirm(f"Apply the folder and delete {count(number, 'job')}?", err=True):

@@ -29,8 +29,7 @@ def skipping_jobs(selection: Selection) -> dict[str, str]:
 
 def applied_downstreams(client: api.Client, selection: Selection, index: int) -> dict[str, list[str]]:
     """Return the jobs that wait for each of `skipping_jobs` after the apply with this log index."""
-    assert selection.folder.project is not None
-    project = selection.folder.project.name
+    project = selection.folder.valid_project.name
     found = {}
     for name in skipping_jobs(selection):
         graph = client.get(("projects", project, "graph"), job=name, downstream=True, depth=1, min_index=index)
@@ -52,8 +51,7 @@ def skip_warnings(selection: Selection, downstreams: Mapping[str, Sequence[str]]
 
 def _skipped_readers(selection: Selection, name: str, downstreams: Sequence[str]) -> list[str]:
     """Return a job's downstream jobs, except the selected ones that also run after a skip."""
-    assert selection.folder.project is not None
-    node = f"{selection.folder.project.name}/{name}"
+    node = f"{selection.folder.valid_project.name}/{name}"
     readers = set(downstreams)
     for job in selection.jobs:
         if selection.name_of(job) not in readers or (spec := job.file.parsed.job) is None:

@@ -64,10 +64,9 @@ def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
 
 def _request(client: api.Client, selection: Selection, body: api.WarningPlanBody) -> api.WarningPlanView | None:
     """Ask an agent for the warnings. A rejection is printed as a note, because warnings never fail a command."""
-    assert selection.folder.project is not None
     body["unchanged"] = [job["name"] for job in selection.unchanged.values()]
     try:
-        return client.post(("projects", selection.folder.project.name, "warnings", "plan"), body, read_s=APPLY_S)
+        return client.post(("projects", selection.folder.valid_project.name, "warnings", "plan"), body, read_s=APPLY_S)
     except Refused as error:
         reason = error.problems[0]["message"] if error.problems else error.detail
         formatting.note(f"note: the warnings may be incomplete, because the final check failed: {plain(reason)}")

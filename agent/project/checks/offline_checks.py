@@ -363,10 +363,9 @@ def _usable_plugins(folder: Folder) -> dict[str, Plugin]:
 
 def _presets_are_read(folder: Folder) -> bool:
     """Return whether all presets are known: their file exists without errors, or none is named."""
-    assert folder.project is not None
     if not has_errors(folder.problems):
         return True
-    file = folder.name(folder.root / folder.project.preset_path)
+    file = folder.name(folder.root / folder.valid_project.preset_path)
     return not any(
         problem.severity is Severity.ERROR and (problem.file == file or problem.key == "project.preset_path")
         for problem in folder.problems
