@@ -240,11 +240,9 @@ async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView
     return views.jobs_applied(done)
 
 
-@ROUTES.add(
-    "POST",
+@ROUTES.preview(
     f"{_P}/namespaces/{{namespace}}/plan",
     "planJobs",
-    Role.VIEWER,
     Within.NAMESPACE,
     refusals=(409, 422),
     body_bytes_max=JOBS_BODY_BYTES_MAX,
@@ -266,11 +264,9 @@ async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
     return c.PlanView(jobs=plans)
 
 
-@ROUTES.add(
-    "POST",
+@ROUTES.preview(
     f"{_P}/namespaces/{{namespace}}/unchanged",
     "findUnchangedJobs",
-    Role.VIEWER,
     Within.NAMESPACE,
     body_bytes_max=JOBS_BODY_BYTES_MAX,
 )
@@ -282,11 +278,9 @@ async def _find_unchanged(request: web.Request, sent: c.UnchangedBody) -> c.Unch
     return c.UnchangedView(jobs=found)
 
 
-@ROUTES.add(
-    "POST",
+@ROUTES.preview(
     f"{_P}/dependencies/plan",
     "planDependencies",
-    Role.VIEWER,
     Within.IN_PROJECT,
     refusals=(422,),
     body_bytes_max=JOBS_BODY_BYTES_MAX,
@@ -301,14 +295,8 @@ async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -
     return DependencyPlanView(plan.dependencies, warnings, revised.revisions, revised.restates, plan.unused_state)
 
 
-@ROUTES.add(
-    "POST",
-    f"{_P}/warnings/plan",
-    "planWarnings",
-    Role.VIEWER,
-    Within.IN_PROJECT,
-    refusals=(409, 422),
-    body_bytes_max=JOBS_BODY_BYTES_MAX,
+@ROUTES.preview(
+    f"{_P}/warnings/plan", "planWarnings", Within.IN_PROJECT, refusals=(409, 422), body_bytes_max=JOBS_BODY_BYTES_MAX
 )
 async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.WarningPlanView:
     """Preview the warnings from applying jobs."""

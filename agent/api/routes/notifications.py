@@ -11,7 +11,6 @@ from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Routes, Within, context_of
-from agent.runtable.rows.catalog_rows import Role
 from agent.util import ids
 
 ROUTES: Final = Routes()
@@ -53,7 +52,7 @@ async def _list(request: web.Request, parameters: EventsQuery) -> EventsAnswer:
     return EventsAnswer(events=events, waiting=waiting, given_up=given_up, meta=views.meta(context_of(request)))
 
 
-@ROUTES.add("POST", "/api/v1/events/{event}/retry", "retryEvent", Role.OPERATOR, Within.FILTERED, refusals=(409,))
+@ROUTES.operate("/api/v1/events/{event}/retry", "retryEvent", Within.FILTERED, refusals=(409,))
 async def _retry(request: web.Request) -> s.AppliedView:
     """Retry a pending or abandoned notification now."""
     events = context_of(request).service.notifications

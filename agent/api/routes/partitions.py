@@ -13,7 +13,6 @@ from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Routes, Within, catch_up, context_of
 from agent.runtable.indexes import families
-from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.partition_rows import KeyDates, PartitionSet
 from agent.service.auth.caller import Caller
@@ -149,7 +148,7 @@ async def _show(request: web.Request, _parameters: s.ReadQuery) -> PartitionSetV
     return _set(_rows(request), info["project"], info["namespace"], info["set"])
 
 
-@ROUTES.add("POST", _SET, "changePartitions", Role.OPERATOR, Within.NAMESPACE, refusals=(409, 422))
+@ROUTES.operate(_SET, "changePartitions", Within.NAMESPACE, refusals=(409, 422))
 async def _change(request: web.Request, sent: PartitionsBody) -> PartitionsChangedView:
     """Add or remove keys of a partition set."""
     await catch_up(context_of(request).service.context.replica)  # a request that seems to change nothing writes nothing

@@ -20,7 +20,6 @@ from agent.api.server.routing import Routes, Within, context_of
 from agent.days.board.family_rows import grouped_rows
 from agent.days.board.job_board import URGENCY, Board, JobKey, JobState, RecentRun
 from agent.lineage.partitions import family_key
-from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import RUN_FINAL
 from agent.service.auth.reach import UNLIMITED
 from agent.service.jobs.graph import GraphAnswer, NodeView, grouped_graph
@@ -49,11 +48,9 @@ async def _answer(pipeline: Pipeline, request: web.Request) -> p.PipelineAnswer:
     return p.PipelineAnswer(pipeline=await _view(pipeline, request), meta=views.meta(context_of(request)))
 
 
-@ROUTES.add(
-    "POST",
+@ROUTES.operate(
     "/api/v1/projects/{project}/jobs/{job}/pipelines",
     "submitPipeline",
-    Role.OPERATOR,
     Within.JOB,
     idempotency_key=True,
     body_optional=True,
@@ -98,15 +95,7 @@ async def _wait(request: web.Request, parameters: p.PipelineWaitQuery) -> p.Pipe
                 await asyncio.wait(ends, timeout=min(left_s, sse.HEARTBEAT_S))
 
 
-@ROUTES.add(
-    "POST",
-    f"{_P}/cancel",
-    "cancelPipeline",
-    Role.OPERATOR,
-    Within.FILTERED,
-    body_optional=True,
-    refusals=(409,),
-)
+@ROUTES.operate(f"{_P}/cancel", "cancelPipeline", Within.FILTERED, body_optional=True, refusals=(409,))
 async def _cancel(request: web.Request, sent: p.PipelineCancelBody) -> p.AcceptedPipelineAnswer:
     """Cancel all runs in a pipeline."""
     done = await context_of(request).service.pipelines.cancel(
@@ -117,15 +106,7 @@ async def _cancel(request: web.Request, sent: p.PipelineCancelBody) -> p.Accepte
     return await _accepted(done, request)
 
 
-@ROUTES.add(
-    "POST",
-    f"{_P}/retry",
-    "retryPipeline",
-    Role.OPERATOR,
-    Within.FILTERED,
-    body_optional=True,
-    refusals=(409, 410, 413, 422),
-)
+@ROUTES.operate(f"{_P}/retry", "retryPipeline", Within.FILTERED, body_optional=True, refusals=(409, 410, 413, 422))
 async def _retry(request: web.Request, sent: RetryBody) -> p.AcceptedPipelineAnswer:
     """Retry a pipeline's failed runs and their unsuccessful downstream runs."""
     done = await context_of(request).service.pipelines.retry(

@@ -24,7 +24,6 @@ from agent.days.problems.scopes import Scope
 from agent.days.problems.survey.error_lines import SEARCHED_LINES
 from agent.errors import Refusal
 from agent.runtable.indexes import families
-from agent.runtable.rows.catalog_rows import Role
 from agent.service.data_days import DaySpan
 from agent.util.timestamps import milliseconds
 
@@ -140,14 +139,7 @@ def _members_or_job(request: web.Request, project: str, name: str) -> list[str]:
     return members if members and reach(request).has_job(table, (project, members[0])) else [name]
 
 
-@ROUTES.add(
-    "POST",
-    "/api/v1/problems/dismiss",
-    "dismissTicks",
-    Role.OPERATOR,
-    Within.FILTERED,
-    refusals=(409, 413, 422),
-)
+@ROUTES.operate("/api/v1/problems/dismiss", "dismissTicks", Within.FILTERED, refusals=(409, 413, 422))
 async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
     """Dismiss missing or stale ticks, gaps or failed events."""
     service = context_of(request).service

@@ -27,7 +27,6 @@ from agent.lineage.job_keys import path_of
 from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.families import partition_of
-from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Replay, ReplayState
 from agent.runtable.table import Table
 from agent.service.data_days import DaySpan
@@ -260,16 +259,8 @@ async def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
     )
 
 
-@ROUTES.add(
-    "POST",
-    _R,
-    "startRepair",
-    Role.OPERATOR,
-    Within.FILTERED,
-    idempotency_key=True,
-    body_optional=True,
-    status=202,
-    refusals=(409, 422),
+@ROUTES.operate(
+    _R, "startRepair", Within.FILTERED, idempotency_key=True, body_optional=True, status=202, refusals=(409, 422)
 )
 async def _start(request: web.Request, sent: r.RepairBody) -> r.StartedRepairAnswer:
     """Run missing ticks and their downstream ticks, or backfill some days; supports Idempotency-Key."""
@@ -279,15 +270,7 @@ async def _start(request: web.Request, sent: r.RepairBody) -> r.StartedRepairAns
     return r.StartedRepairAnswer(plan=plan, repair=repair, index=done.index, duplicate=done.duplicate)
 
 
-@ROUTES.add(
-    "POST",
-    "/api/v1/repair-plans",
-    "planRepair",
-    Role.VIEWER,
-    Within.FILTERED,
-    body_optional=True,
-    refusals=(409, 422),
-)
+@ROUTES.preview("/api/v1/repair-plans", "planRepair", Within.FILTERED, body_optional=True, refusals=(409, 422))
 async def _plan(request: web.Request, sent: r.RepairBody) -> r.RepairPlanAnswer:
     """Preview a repair or backfill."""
     plan = await context_of(request).service.repairs.plan(_repair_request(request, sent))

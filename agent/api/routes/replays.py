@@ -21,7 +21,6 @@ from agent.api.server.routing import Routes, Within, context_of
 from agent.errors import Refusal
 from agent.runtable.indexes import families
 from agent.runtable.notify.notifications import is_forgotten
-from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Progress, Replay, ReplayJob
 from agent.runtable.runs.replays import parts_of
 from agent.runtable.table import Table
@@ -151,22 +150,13 @@ def _replay_request(request: web.Request, sent: r.ReplayBody) -> ReplayRequest:
     )
 
 
-@ROUTES.add(
-    "POST",
-    _R,
-    "createReplay",
-    Role.OPERATOR,
-    Within.FILTERED,
-    idempotency_key=True,
-    status=202,
-    refusals=(409, 422),
-)
+@ROUTES.operate(_R, "createReplay", Within.FILTERED, idempotency_key=True, status=202, refusals=(409, 422))
 async def _create(request: web.Request, sent: r.ReplayBody) -> r.AcceptedReplayAnswer:
     """Rerun an applied job for past ticks; supports Idempotency-Key."""
     return await _accepted(request, await _replays(request).create(_replay_request(request, sent), caller(request)))
 
 
-@ROUTES.add("POST", "/api/v1/replay-plans", "planReplay", Role.VIEWER, Within.FILTERED, refusals=(409, 422))
+@ROUTES.preview("/api/v1/replay-plans", "planReplay", Within.FILTERED, refusals=(409, 422))
 async def _plan(request: web.Request, sent: r.ReplayBody) -> r.PlanAnswer:
     """Preview a replay."""
     dry_run, refusal = await _replays(request).plan(_replay_request(request, sent), caller(request).rights)
@@ -252,15 +242,7 @@ async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.ReplayAnswer
             await asyncio.wait([request.app[ROW_WATCHERS].next(row.id)], timeout=min(left_s, sse.HEARTBEAT_S))
 
 
-@ROUTES.add(
-    "POST",
-    f"{_REPLAY}/cancel",
-    "cancelReplay",
-    Role.OPERATOR,
-    Within.FILTERED,
-    body_optional=True,
-    refusals=(409,),
-)
+@ROUTES.operate(f"{_REPLAY}/cancel", "cancelReplay", Within.FILTERED, body_optional=True, refusals=(409,))
 async def _cancel(request: web.Request, sent: r.CancelReplayBody) -> r.AcceptedReplayAnswer:
     """Cancel a replay and its unfinished runs."""
     return await _accepted(
@@ -271,15 +253,7 @@ async def _cancel(request: web.Request, sent: r.CancelReplayBody) -> r.AcceptedR
     )
 
 
-@ROUTES.add(
-    "POST",
-    f"{_REPLAY}/resume",
-    "resumeReplay",
-    Role.OPERATOR,
-    Within.FILTERED,
-    body_optional=True,
-    refusals=(409, 410, 413, 422),
-)
+@ROUTES.operate(f"{_REPLAY}/resume", "resumeReplay", Within.FILTERED, body_optional=True, refusals=(409, 410, 413, 422))
 async def _resume(request: web.Request, sent: r.ResumeReplayBody) -> r.AcceptedReplayAnswer:
     """Resume a replay that has stopped."""
     done = await _replays(request).resume(

@@ -10,7 +10,6 @@ from aiohttp import web
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
 from agent.api.server.routing import Routes, Within, context_of
-from agent.runtable.rows.catalog_rows import Role
 from agent.service.actions.run_actions import RunActions
 from agent.service.context import Accepted
 
@@ -63,7 +62,7 @@ class RunPlanAnswer(s.View, frozen=True):
     dependents: list[str]
 
 
-@ROUTES.add("POST", "/api/v1/runs/{run}/plans", "planRunAction", Role.VIEWER, Within.RUN, refusals=(409,))
+@ROUTES.preview("/api/v1/runs/{run}/plans", "planRunAction", Within.RUN, refusals=(409,))
 async def _plan(request: web.Request, sent: RunPlanBody) -> RunPlanAnswer:
     """Preview retrying, clearing, cancelling or marking a run."""
     run_id = request.match_info["run"]

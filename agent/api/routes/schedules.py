@@ -90,14 +90,14 @@ async def _of_day(request: web.Request, days: JobWindows, day: date) -> list[c.D
     return found
 
 
-@ROUTES.add("POST", f"{_P}/schedules/enable", "enableSchedules", Role.OPERATOR, Within.JOBS, refusals=(409, 422))
+@ROUTES.operate(f"{_P}/schedules/enable", "enableSchedules", Within.JOBS, refusals=(409, 422))
 async def _enable(request: web.Request, sent: c.EnableBody) -> s.AppliedView:
     """Enable schedules atomically."""
     schedules = context_of(request).service.schedules
     return views.applied(await schedules.enable(request.match_info["project"], sent.jobs, caller(request)))
 
 
-@ROUTES.add("POST", f"{_P}/schedules/disable", "disableSchedules", Role.OPERATOR, Within.JOBS, refusals=(409, 422))
+@ROUTES.operate(f"{_P}/schedules/disable", "disableSchedules", Within.JOBS, refusals=(409, 422))
 async def _disable(request: web.Request, sent: c.DisableBody) -> s.AppliedView:
     """Disable schedules atomically; existing runs continue."""
     schedules = context_of(request).service.schedules

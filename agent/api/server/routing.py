@@ -170,6 +170,14 @@ class Routes(list[Route]):
         """Add a GET route for any viewer in its scope."""
         return self.add("GET", path, name, Role.VIEWER, scope, **options)
 
+    def preview(self, path: str, name: str, scope: Within, **options: Any) -> Callable[[HandlerT], HandlerT]:
+        """Add a POST route that changes nothing, for any viewer in its scope."""
+        return self.add("POST", path, name, Role.VIEWER, scope, **options)
+
+    def operate(self, path: str, name: str, scope: Within, **options: Any) -> Callable[[HandlerT], HandlerT]:
+        """Add a POST route for any operator in its scope."""
+        return self.add("POST", path, name, Role.OPERATOR, scope, **options)
+
     def admin(self, method: str, path: str, name: str, **options: Any) -> Callable[[HandlerT], HandlerT]:
         """Add a route for cluster admins only."""
         return self.add(method, path, name, Role.ADMIN, Within.CLUSTER, **options)
