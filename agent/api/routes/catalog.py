@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Container
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 from aiohttp import web
@@ -36,6 +36,8 @@ from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
 
 _P = "/api/v1/projects/{project}"
+_N = f"{_P}/namespaces/{{namespace}}"
+_WITH_JOBS: Final[dict[str, Any]] = {"refusals": (409, 422), "body_bytes_max": JOBS_BODY_BYTES_MAX}
 ROUTES: Final = Routes()
 
 
@@ -94,7 +96,7 @@ def _presets(sent: dict[str, c.PresetBody] | None) -> dict[str, dict[str, str]] 
     return None if sent is None else {name: msgspec.to_builtins(preset) for name, preset in sent.items()}
 
 
-@ROUTES.add("PUT", f"{_P}/namespaces/{{namespace}}", "putNamespace", Role.USER, Within.NAMESPACE, refusals=(409, 422))
+@ROUTES.add("PUT", _N, "putNamespace", Role.USER, Within.NAMESPACE, refusals=(409, 422))
 async def _put_namespace(request: web.Request, sent: c.NamespaceSettingsBody) -> s.AppliedView:
     """Replace a namespace's settings, leaving other project settings unchanged."""
     service = context_of(request).service
@@ -191,7 +193,7 @@ async def _show_job(request: web.Request, _parameters: s.ReadQuery) -> c.JobDeta
     )
 
 
-@ROUTES.read(f"{_P}/namespaces/{{namespace}}/jobs", "listJobs", Within.NAMESPACE)
+@ROUTES.read(f"{_N}/jobs", "listJobs", Within.NAMESPACE)
 async def _list_jobs(request: web.Request, _parameters: s.ReadQuery) -> c.JobsView:
     """List a namespace's jobs."""
     return await _jobs(request, request.match_info["namespace"])
@@ -212,15 +214,7 @@ async def _jobs(request: web.Request, namespace: str | None, only: Container[Job
     return c.JobsView(jobs=[views.job(project, name, row, service.schedules) async for name, row in rows], notes=notes)
 
 
-@ROUTES.add(
-    "POST",
-    f"{_P}/namespaces/{{namespace}}/jobs",
-    "applyJobs",
-    Role.USER,
-    Within.NAMESPACE,
-    refusals=(409, 422),
-    body_bytes_max=JOBS_BODY_BYTES_MAX,
-)
+@ROUTES.add("POST", f"{_N}/jobs", "applyJobs", Role.USER, Within.NAMESPACE, **_WITH_JOBS)
 async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView:
     """Apply jobs atomically."""
     service = context_of(request).service
@@ -240,13 +234,7 @@ async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView
     return views.jobs_applied(done)
 
 
-@ROUTES.preview(
-    f"{_P}/namespaces/{{namespace}}/plan",
-    "planJobs",
-    Within.NAMESPACE,
-    refusals=(409, 422),
-    body_bytes_max=JOBS_BODY_BYTES_MAX,
-)
+@ROUTES.preview(f"{_N}/plan", "planJobs", Within.NAMESPACE, **_WITH_JOBS)
 async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
     """Preview the changes from applying jobs."""
     info = request.match_info
@@ -264,12 +252,7 @@ async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
     return c.PlanView(jobs=plans)
 
 
-@ROUTES.preview(
-    f"{_P}/namespaces/{{namespace}}/unchanged",
-    "findUnchangedJobs",
-    Within.NAMESPACE,
-    body_bytes_max=JOBS_BODY_BYTES_MAX,
-)
+@ROUTES.preview(f"{_N}/unchanged", "findUnchangedJobs", Within.NAMESPACE, body_bytes_max=JOBS_BODY_BYTES_MAX)
 async def _find_unchanged(request: web.Request, sent: c.UnchangedBody) -> c.UnchangedView:
     """Find unchanged jobs that do not need uploading (read-only)."""
     info = request.match_info
@@ -295,9 +278,7 @@ async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -
     return DependencyPlanView(plan.dependencies, warnings, revised.revisions, revised.restates, plan.unused_state)
 
 
-@ROUTES.preview(
-    f"{_P}/warnings/plan", "planWarnings", Within.IN_PROJECT, refusals=(409, 422), body_bytes_max=JOBS_BODY_BYTES_MAX
-)
+@ROUTES.preview(f"{_P}/warnings/plan", "planWarnings", Within.IN_PROJECT, **_WITH_JOBS)
 async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.WarningPlanView:
     """Preview the warnings from applying jobs."""
     service = context_of(request).service
@@ -312,7 +293,7 @@ async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.War
     return c.WarningPlanView(warnings=views.problems(found.warnings), notes=found.notes, downstreams=found.downstreams)
 
 
-@ROUTES.add("DELETE", f"{_P}/namespaces/{{namespace}}/jobs/{{job}}", "deleteJob", Role.USER, Within.JOB)
+@ROUTES.add("DELETE", f"{_N}/jobs/{{job}}", "deleteJob", Role.USER, Within.JOB)
 async def _delete_job(request: web.Request) -> c.JobsAppliedView:
     """Delete a job; its runs are kept."""
     info = request.match_info

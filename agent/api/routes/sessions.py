@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import msgspec
 from aiohttp import web
@@ -20,7 +20,7 @@ from agent.service.auth.sessions import NewSession, SessionView
 log = logging.getLogger(__name__)
 
 BODY_BYTES_MAX: Final = 64 * 1024
-NO_STORE: Final = {"Cache-Control": "no-store"}
+_SIGN_IN: Final[dict[str, Any]] = {"headers": {"Cache-Control": "no-store"}, "body_bytes_max": BODY_BYTES_MAX}
 Text = Annotated[str, msgspec.Meta(min_length=1, max_length=4096)]
 ROUTES: Final = Routes()
 
@@ -108,29 +108,14 @@ async def _issuers(request: web.Request) -> IssuersAnswer:
     )
 
 
-@ROUTES.public(
-    "POST",
-    "/api/v1/login/challenge",
-    "beginLogin",
-    headers=NO_STORE,
-    refusals=(422,),
-    body_bytes_max=BODY_BYTES_MAX,
-)
+@ROUTES.public("POST", "/api/v1/login/challenge", "beginLogin", refusals=(422,), **_SIGN_IN)
 async def _begin(request: web.Request, sent: ChallengeBody) -> Challenge:
     """Start an interactive sign-in."""
     await _prepare(request)
     return await context_of(request).service.sign_on.begin(sent.issuer, sent.redirect)
 
 
-@ROUTES.public(
-    "POST",
-    "/api/v1/login/code",
-    "loginWithCode",
-    status=201,
-    headers=NO_STORE,
-    refusals=(409, 422),
-    body_bytes_max=BODY_BYTES_MAX,
-)
+@ROUTES.public("POST", "/api/v1/login/code", "loginWithCode", status=201, refusals=(409, 422), **_SIGN_IN)
 async def _with_code(request: web.Request, sent: CodeBody) -> NewSession:
     """Exchange an authorization code for a twelve-hour token."""
     await _prepare(request)
@@ -138,15 +123,7 @@ async def _with_code(request: web.Request, sent: CodeBody) -> NewSession:
     return await _logged(request, context_of(request).service.sign_on.with_code(sent.issuer, code))
 
 
-@ROUTES.public(
-    "POST",
-    "/api/v1/login/jwt",
-    "loginWithJwt",
-    status=201,
-    headers=NO_STORE,
-    refusals=(409,),
-    body_bytes_max=BODY_BYTES_MAX,
-)
+@ROUTES.public("POST", "/api/v1/login/jwt", "loginWithJwt", status=201, refusals=(409,), **_SIGN_IN)
 async def _with_jwt(request: web.Request, sent: JwtBody) -> NewSession:
     """Exchange a CI job's JWT for a one-hour token."""
     sign_on = context_of(request).service.sign_on
