@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 import click
 
+from agent.cli import api
 from agent.cli.common import REFUSED, USAGE, F, fail, listed
 from agent.client.errors import Refused
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 def _valid_keys(_context: click.Context, _option: click.Parameter, keys: tuple[str, ...]) -> list[str]:

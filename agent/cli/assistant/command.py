@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import click
 
+from agent.cli import api
 from agent.cli.common import USAGE, fail, job_of, online, project_option
 from agent.cli.lazy import Command
 from agent.cli.project.init_source import running_source
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 @click.command(cls=Command)

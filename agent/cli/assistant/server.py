@@ -7,7 +7,7 @@ import io
 import sys
 import threading
 from contextlib import redirect_stderr, redirect_stdout
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from mcp.server import MCPServer
@@ -15,11 +15,9 @@ from mcp.server.mcpserver.exceptions import ToolError
 from mcp.types import ToolAnnotations
 
 from agent import __version__
+from agent.cli import api
 from agent.cli.assistant.tools import Tool, Tools
 from agent.cli.common import client_errors
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 def serve(client: api.Client, project: str, *, allow_runs: bool) -> None:

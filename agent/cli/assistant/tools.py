@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import date
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
+from agent.cli import api
 from agent.cli.assistant.pages import page_of
 from agent.cli.assistant.results import as_json, log_end
 from agent.cli.commands.days import applied_time
@@ -19,9 +20,6 @@ from agent.cli.common import REFUSED, USAGE, environment_name, fail, without
 from agent.cli.project.environment import refuse_run
 from agent.cli.project.project_settings import settings_of
 from agent.cli.terminal.formatting import asks
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 TABLES_MAX: Final = 200
 QUESTIONS_MAX: Final = 5000  # the most that the API lists

@@ -5,16 +5,14 @@ from __future__ import annotations
 import sys
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
+from agent.cli import api
 from agent.cli.common import RUN_FAILED, USAGE, count, fail, format_option, online, show_applied
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 FILE: Final = ("access", "file")
 MAY: Final = {

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import click
 
+from agent.cli import api
 from agent.cli.commands.named_run import find
 from agent.cli.common import (
     REFUSED,
@@ -24,9 +24,6 @@ from agent.cli.completion import instances, runs_and_jobs
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 from prime._contract import APPROVE, REJECT
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 LIMIT_MAX = 5000  # of the route
 SHOWN = 200  # characters of a question in the list

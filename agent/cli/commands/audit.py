@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import click
 
+from agent.cli import api
 from agent.cli.common import format_option, online
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 @click.group(cls=LazyGroup)

@@ -5,10 +5,11 @@ from __future__ import annotations
 import sys
 from collections.abc import Collection
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final
+from typing import IO, Final
 
 import click
 
+from agent.cli import api
 from agent.cli.common import (
     RUN_FAILED,
     USAGE,
@@ -32,9 +33,6 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
 from agent.client.errors import ClientError, Refused
 from agent.util.text import file_text
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 PATH: Final = click.Path(exists=True, path_type=Path)
 

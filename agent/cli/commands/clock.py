@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
 
 import click
 
+from agent.cli import api
 from agent.cli.common import RUN_FAILED, USAGE, fail, format_option, online
 from agent.cli.terminal import formatting
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 @click.command()

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import date, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
+from agent.cli import api
 from agent.cli.commands.days import option_of_a_day, zones_of_choice
 from agent.cli.common import USAGE, fail, folder_here, format_option, online, project_name
 from agent.cli.families import partitions_option
@@ -15,9 +16,6 @@ from agent.cli.lazy import Command
 from agent.cli.option_types import Day, now, resolved
 from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.day_grid import grid_lines
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 DAYS: Final = 14
 DAYS_MAX: Final = 100  # the limit of the API

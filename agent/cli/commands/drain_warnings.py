@@ -5,16 +5,14 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from agent.cli import api
 from agent.cli.common import LISTED_MAX, REFUSED, count, fail, listed
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import INTERRUPTED
 from agent.client.errors import ClientError, Refused
 from agent.util.kept_names import keys_in
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 AGAIN_S: Final = 1.0
 PAGE: Final = 1000  # runs

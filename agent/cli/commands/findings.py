@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from agent.cli import api
 from agent.cli.common import count
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 def findings_of(response: api.ProblemsAnswer) -> list[api.FindingView]:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING
 
 import click
 
+from agent.cli import api
 from agent.cli.common import USAGE, count, fail, format_option, online, project_name, project_option
 from agent.cli.completion import applied_jobs
 from agent.cli.families import member_option
@@ -14,9 +14,6 @@ from agent.cli.lazy import Command
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
 from agent.util.text import listed
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 @click.command("code", cls=Command)

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 import click
 
+from agent.cli import api
 from agent.cli.common import USAGE, fail, format_option, online
 from agent.cli.terminal import formatting
 from agent.util import booleans
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 HOUR_S: Final = 3600
 MIB: Final = 2**20

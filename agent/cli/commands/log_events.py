@@ -6,10 +6,9 @@ import base64
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-if TYPE_CHECKING:
-    from agent.cli import api
+from agent.cli import api
 
 LINE_MAX: Final = 64 * 1024  # characters kept of a line without an end
 _OVERWRITTEN: Final = rb"\A.*\r(?=[^\r])"

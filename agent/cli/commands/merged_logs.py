@@ -5,16 +5,13 @@ from __future__ import annotations
 import heapq
 import sys
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from agent.cli import api
 from agent.cli.commands.follow import GAP
 from agent.cli.commands.log_events import LINE_MAX, line_bytes, log_events
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused
-
-if TYPE_CHECKING:
-    from agent.cli import api
-
 
 AT_ONCE = 50  # instances whose output is merged: each takes a connection
 Instance = tuple[str, str]  # (run id, name of the instance)

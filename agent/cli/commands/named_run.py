@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import functools
 import re
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 import click
 
+from agent.cli import api
 from agent.cli.commands.days import option_of_a_day, period_of_days, zones_of_job
 from agent.cli.common import REFUSED, USAGE, F, fail, job_of, online
 from agent.cli.completion import runs_and_jobs
@@ -16,9 +17,6 @@ from agent.cli.option_types import Day, resolved
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused
 from agent.util.ids import ALPHABET, CHARACTERS, PIPELINE
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 IDS: Final = (
     "A run ID can be shortened to its first 4 or more characters. A job name selects its latest run. "

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 import click
 
+from agent.cli import api
 from agent.cli.common import USAGE, fail, online
 from agent.cli.completion import applied_jobs
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 @click.command("open")

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
+from agent.cli import api
 from agent.cli.common import count
 from agent.cli.terminal import formatting
 from agent.cli.terminal.suggestions import completed
 from agent.util.text import listed
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 _NAMES_MAX: Final = 50
 _CAUSES: Final = {

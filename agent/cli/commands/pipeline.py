@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
+from agent.cli import api
 from agent.cli.commands.follow import WAIT_S, Follower, Screen, heads, leave, warn_if_dropped
 from agent.cli.common import RUN_FAILED, USAGE, WENT_WELL, count, fail, listed
 from agent.cli.terminal import formatting
 from agent.util.ids import PIPELINE
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 LOOK_S: Final = 1  # seconds until a change is shown, at most
 CAUSE_S: Final = 5  # seconds that a run is held back, at most, until each run that it waited for has been shown

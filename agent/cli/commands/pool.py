@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import click
 
+from agent.cli import api
 from agent.cli.common import (
     list_format_option,
     online,
@@ -17,9 +18,6 @@ from agent.cli.common import (
 )
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 @click.group(cls=LazyGroup)

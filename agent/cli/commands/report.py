@@ -7,18 +7,16 @@ import platform
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
 from agent import __version__
+from agent.cli import api
 from agent.cli.common import USAGE, fail, online
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused, Unreachable
 from agent.util.timestamps import timestamp
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 PROBLEMS_MAX: Final = 200
 LEFT_OUT: Final = "(left out)"

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from itertools import starmap, zip_longest
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
 
+from agent.cli import api
 from agent.cli.common import (
     USAGE,
     count,
@@ -27,9 +28,6 @@ from agent.cli.families import applied_families, member_option, members_of, part
 from agent.cli.lazy import Command, LazyGroup
 from agent.cli.option_types import TIME, TIME_OR_EMPTY, Time, duration_type, period_of_ticks
 from agent.cli.terminal import formatting, job_groups
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 BATCH: Final = 1000  # jobs in one request
 PAGE_MAX: Final = 1000  # schedules in one response

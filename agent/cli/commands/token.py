@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
+from agent.cli import api
 from agent.cli.api_choices import ROLES
 from agent.cli.common import USAGE, exit_on, fail, format_option, list_format_option, online, show_applied
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import duration_type
 from agent.cli.terminal import formatting
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 FILE: Final = click.Path(dir_okay=False, path_type=Path)
 

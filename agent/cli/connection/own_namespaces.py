@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from agent.cli import api
 from agent.client.errors import Refused
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 WRITERS: Final = frozenset({"user", "admin"})
 

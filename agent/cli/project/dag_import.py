@@ -7,8 +7,9 @@ import zlib
 from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from agent.cli import api
 from agent.cli.terminal import formatting
 from agent.client.errors import ClientError, Refused
 from agent.project.airflow.imports import DagImport, Imported
@@ -19,9 +20,6 @@ from agent.project.layout import PROJECT_FILE
 from agent.project.requests import APPLY_S, job_body, send_jobs
 from agent.runtable import levels
 from prime._dag_contract import FACTS, FACTS_OFFSET
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 FACTS_BYTES_MAX: Final = 128 * 1024 * 1024  # P12
 _WAIT_S: Final = 10

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from agent.cli import api
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.jobspec import JobSpec
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 LIKE: Final = 0.6  # the share of lines that the specs of like jobs have in common
 

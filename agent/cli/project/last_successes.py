@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from agent.cli import api
 from agent.cli.common import USAGE, count, fail
 from agent.cli.project.captures import with_dags
 from agent.cli.terminal import formatting
@@ -16,9 +17,6 @@ from agent.cli.terminal.streams import plain
 from agent.project.airflow.capture.content import CapturedDag, Success
 from agent.project.airflow.listed_runs import tick_ending_at
 from prime._dag_contract import job_name
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 def import_successes(client: api.Client, project: str, file: Path, only: str | None) -> None:

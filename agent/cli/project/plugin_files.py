@@ -5,8 +5,8 @@ from __future__ import annotations
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from agent.cli import api
 from agent.cli.common import REFUSED, USAGE, fail, listed, problem_view
 from agent.client.errors import Refused
 from agent.jobspec.errors import Problem
@@ -16,9 +16,6 @@ from agent.plugins import FILE_PREFIX, program_file, shipped, shipped_files
 from agent.project.checks.offline_checks import plugins_named
 from agent.project.folder import Folder, FolderJob
 from agent.project.layout import PLUGINS
-
-if TYPE_CHECKING:
-    from agent.cli import api
 
 
 def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
