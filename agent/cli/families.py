@@ -10,7 +10,7 @@ import click
 
 from agent.cli import api
 from agent.cli.common import REFUSED, USAGE, F, fail, listed
-from agent.client.errors import Refused
+from agent.client.errors import suppress_refused
 
 
 def _valid_keys(_context: click.Context, _option: click.Parameter, keys: tuple[str, ...]) -> list[str]:
@@ -52,12 +52,9 @@ def member_option(*parameters: str) -> Callable[[F], F]:
 
 def applied_families(client: api.Client, project: str) -> list[api.FamilyView]:
     """Return a project's families, including those without keys."""
-    try:
+    with suppress_refused(403, 404):  # a new project has none, and agents before 0.28.0 lack the route
         return client.get(("projects", project, "partitions"))["families"]
-    except Refused as error:
-        if error.status not in (403, 404):  # a new project has none, and agents before 0.28.0 lack the route
-            raise
-        return []
+    return []
 
 
 def members_of(

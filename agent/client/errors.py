@@ -8,6 +8,7 @@ ClientError
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from typing import Any
 
 
@@ -29,3 +30,13 @@ class Refused(ClientError):
         self.detail = detail
         self.problems = tuple(problems)
         self.project = project  # set with unknown_project and unknown_job
+
+
+class suppress_refused(AbstractContextManager[None]):  # noqa: N801  named like `contextlib.suppress`
+    """Leave the block quietly after a refusal with one of these codes or statuses. Other refusals pass."""
+
+    def __init__(self, *reasons: str | int) -> None:
+        self._reasons = reasons
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        return isinstance(error, Refused) and (error.code in self._reasons or error.status in self._reasons)

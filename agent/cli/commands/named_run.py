@@ -15,7 +15,7 @@ from agent.cli.completion import runs_and_jobs
 from agent.cli.families import member_option
 from agent.cli.option_types import Day, resolved
 from agent.cli.terminal import formatting
-from agent.client.errors import Refused
+from agent.client.errors import suppress_refused
 from agent.util.ids import ALPHABET, CHARACTERS, PIPELINE
 
 IDS: Final = (
@@ -137,9 +137,6 @@ def _latest(client: api.Client, text: str, default_project: str | None) -> api.R
 
 def _begins_so(client: api.Client, text: str) -> str | None:
     """Return the id of the run that begins with the text, None if there is none."""
-    try:
+    with suppress_refused("unknown_run"):
         return client.get(("runs", text))["run"]["id"]
-    except Refused as error:
-        if error.code != "unknown_run":
-            raise
-        return None
+    return None

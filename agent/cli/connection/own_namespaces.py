@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from agent.cli import api
-from agent.client.errors import Refused
+from agent.client.errors import suppress_refused
 
 WRITERS: Final = frozenset({"user", "admin"})
 
@@ -30,9 +30,6 @@ def own_namespaces(client: api.Client, project: str) -> Own:
 
 def _grants(client: api.Client) -> list[str]:
     """Return the caller's grants. Agents of 0.4.0 send none, and those of 0.1.0 lack the route."""
-    try:
+    with suppress_refused(404):
         return list(client.get(("me",)).get("grants", ()))
-    except Refused as error:
-        if error.status != 404:
-            raise
-        return []
+    return []

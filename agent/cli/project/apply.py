@@ -13,7 +13,7 @@ from agent.cli.project.environment import refuse_other, show_unexpanded
 from agent.cli.project.project_settings import Change, applied_settings, changes_of, lines_of, note_kept, own_settings
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
-from agent.client.errors import Refused
+from agent.client.errors import Refused, suppress_refused
 from agent.project.requests import APPLY_S, EXECUTABLE, JOBS_MAX, archives_of, job_body, send_jobs
 
 if TYPE_CHECKING:
@@ -73,16 +73,13 @@ def _apply_batch(
     found = [selection.unchanged[job.file.path] for job in jobs if job.file.path in selection.unchanged]
     if not found:
         return [_post(client, jobs, selection, options)]
-    try:
+    with suppress_refused("jobs_changed"):
         unchanged = {job["name"]: job["digest"] for job in found}
         response = _post(client, jobs, selection, {**options, "unchanged": unchanged})
-    except Refused as error:
-        if error.code != "jobs_changed":
-            raise
-        for job in jobs:
-            selection.unchanged.pop(job.file.path, None)
-        return [_post(client, batch, selection, options) for _namespace, batch in batches_of(jobs)]
-    return [{**response, "jobs": list(map(selection.name_of, jobs))}]  # in the order of the folder
+        return [{**response, "jobs": list(map(selection.name_of, jobs))}]  # in the order of the folder
+    for job in jobs:
+        selection.unchanged.pop(job.file.path, None)
+    return [_post(client, batch, selection, options) for _namespace, batch in batches_of(jobs)]
 
 
 def skipped_job_notes(responses: Sequence[api.JobsAppliedView], selection: Selection) -> list[str]:
@@ -304,14 +301,10 @@ def unapplied_match_notes(client: api.Client, selection: Selection) -> list[str]
     for file in folder.job_files():
         if file.path in paths or changed.isdisjoint(file.matches) or (job := file.parsed.job) is None:
             continue
-        try:
+        with suppress_refused(HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
             applied = client.get(("projects", folder.valid_project.name, "jobs", job.name))["spec"]["dependencies"]
-        except Refused as error:
-            if error.status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
-                raise
-            continue
-        if new := sorted(changed.intersection(file.parsed.by_pattern) - {one["job"] for one in applied}):
-            notes.append(f"a pattern in {job.name} matches {listed(new)}; reapply {job.name} to add the dependency")
+            if new := sorted(changed.intersection(file.parsed.by_pattern) - {one["job"] for one in applied}):
+                notes.append(f"a pattern in {job.name} matches {listed(new)}; reapply {job.name} to add the dependency")
     return notes
 
 

@@ -47,7 +47,7 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.cli.terminal.streams import plain
 from agent.cli.terminal.suggestions import completed
-from agent.client.errors import Refused
+from agent.client.errors import Refused, suppress_refused
 from agent.jobspec.job_patterns import is_pattern
 from agent.project.requests import APPLY_S
 from agent.util.collector import rare_collections
@@ -486,15 +486,10 @@ def delete_jobs(
     deleted = {}
     for namespace, names in jobs.items():
         for name in names:
-            try:
-                response = client.delete(("projects", project, "namespaces", namespace, "jobs", name))
-            except Refused as error:
-                if error.code != "unknown_job":
-                    raise
-                continue
-            deleted[name] = response
-            for text in response["notes"]:
-                formatting.note(f"note: {name}: {plain(text)}")
+            with suppress_refused("unknown_job"):
+                deleted[name] = client.delete(("projects", project, "namespaces", namespace, "jobs", name))
+                for text in deleted[name]["notes"]:
+                    formatting.note(f"note: {name}: {plain(text)}")
     return deleted
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from agent.cli import api
 from agent.cli.common import REFUSED, USAGE, fail, listed, problem_view
-from agent.client.errors import Refused
+from agent.client.errors import Refused, suppress_refused
 from agent.jobspec.errors import Problem
 from agent.jobspec.files.instance import INSTANCE_EXPECTED, INSTANCE_NAME
 from agent.jobspec.files.plugin import BUILTIN
@@ -60,13 +60,9 @@ def unapplied_problems(
     own = {*folder.plugins, *folder.broken_plugins} & shipped_files().keys()
     if not own:
         return []
-    try:
-        own -= {
-            one["name"] for one in client.get(("projects", project, "plugins"))["plugins"] if not one.get("shipped")
-        }
-    except Refused as error:
-        if error.code != "unknown_project":
-            raise
+    with suppress_refused("unknown_project"):
+        applied = client.get(("projects", project, "plugins"))["plugins"]
+        own -= {one["name"] for one in applied if not one.get("shipped")}
     if not own:
         return []
     problems = []
