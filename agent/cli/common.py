@@ -408,7 +408,7 @@ def environment_of(folder: Folder | None) -> Environment | None:
 
     environments, problems = read_environments(folder)
     if has_errors(problems):
-        show_problems([problem_view(problem) for problem in problems], folder)
+        show_problems(problems, folder)
         fail(f"{ENVIRONMENTS_FILE} has errors", USAGE)
     if name not in environments:
         fail(no_environment(name, environments), USAGE)
@@ -457,7 +457,7 @@ def checked(folder: Folder) -> Folder:
     if has_errors(folder.problems):
         from agent.project.checks.offline_checks import folder_problems
 
-        show_problems([problem_view(problem) for problem in folder_problems(folder)], folder)
+        show_problems(folder_problems(folder), folder)
         fail("the project folder has errors", USAGE)
     assert folder.project is not None
     return folder
@@ -494,17 +494,18 @@ def problem_view(problem: Problem) -> api.ProblemView:
     }
 
 
-def show_problems(problems: Iterable[api.ProblemView], folder: Folder | None) -> None:
+def show_problems(problems: Iterable[Problem | api.ProblemView], folder: Folder | None) -> None:
     """Print problems to stderr, with file names relative to the current folder."""
     formatting.problems(placed(problems, folder))
 
 
-def placed(problems: Iterable[api.ProblemView], folder: Folder | None) -> list[api.ProblemView]:
-    """Return the problems with file names relative to the current folder. A Python keyword gets one error."""
+def placed(problems: Iterable[Problem | api.ProblemView], folder: Folder | None) -> list[api.ProblemView]:
+    """Return problems in their JSON form, with file names relative to the current folder. A keyword gets one error."""
     found: dict[object, api.ProblemView] = {}
     for number, problem in enumerate(problems):
-        shown = _placed(problem, folder) if folder and problem["file"] else problem
-        found.setdefault((shown["file"], shown["message"]) if _keyword_of(problem) else number, shown)
+        view = problem if isinstance(problem, dict) else problem_view(problem)
+        shown = _placed(view, folder) if folder and view["file"] else view
+        found.setdefault((shown["file"], shown["message"]) if _keyword_of(view) else number, shown)
     return list(found.values())
 
 

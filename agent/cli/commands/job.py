@@ -49,7 +49,6 @@ from agent.cli.common import (
     online,
     open_folder,
     placed,
-    problem_view,
     project_name,
     project_option,
     python_option,
@@ -260,9 +259,9 @@ def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[FolderJ
     folder = load_project(root) if root is not None else Folder(file.parent)
     job = _from_stdin(folder) if file == STDIN else folder.job(file)
     if has_errors(folder.problems):
-        show_problems([problem_view(problem) for problem in folder.problems], folder)
+        show_problems(folder.problems, folder)
         fail(f"{file} cannot be run", USAGE)
-    show_problems([problem_view(problem) for problem in folder.ignored], folder)
+    show_problems(folder.ignored, folder)
     project = project or (folder.project.name if folder.project is not None else ADHOC)
     if root is not None:
         refuse_unapplied(client, project, load_folder(root), [job])
@@ -275,7 +274,7 @@ def _adhoc_timing(client: api.Client, project: str, job: FolderJob) -> Bundle:
 
     spec = job.file.parsed.job
     if spec is None:
-        show_problems(map(problem_view, job.file.parsed.problems), None)
+        show_problems(job.file.parsed.problems, None)
         fail(f"{job.file.path} cannot be run", REFUSED)
     presets = client.get(("projects", project))["presets"] if spec.task.window and spec.task.window.preset else {}
     return timing_bundle(spec, project, job.namespace, presets)
@@ -541,7 +540,7 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
         from agent.project.airflow.imports import Imported
 
         if folder.project is None or not any(one.airflow and one.airflow.mounts for one in folder.project.namespaces):
-            show_problems(map(problem_view, folder.problems), folder)
+            show_problems(folder.problems, folder)
             fail("--secrets requires airflow.mounts; `job apply` imports all other DAG files without secrets", USAGE)
         values = {name: value for file in secrets for name, value in secrets_in(file).items()}
         folder.dag_importing = lambda order: Imported(order.run_here(values if order.source.mounts else {}))
@@ -558,8 +557,8 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
     dags = dag_report(folder, jobs, report.problems, below)
     if not folder.is_project and not report.jobs and not report.problems:
         fail(f"there is nothing to check: {no_project(where)}", USAGE)
-    errors = placed([problem_view(problem) for problem in report.of(Severity.ERROR)], folder)
-    warnings = placed([problem_view(problem) for problem in report.of(Severity.WARNING)], folder)
+    errors = placed(report.of(Severity.ERROR), folder)
+    warnings = placed(report.of(Severity.WARNING), folder)
     if formatting.wants_document():
         lists = {"errors": errors, "warnings": warnings}
         views = {

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from agent.cli.commands.local_job import checked
-from agent.cli.common import RUN_FAILED, USAGE, count, fail, open_folder, problem_view, show_problems
+from agent.cli.common import RUN_FAILED, USAGE, count, fail, open_folder, show_problems
 from agent.cli.lazy import Command
 from agent.cli.project.environment import environment_option
 from agent.cli.terminal import formatting
@@ -47,7 +47,7 @@ def install(target: Path) -> None:
     problems = [*folder_problems(folder), *folder.dag_problems()]
     problems += (problem for job in jobs for problem in job.file.parsed.problems)
     if has_errors(problems):
-        show_problems([problem_view(problem) for problem in problems], folder)
+        show_problems(problems, folder)
         fail("nothing was installed, because the project has errors", RUN_FAILED)
     target = target.resolve()
     try:

@@ -8,18 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from agent.cli.commands.submission import assets_of, config_of, interval_of, local_params
-from agent.cli.common import (
-    RUN_FAILED,
-    USAGE,
-    count,
-    exit_on,
-    fail,
-    in_environment,
-    listed,
-    open_folder,
-    problem_view,
-    show_problems,
-)
+from agent.cli.common import RUN_FAILED, USAGE, count, exit_on, fail, in_environment, listed, open_folder, show_problems
 from agent.cli.option_types import Time
 
 if TYPE_CHECKING:
@@ -108,7 +97,7 @@ def find(name: str, *, keeps_imports: bool = False) -> tuple[Folder, FolderJob, 
     try:
         job, spec = checked(folder, lambda: find_job(folder, name))
     except NoSuchJob as error:
-        show_problems([problem_view(problem) for problem in error.problems], folder)
+        show_problems(error.problems, folder)
         fail(str(error), USAGE)
     return folder, job, spec
 
@@ -130,10 +119,10 @@ def checked(folder: Folder, work: Callable[[], T]) -> T:
     try:
         return work()
     except SpecError as error:
-        show_problems([problem_view(problem) for problem in error.problems], folder)
+        show_problems(error.problems, folder)
         errors = sum(problem.severity is Severity.ERROR for problem in error.problems)
         fail(f"the job has {count(errors, 'error')}", RUN_FAILED)
     except ValueError as error:
         # A missing plugin may be one whose file could not be read.
-        show_problems([problem_view(problem) for problem in folder_problems(folder)], folder)
+        show_problems(folder_problems(folder), folder)
         fail(str(error), RUN_FAILED)

@@ -27,7 +27,6 @@ from agent.cli.common import (
     format_option,
     no_environment,
     open_folder,
-    problem_view,
     python_option,
     show_problems,
 )
@@ -176,7 +175,7 @@ def _environment(folder: Folder, name: str) -> Environment:
     from agent.project.layout import ENVIRONMENTS_FILE
 
     environments, problems = read_environments(folder)
-    show_problems([problem_view(problem) for problem in problems], folder)
+    show_problems(problems, folder)
     if has_errors(problems):
         fail(f"{ENVIRONMENTS_FILE} has errors", USAGE)
     if not name and TEST not in environments:
@@ -246,7 +245,7 @@ def _check(folder: Folder, chosen: Selected, changed_since: str | None) -> None:
     """Show the problems of the test files. Exits with code 2 if they have errors, or if no test is selected."""
     from agent.jobspec.errors import has_errors
 
-    show_problems([problem_view(problem) for problem in chosen.problems], folder)
+    show_problems(chosen.problems, folder)
     if has_errors(chosen.problems):
         fail("nothing was tested: correct the test files first", USAGE)
     if not chosen.cases and changed_since is not None:

@@ -204,7 +204,7 @@ class Applier:
         unreadable = {*errors} - self._imported(folder, watch)
         unused = unused_variables(folder, list(jobs.values()), folder.environment) if folder.environment else ()
         ignored = [*folder.ignored, *unused]
-        show_problems([problem_view(problem) for problem in ignored if problem not in self._ignored], folder)
+        show_problems([problem for problem in ignored if problem not in self._ignored], folder)
         self._ignored = set(ignored)
         read = self._read(folder, jobs.values(), watch)
         before = self._applied.jobs
@@ -262,7 +262,7 @@ class Applier:
             if has_errors(problems):
                 self._refuse(folder, file, None, [problem_view(problem) for problem in problems])
             else:
-                show_problems([problem_view(one) for one in problems if one not in self._of_dags], folder)
+                show_problems([one for one in problems if one not in self._of_dags], folder)
         self._of_dags = set(folder.dag_problems())
         return {problem for result in folder.importer.results.values() for problem in result.problems}
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from agent.cli.common import REFUSED, F, environment_name, fail, folder_here, problem_view, show_problems
+from agent.cli.common import REFUSED, F, environment_name, fail, folder_here, show_problems
 from agent.cli.lazy import ENVIRONMENT, IMAGE, SharedOption
 from agent.cli.terminal import formatting
 
@@ -72,7 +72,7 @@ def show_unexpanded(folder: Folder) -> None:
     problems = read_environments(folder)[1] if folder.environment else ()
     own = [problem for problem in problems if problem.key.startswith(f"{folder.environment}.variables.")]
     warnings = [problem for problem in (*folder.problems, *own) if problem.code is Code.NOT_EXPANDED]
-    show_problems([problem_view(problem) for problem in warnings], folder)
+    show_problems(warnings, folder)
 
 
 def show_unused(folder: Folder, jobs: Sequence[FolderJob]) -> None:
@@ -80,7 +80,7 @@ def show_unused(folder: Folder, jobs: Sequence[FolderJob]) -> None:
     from agent.project.unused_variables import unused_variables
 
     if folder.environment:
-        show_problems([problem_view(one) for one in unused_variables(folder, jobs, folder.environment)], folder)
+        show_problems(unused_variables(folder, jobs, folder.environment), folder)
 
 
 def refuse_other(applied: api.ProjectView | None, folder: Folder, own: Own, *, switch: bool) -> None:

@@ -230,9 +230,7 @@ def _refuse_errors(selection: Selection, where: Path) -> None:
         errors = selection.errors()
         show_problems(errors, folder)
         fail(f"nothing was applied: {count(len(errors), 'error')}", REFUSED)
-    show_problems(
-        [problem_view(problem) for problem in (*folder.ignored, *folder.dag_problems(selection.below))], folder
-    )
+    show_problems((*folder.ignored, *folder.dag_problems(selection.below)), folder)
     for job in changed:
         if not job.namespace:
             fail(f"{folder.shown(job.file.path)} is outside all namespaces in {folder.shown('optimus.yaml')}", USAGE)

@@ -22,7 +22,6 @@ from agent.cli.common import (
     open_folder,
     placed,
     plan_format_option,
-    problem_view,
     python_option,
     show_problems,
     without,
@@ -445,7 +444,7 @@ def _names_in(folder: Folder) -> set[str]:
     for job in folder.jobs():
         parsed = job.file.parsed
         if parsed.job is None:
-            show_problems([problem_view(problem) for problem in parsed.problems], folder)
+            show_problems(parsed.problems, folder)
             fail(f"{folder.shown(job.file.path)} has errors, so prime cannot tell which jobs were removed", REFUSED)
         names.add(parsed.job.name)
     return names
