@@ -41,18 +41,9 @@ ASSUME_STOPPED: Final = click.option(
 FILE: Final = click.argument("file", metavar="FILE", type=click.Path(dir_okay=False, path_type=Path))
 
 
-@click.group(cls=LazyGroup)
+@click.group(cls=LazyGroup, commands=[init, snapshot, resume, recover, limits, clock, report])
 def cluster() -> None:
     """Manage a cluster's agents, limits, snapshots and key."""
-
-
-cluster.add_command(init)
-cluster.add_command(snapshot)
-cluster.add_command(resume)
-cluster.add_command(recover)
-cluster.add_command(limits)
-cluster.add_command(clock)
-cluster.add_command(report)
 
 
 @cluster.command()

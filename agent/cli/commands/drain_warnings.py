@@ -147,11 +147,9 @@ def wait_until_archived(client: api.Client, agent: str, limit_s: float, *, lose:
     while True:
         try:
             state = client.get(("cluster", "agents", agent, "archive"))
-        except Refused as error:
-            if error.status == 404:
+        except ClientError as error:
+            if isinstance(error, Refused) and error.status == 404:
                 raise
-            return f"{agent} does not report its output: what is not archived is lost with it"
-        except ClientError:
             return f"{agent} does not report its output: what is not archived is lost with it"
         outputs = count(state["outputs"], "output")
         if not state["outputs"]:

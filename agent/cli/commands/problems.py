@@ -191,19 +191,16 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     lines += _groups_and_models(response, names, whole=whole)
     events = response.get("failed_events", [])  # older agents do not send them
     ending = response.get("ending_schedules", [])
-    projects = {one["project"] for one in entries} | {one["project"] for one in events}
-    projects |= {one["project"] for one in ending}
     doubts = response.get("grouped_doubtful") or response.get("doubtful_ticks", [])
-    projects |= {doubt["project"] for doubt in doubts}
     callbacks = response.get("failed_callbacks", [])
-    projects |= {callback["project"] for callback in callbacks}
     uncovered = response.get("grouped_uncovered") or response.get("uncovered", [])
-    projects |= {entry["project"] for entry in uncovered}
+    everything: list[OfJob] = [*entries, *events, *ending, *doubts, *callbacks, *uncovered]
+    names = _Names(with_project=len({entry["project"] for entry in everything}) > 1)
     for entry in uncovered:
-        lines += ["", *_gaps(entry, _Names(with_project=len(projects) > 1))]
+        lines += ["", *_gaps(entry, names)]
     for doubt in doubts:
-        lines += ["", *_doubt(doubt, _Names(with_project=len(projects) > 1))]
-    lines += _without_ticks(response, _Names(with_project=len(projects) > 1))
+        lines += ["", *_doubt(doubt, names)]
+    lines += _without_ticks(response, names)
     click.echo("\n".join(lines).strip("\n"))
     if whole:
         click.echo()
