@@ -102,7 +102,7 @@ def read_secrets(reader: Reader) -> dict[str, Secret]:
 
 def enter(folder: Folder, environment: Environment) -> None:
     """Give a folder the variables of an environment, for all that is then checked, rendered or applied."""
-    folder.valid_project = _with_variables(folder.valid_project, environment.variables)
+    folder.project = _with_variables(folder.valid_project, environment.variables)
     folder.environment = environment.name
 
 
