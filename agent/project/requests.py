@@ -5,15 +5,12 @@ from __future__ import annotations
 import base64
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from agent.client.errors import Refused
-from agent.project.folder import entries_of
+from agent.project.folder import Folder, FolderJob, JobOnDisk, entries_of
 from agent.project.job_digests import job_digest
-
-if TYPE_CHECKING:
-    from agent.project.folder import Folder, FolderJob, JobOnDisk
-    from agent.project.sent_files import Packed
+from agent.project.sent_files import Packed
 
 T = TypeVar("T")
 EXECUTABLE: Final = "executable"  # key of a job in a request, unknown to agents of 0.1.0

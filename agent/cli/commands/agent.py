@@ -6,8 +6,10 @@ import asyncio
 import json
 import logging
 import os
+import shutil
 import time
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 import click
 
@@ -17,13 +19,10 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.systems import is_linux, refuse_agent
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused, Unreachable
+from agent.config.settings import AgentConfig
+from agent.errors import AgentRemoved, ConfigError, PrimeError
 from agent.util import logging as log_lines
 from agent.util.collector import short_collections, uncollected
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from agent.config.settings import AgentConfig
 
 log = logging.getLogger(__name__)
 
@@ -104,7 +103,6 @@ def _unready(file: Path | None) -> tuple[str, int] | None:
 
 def _named_hosts() -> list[str]:
     from agent.cli.connection.target import read_hosts
-    from agent.errors import ConfigError
 
     with exit_on(ConfigError):
         return read_hosts(os.environ["PRIME_HOST"], "PRIME_HOST ")
@@ -116,7 +114,6 @@ def run_agent(config: AgentConfig, started: Any = None) -> None:
         from agent.daemon.installation import keep_in_memory
         from agent.daemon.main import serve
     from agent.cluster.open_files import raise_small_limit
-    from agent.errors import AgentRemoved, PrimeError
     from agent.store.errors import StoreError
     from agent.util.timed_loop import TimedLoop
     from consensus.errors import LogError
@@ -139,8 +136,6 @@ def run_agent(config: AgentConfig, started: Any = None) -> None:
 
 def _disk_full_remark(folder: Path) -> str:
     """Return a remark if the disk is full. Not every error says so: SQLite calls it an I/O error."""
-    import shutil
-
     try:
         full = shutil.disk_usage(folder).free < DISK_FULL_BYTES
     except OSError:  # the folder does not exist

@@ -16,6 +16,7 @@ from agent.cli.option_types import duration_type
 from agent.cli.terminal import formatting
 from agent.config.settings import SETTINGS, Fault, Setting
 from agent.config.types import text_of
+from agent.errors import PrimeError
 
 if TYPE_CHECKING:
     from agent.config.settings import AgentConfig
@@ -78,7 +79,6 @@ def _part_faults(config: AgentConfig) -> Iterator[Fault]:
     from agent.api.tls import certificate
     from agent.backup.snapshot_store import SnapshotStore
     from agent.config.secret_sources import read_sources
-    from agent.errors import PrimeError
     from agent.executor_registry import known_executors
     from agent.jobspec.yaml_document import nearest
     from agent.security import keyring, token_file

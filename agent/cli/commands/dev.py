@@ -33,6 +33,9 @@ from agent.cli.project.environment import environment_option
 from agent.cli.systems import DATA, PUBLISHED, refuse_windows, suggest_container
 from agent.cli.terminal import formatting
 from agent.client.errors import ClientError, Refused
+from agent.config.election_time import MAX_S, shortest_lease_s
+from agent.config.settings import SHORT_LEASE_S, WILDCARDS, AgentConfig, host_port, is_loopback
+from agent.errors import ConfigError
 from agent.util import logging
 
 if TYPE_CHECKING:
@@ -85,11 +88,8 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
     On macOS it runs in plain mode, where tasks stop with their agent.
     """
     refuse_windows("`prime dev`")
-    from agent.config.election_time import MAX_S, shortest_lease_s
     from agent.config.plain_mode import why_plain
-    from agent.config.settings import SHORT_LEASE_S, AgentConfig, host_port, is_loopback
     from agent.config.task_environment import for_development, passed, shared_python_cache
-    from agent.errors import ConfigError
     from agent.project.layout import find_folder
     from executors.docker_engine.docker_context import adopt_context
     from executors.local import cloud_identity
@@ -178,7 +178,6 @@ def _run_one(config: AgentConfig, ready: Ready) -> None:
 def _run_many(config: AgentConfig, count: int, host: str, port: int, ready: Ready, log_level: str) -> None:
     """Run each agent in its own process, so that you can kill one and see the others continue."""
     from agent.cli.commands.dev_agents import start_agent
-    from agent.config.settings import WILDCARDS, is_loopback
     from agent.security.cluster_keys import Keys, create, new_key
 
     key = config.data_dir / "cluster.key"
@@ -390,7 +389,6 @@ def _add_context(urls: list[str], token: str) -> str:
     It is called `dev`, or `dev-PORT` if there is another one of that name. Returns its name, "" if that failed.
     """
     from agent.cli.connection.context_file import Context, changing
-    from agent.errors import ConfigError
 
     try:
         with changing() as contexts:
@@ -405,7 +403,6 @@ def _add_context(urls: list[str], token: str) -> str:
 def _forget_context() -> None:
     """Remove the context of this cluster, if it has one."""
     from agent.cli.connection.context_file import changing, read
-    from agent.errors import ConfigError
 
     with suppress(ConfigError):  # without its process it does not count any more
         if any(context.pid == os.getpid() for context in read().by_name.values()):
@@ -417,7 +414,6 @@ def _forget_context() -> None:
 def _option(urls: list[str], context: str, root: Path) -> str:
     """Return the option that selects these agents, "" if commands in the project's folder reach them without one."""
     from agent.cli.connection import target
-    from agent.errors import ConfigError
     from agent.project.folder import load_project
 
     project = load_project(root).project

@@ -13,7 +13,7 @@ from agent.cli.commands.submission import params_of
 from agent.cli.common import REFUSED, USAGE, client_errors, fail, listed, make_client
 from agent.cli.terminal.streams import plain
 from agent.client.errors import Refused
-from prime._contract import INPUTS_FILE, STATE_LOAD
+from prime._contract import IDLE, INPUTS_FILE, STATE_LOAD
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -173,8 +173,6 @@ class SourceRun:
 
 
 def _label(item: object) -> str:
-    from prime._contract import IDLE
-
     item = item["label"] if isinstance(item, dict) and item.keys() == IDLE.keys() else item
     return item if isinstance(item, str) else json.dumps(item)
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 import click
 
+from agent.cli import api
 from agent.cli.api_choices import IMPORTED_STATES
 from agent.cli.commands.days import applied_time, day_option
 from agent.cli.common import USAGE, fail, format_option, online, project_name, project_option
@@ -14,11 +16,6 @@ from agent.cli.families import member_option
 from agent.cli.option_types import TIME, Day, Time
 from agent.cli.project.captures import capture_option
 from agent.cli.terminal import formatting
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from agent.cli import api
 
 
 @click.command("import")

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -37,7 +38,7 @@ from agent.cli.option_types import TIME_OR_EMPTY, Day, Time
 from agent.cli.project.environment import environment_option, take_dev_environment
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
-from prime._contract import DEBUGGER, RETURN_KEY
+from prime._contract import DEBUGGER, INPUTS_FILE, RETURN_KEY, RUN_FILE
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -270,7 +271,6 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
     from agent.jobspec.partitions import inputs_of
     from agent.util.timestamps import milliseconds, timestamp
     from agent.worker.start.wanted import jobs_read, wanted_by
-    from prime._contract import INPUTS_FILE
 
     known = bundle.job.inputs or ()
     wanted = jobs_read(bundle.job, wanted_by(bundle.job, compiled.instance))
@@ -301,7 +301,6 @@ def _with_steps(bundle: Bundle, compiled: Compiled, earlier: Mapping[str, TaskOu
     import msgspec
 
     from agent.worker.start.wanted import wanted_by
-    from prime._contract import RUN_FILE
 
     wanted = wanted_by(bundle.job, compiled.instance)
     if wanted is None or not wanted.steps:
@@ -404,7 +403,6 @@ def _render(
     item: str | None,
 ) -> Compiled:
     """Render an instance with the environment's secrets, as an agent does with its own. Raises SpecError."""
-    from functools import partial
 
     from agent.jobspec.bundle import spec_of, with_upper_case
     from agent.jobspec.errors import SpecError

@@ -6,6 +6,7 @@ under which an attempt looks for it.
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -146,7 +147,6 @@ def _starts(folder: Folder, job: FolderJob, bundle: Bundle, name: str, target: P
 
 def _finish(target: Path) -> int:
     """Compile the environments, which tasks cannot write, and remove uv's downloads. Return their number."""
-    import shutil
     import subprocess
 
     shutil.rmtree(target / "downloads", ignore_errors=True)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import uuid
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection
+from typing import Final
 
 import click
 
+from agent.cli import api
 from agent.cli.commands.days import option_of_a_day, zones_of_choice
 from agent.cli.common import (
     REFUSED,
@@ -27,11 +29,6 @@ from agent.cli.option_types import Day, resolved
 from agent.cli.project.unapplied import wait_for_dev
 from agent.cli.terminal import formatting
 from agent.project.requests import APPLY_S
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from agent.cli import api
 
 _set_argument = click.argument("name", metavar="SET")
 _keys_argument = click.argument("keys", nargs=-1, required=True, metavar="KEY...")

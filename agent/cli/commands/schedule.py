@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from itertools import starmap, zip_longest
 from typing import Any, Final
 
@@ -107,7 +107,6 @@ def next_of(status: api.ScheduleView) -> str | None:
 
 
 def _late(status: api.ScheduleView) -> str | None:
-    from datetime import timedelta
 
     from agent.jobspec.timing import duration
 

@@ -15,6 +15,7 @@ from agent.cli.project.project_settings import applied_settings, changes_of
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.client.errors import ClientError, Refused
+from agent.jobspec.errors import Severity, has_errors
 from agent.project.job_digests import text_digest
 from agent.project.requests import APPLY_S, JOBS_MAX, digest_of
 
@@ -72,8 +73,6 @@ class Selection:
 
     def exit_if_refused(self) -> None:
         """Exit with code 1 if DAGs were left out. The command has done its work for the other jobs."""
-        from agent.jobspec.errors import Severity
-
         if unread := [found.unread for found in self.folder.dags.values() if found.unread]:
             fail(f"skipped the DAG files in {', '.join(unread)}; their applied jobs were not changed", RUN_FAILED)
         if self.unchecked and not self.is_plan:
@@ -85,7 +84,6 @@ class Selection:
 
     def errors(self) -> list[api.ProblemView]:
         """Return the errors that `job validate` finds, without the plugins that only an agent may have."""
-        from agent.jobspec.errors import Severity
         from agent.project.checks.offline_checks import validate
 
         suspects = self.suspects()
@@ -212,7 +210,6 @@ def _unchanged(
 
 
 def _refuse_errors(selection: Selection, where: Path) -> None:
-    from agent.jobspec.errors import has_errors
     from agent.project.checks.offline_checks import duplicate_names, files_problems, folder_problems, with_models
 
     folder = selection.folder

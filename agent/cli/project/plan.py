@@ -6,10 +6,11 @@ import re
 import sys
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
+from agent.cli import api
 from agent.cli.common import (
     CHANGES,
     REFUSED,
@@ -48,13 +49,10 @@ from agent.cli.terminal.streams import plain
 from agent.cli.terminal.suggestions import completed
 from agent.client.errors import Refused, suppress_refused
 from agent.jobspec.job_patterns import is_pattern
+from agent.project.folder import Folder
 from agent.project.requests import APPLY_S
 from agent.util.collector import rare_collections
 from agent.util.text import keeping_their_code
-
-if TYPE_CHECKING:
-    from agent.cli import api
-    from agent.project.folder import Folder
 
 DIFF_LINES: Final = 20  # of each text in the short form
 WARNING_LINES: Final = 50  # in Markdown, which must fit in a pull request comment

@@ -8,18 +8,16 @@ import re
 import socket
 import sys
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
+from agent.cli import api
 from agent.cli.common import AWAITS_RENAME, folder_here, listed
 from agent.cli.project.apply import plan_jobs
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused
-
-if TYPE_CHECKING:
-    from agent.cli import api
-    from agent.project.folder import Folder, FolderJob
+from agent.project.folder import Folder, FolderJob
 
 WAIT_S: Final = 60.0
 
