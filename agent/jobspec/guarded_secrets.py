@@ -20,7 +20,7 @@ def is_sensitive(name: str, value: str) -> bool:
     return re.search(SENSITIVE, f"{name}={value}") is not None
 
 
-def guarded(secrets: Mapping[str, str], config: Mapping[str, str]) -> frozenset[str]:
-    """Return the values that an instance with this config must keep out of its log and its outputs."""
+def guarded(secrets: Mapping[str, str], config: Mapping[str, str]) -> dict[str, str]:
+    """Return the secrets that an instance with this config must keep out of its log and its outputs."""
     of_dag = step_kind(config).of_dag
-    return frozenset(value for name, value in secrets.items() if not of_dag or is_sensitive(name, value))
+    return {name: value for name, value in secrets.items() if not of_dag or is_sensitive(name, value)}

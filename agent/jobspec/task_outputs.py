@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from itertools import chain
 from typing import Final, TypeGuard
 
 import msgspec
 
+from agent.jobspec.secret_search import SecretSearch
 from agent.util.value_file import body_of, header_of
 from prime._contract import DEPTH_MAX, OUTPUTS_BYTES_MAX, RETURN_KEY
 
 TOO_DEEP: Final = f"nests lists and maps deeper than {DEPTH_MAX} levels"
-SHORT_SECRET: Final = 4
-"""Characters. A shorter secret counts only as a whole value, because other values contain it by chance."""
 
 _encoder: Final = msgspec.json.Encoder()
 
@@ -134,34 +133,36 @@ def is_own_outputs(value: object) -> TypeGuard[dict[str, object]]:
     return isinstance(value, dict) and bool(value) and RETURN_KEY not in value
 
 
-def containing_secret(values: Mapping[str, object], secrets: Collection[str]) -> frozenset[str]:
-    """Return the names of outputs that contain one of these secrets, in their name or their value."""
-    sought = sought_secrets(secrets)
-    return frozenset(name for name, value in values.items() if sought and contains_secret([name, value], sought))
+def containing_secret(values: Mapping[str, object], search: SecretSearch) -> dict[str, str]:
+    """Return the outputs that contain a secret in their name or their value, each with the secret's name."""
+    return {name: secret for name, value in values.items() if (secret := secret_in([name, value], search))}
 
 
-def outputs_without_secrets(tree: bytes, secrets: Collection[str], *, tagged: bool) -> bytes:
+def outputs_without_secrets(tree: bytes, search: SecretSearch, *, tagged: bool) -> bytes:
     """Return the outputs that templates keep of a value with a secret. They follow the header of its gone blob."""
     try:
         value = shown_value(tree, tagged=tagged)
     except OutputsRefused:
         return b""
     outputs = value if is_own_outputs(value) else {}
-    hidden = containing_secret(outputs, secrets)
+    hidden = containing_secret(outputs, search)
     return _encoder.encode({name: one for name, one in outputs.items() if name not in hidden})
 
 
-def sought_secrets(secrets: Collection[str]) -> frozenset[str]:
-    """Return secrets as they are searched for."""
-    return frozenset(secret.strip() for secret in secrets) - {""}
+def tables_without_secrets(tables: Mapping[str, object], search: SecretSearch) -> dict[str, object]:
+    """Return the reports of tables whose names are public or have no secret. One with a secret keeps its row count."""
+    kept = {name: report for name, report in tables.items() if not secret_in(name, search) or search.is_declared(name)}
+    for name in [name for name, report in kept.items() if secret_in(report, search)]:
+        report = kept.pop(name)
+        if isinstance(report, dict) and isinstance(report.get("rows"), int):
+            kept[name] = {"rows": report["rows"]}
+    return kept
 
 
-def contains_secret(value: object, secrets: Collection[str]) -> bool:
-    """Return whether JSON contains one of the `sought_secrets`."""
-    for part in chain.from_iterable(_levels(value)):
-        if isinstance(part, bool | dict | list) or part is None:
-            continue
-        text = part if isinstance(part, str) else _encoder.encode(part).decode()
-        if any(secret in text if len(secret) >= SHORT_SECRET else secret == text.strip() for secret in secrets):
-            return True
-    return False
+def secret_in(value: object, search: SecretSearch) -> str:
+    """Return the name of a secret that JSON contains, or ""."""
+    return search.in_texts(
+        part if isinstance(part, str) else _encoder.encode(part).decode()
+        for part in chain.from_iterable(_levels(value))
+        if not isinstance(part, bool | dict | list | None)
+    )

@@ -27,6 +27,7 @@ from agent.jobspec.render.compile import Compiled, compile_instance, with_secret
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import HttpRequest, http_request
 from agent.jobspec.render.template_context import rfc3339
+from agent.jobspec.secret_search import Sought, sought
 from agent.jobspec.template_lookups import MASK, Masked
 from agent.rendering import task_outputs
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets
@@ -242,13 +243,13 @@ class Renderer:
     ) -> frozenset[str]:
         """Return the values of the secrets that an instance's texts read. Otherwise as `secrets_visible_to`."""
         try:
-            return self.compile(run, name, sealed, outputs=outputs).secret_values
+            return frozenset(self.compile(run, name, sealed, outputs=outputs).secret_values.values())
         except SpecError:
             return frozenset(self.opened(sealed).values())
 
     def secrets_visible_to(
         self, run: Run, name: str, sealed: SealedSecrets, outputs: Mapping[str, InstanceOutputs]
-    ) -> set[str]:
+    ) -> list[Sought]:
         """Return everything secret that an instance got: the secrets that its texts read, and values made from them.
 
         If it cannot be rendered with these secrets, all of them are returned. Raises SecretError, BlobError.
@@ -257,11 +258,11 @@ class Renderer:
         try:
             masked_copy = self._compile(run, name, Masked(frozenset(sealed)), outputs)
             if not masked_copy.reads_secrets:
-                return set()
+                return []
             compiled = with_secrets_apart(self._compile(run, name, opened, outputs), masked_copy)
         except SpecError:
-            return set(opened.values())
-        return {*guarded(opened.read, compiled.environment), *compiled.secrets.values()}
+            return list(sought(opened, {}))
+        return list(sought(guarded(opened.read, compiled.environment), compiled.secrets))
 
     def _compile(
         self, run: Run, name: str, secrets: Mapping[str, str], outputs: Mapping[str, InstanceOutputs]

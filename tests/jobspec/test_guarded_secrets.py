@@ -22,5 +22,5 @@ from prime._contract import DAG_ROLE
     ],
 )
 def test_only_a_dag_shows_a_variable_that_does_not_look_sensitive(name: str, value: str, *, is_shown: bool) -> None:
-    assert guarded({name: value}, {DAG_ROLE: "task load"}) == (set() if is_shown else {value})
-    assert guarded({name: value}, {}) == {value}
+    assert guarded({name: value}, {DAG_ROLE: "task load"}) == ({} if is_shown else {name: value})
+    assert guarded({name: value}, {}) == {name: value}

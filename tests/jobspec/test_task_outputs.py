@@ -25,6 +25,7 @@ from agent.jobspec.template import TemplateError, render
 from agent.jobspec.template_lookups import TaskOutputs, Tasks, TemplateAccessLog
 from agent.util.value_file import Header, blob_of, gone_blob
 from prime._contract import DEPTH_MAX, OUTPUTS_BYTES_MAX
+from tests.jobspec.searches import passwords
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | st.text(),
@@ -86,7 +87,7 @@ def test_the_blob_keeps_the_order_of_keys_and_too_many_outputs_give_none() -> No
 
 
 def test_an_output_tells_a_secret_by_its_name_or_anywhere_in_its_value() -> None:
-    secrets = ["hunter22\n", "", "no", "4711.5"]
+    secrets = passwords("hunter22\n", "", "no", "4711.5")
     values = {
         "plain": ["nothing", 1, None, True],
         "deep": {"a": [{"url": "https://me:hunter22@host"}]},
@@ -96,8 +97,8 @@ def test_an_output_tells_a_secret_by_its_name_or_anywhere_in_its_value() -> None
         "short": " no ",
         "short inside": "nothing",
     }
-    assert containing_secret(values, secrets) == {"deep", "key", "is-hunter22", "number", "short"}
-    assert containing_secret(values, [""]) == frozenset()
+    assert containing_secret(values, secrets).keys() == {"deep", "key", "is-hunter22", "number", "short"}
+    assert containing_secret(values, passwords("")) == {}
 
 
 @given(JSON)
@@ -108,7 +109,7 @@ def test_any_json_is_taken_or_refused_and_what_is_taken_is_kept_as_it_was(value:
     except OutputsRefused:
         return  # half a surrogate pair, or a number that is too large
     assert decode_outputs(encode_outputs(values)) == values
-    containing_secret(values, ["secret", "x"])
+    containing_secret(values, passwords("secret", "x"))
     render("{{ . }}{{ printf `%v %q` . . }}{{ range $k, $v := . }}{{ $k }}{{ $v }}{{ end }}", values)
 
 
@@ -239,5 +240,5 @@ def test_a_value_without_json_has_no_outputs_and_a_reason(blob: bytes, why: str)
     ("tree", "kept"), [(b'{"rows":3,"table":"hidden.a","hidden":1}', {"rows": 3}), (b'["hidden",3]', {}), (b"", {})]
 )
 def test_only_templates_keep_the_other_keys_of_a_value_with_a_secret(tree: bytes, kept: dict[str, int]) -> None:
-    blob = gone_blob("a secret") + outputs_without_secrets(tree, ["hidden"], tagged=False)
+    blob = gone_blob("a secret") + outputs_without_secrets(tree, passwords("hidden"), tagged=False)
     assert (explained_outputs(blob)[0], decode_outputs(blob), b"hidden" in blob) == (kept, {}, False)

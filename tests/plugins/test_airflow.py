@@ -19,6 +19,7 @@ from agent.plugins.programs.airflow.record import Record
 from agent.plugins.programs.airflow.responses import Responder
 from agent.plugins.programs.reporting import Failure
 from prime._dag_contract import EXPAND, job_name, step_name
+from tests.jobspec.searches import passwords
 
 VECTORS = json.loads((Path(__file__).parents[1] / "vectors/trigger_rules.json").read_text())
 SECRETS = {"AIRFLOW_VAR_KEY": 'se"same', "AIRFLOW_VAR_COUNT": "1", "AIRFLOW_VAR_YEAR": "2026"}
@@ -33,7 +34,7 @@ VALUES = st.recursive(
 def stored(kept: Record) -> Record:
     """Return a record as the next reader finds it, after an agent has kept it."""
     outputs = parse_outputs(record.encode(kept, SECRETS))
-    assert not containing_secret(outputs, SECRETS.values())
+    assert not containing_secret(outputs, passwords(*SECRETS.values()))
     return record.decode(decode_outputs(encode_outputs(outputs)), SECRETS)
 
 

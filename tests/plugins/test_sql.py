@@ -18,6 +18,7 @@ from agent.plugins.programs.reporting import BAD_DATA, FAILED
 from agent.worker.results.output_collector import collect, read_data_report
 from prime._contract import COMPARES, STOPPED, WRONG_CONFIG
 from tests.framework.waiting import until
+from tests.jobspec.searches import passwords
 from tests.plugins.attempts import Files, Host, finish
 from tests.plugins.real_packages import online, online_host, outputs_of
 from tests.plugins.sql_texts import HARD_TEXTS
@@ -351,7 +352,7 @@ def test_compare_hashes_the_table_in_the_transaction_and_only_under_compare_data
         code, lines = warehouse.run(query, **(config | changes))
         assert code == 0, lines
         folder = warehouse.host.attempts[-1]
-        assert json.loads(collect(folder.parent, folder, tuple).data or b"").keys() == {"rows", "tables"}
+        assert json.loads(collect(folder.parent, folder, passwords).data or b"").keys() == {"rows", "tables"}
         return read_data_report(folder.parent, folder, {})
 
     first = load("(1, ''), (2, 'b')")

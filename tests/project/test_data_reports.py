@@ -26,6 +26,7 @@ from prime._basics import REPORTS
 from prime._contract import VALUE_ROOM
 from prime._data_report import DataReport
 from tests.framework.effort import effort
+from tests.jobspec.searches import passwords
 
 Rows = list[tuple[Any, ...]]
 
@@ -65,7 +66,7 @@ def run_task(function: Callable[[], object]) -> tuple[dict[str, Any], Any]:
         finally:
             REPORTS.pop()
         report = read_data_report(folder.parent, folder, {})
-        return json.loads(report or b"{}"), collect(folder.parent, folder, tuple)
+        return json.loads(report or b"{}"), collect(folder.parent, folder, passwords)
 
 
 def hashes_of(data: Any) -> tuple[str, str]:

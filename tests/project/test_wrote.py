@@ -14,6 +14,7 @@ from agent.util.value_file import header_of
 from agent.worker.results.output_collector import collect
 from prime import _values
 from prime._basics import TABLES
+from tests.jobspec.searches import passwords
 
 
 @pytest.fixture
@@ -28,7 +29,7 @@ def task(tmp_path: Path) -> Iterator[Path]:
 def collected(task: Path) -> Any:
     """Return the tables that the agent gets with a value, which stays as it is."""
     _values.write(task, (1, "a"))
-    blob = collect(task.parent, task, lambda: ["open sesame"]).data or b""
+    blob = collect(task.parent, task, lambda: passwords("open sesame")).data or b""
     assert _values.load(io.BytesIO(blob)) == (1, "a")
     return (header := header_of(blob)) and header.tables
 
@@ -49,7 +50,7 @@ def test_what_is_too_large_or_secret_is_left_out_and_costs_no_value(
     prime.wrote("wide", rows=1, columns={f"{number:0200}": int for number in range(2000)})
     assert (collected(task), "wide" in capsys.readouterr().err) == ({"wide": {"rows": 1}}, True)
     prime.wrote("open sesame", rows=1)
-    assert collected(task) == {}
+    assert collected(task) == {"wide": {"rows": 1}}
 
 
 def test_a_plain_call_keeps_nothing_but_refuses_wrong_arguments() -> None:

@@ -14,12 +14,13 @@ from agent.util import dbt_report
 from agent.worker.results.output_collector import CollectedOutputs, collect
 from prime._contract import VALUE_ROOM
 from prime._dbt_contract import REPORT_BYTES_MAX, REPORT_MARK
+from tests.jobspec.searches import passwords
 from tests.plugins.attempts import write
 
 
 def collected(root: Path, report: bytes, outputs: str = '{"nodes": 1}') -> CollectedOutputs:
     write(root, {"attempt/out/value": report, "attempt/out/outputs.json": outputs})
-    return collect(root, root / "attempt", lambda: ["open sesame"])
+    return collect(root, root / "attempt", lambda: passwords("open sesame"))
 
 
 def test_a_pod_sends_its_report_with_the_results_for_which_its_outputs_have_no_room(

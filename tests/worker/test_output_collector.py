@@ -20,6 +20,7 @@ from executors.errors import ExecutorError
 from prime._contract import OUTPUTS_BYTES_MAX
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.framework.blobs import grow_old, lose, stored
+from tests.jobspec.searches import passwords
 from tests.maintenance.housekeeping import housekeeper
 from tests.worker.fixtures import GATE, OtherAgents, attempts, cleaned, kill, shown, start
 
@@ -40,7 +41,7 @@ def directory(tmp_path: Path) -> Path:
 
 
 def taken(directory: Path, *secrets: str) -> tuple[dict[str, Any] | None, str]:
-    outputs = collect(directory.parents[2], directory, lambda: secrets)
+    outputs = collect(directory.parents[2], directory, lambda: passwords(*secrets))
     return json.loads(outputs.data) if outputs.data is not None else None, outputs.note
 
 
@@ -49,7 +50,7 @@ def taken(directory: Path, *secrets: str) -> tuple[dict[str, Any] | None, str]:
 
 def test_what_the_engine_has_read_counts_and_its_error_is_noted(directory: Path) -> None:
     fetched: Fetched = {"return.json": ExecutorError("no such engine"), "outputs.json": b'{"a": 1, "b": "hunter2"}'}
-    outputs = collect(directory.parents[2], directory, lambda: ["hunter2"], fetched)
+    outputs = collect(directory.parents[2], directory, lambda: passwords("hunter2"), fetched)
     assert (json.loads(outputs.data or b""), "no such engine" in outputs.note) == ({"a": 1}, True)
 
 

@@ -1,6 +1,7 @@
 """What an agent keeps of the value that a function has written, also from a pod."""
 
 import asyncio
+import contextlib
 import io
 import json
 import socket
@@ -15,7 +16,9 @@ from agent.jobspec.task_outputs import explained_outputs
 from agent.store.errors import ValueGone
 from agent.util.value_file import PIECE_BYTES, Held, header_of
 from agent.worker.results.output_collector import collect
+from agent.worker.results.value_collector import HEAD_BYTES
 from prime import _packed, _transfer, _values
+from tests.jobspec.searches import named, passwords
 
 MIB = 1024 * 1024
 SECRET = 'hunter"2'
@@ -29,7 +32,7 @@ def attempt(tmp_path):
 
 def collected(attempt, value, secrets=()):
     _values.write(attempt, value)
-    return collect(attempt.parent, attempt, lambda: secrets)
+    return collect(attempt.parent, attempt, lambda: passwords(*secrets))
 
 
 def stored(large):
@@ -68,6 +71,28 @@ def test_a_secret_is_found_across_two_pieces(attempt):
         stored(collected(attempt, value.ljust(2 * PIECE_BYTES), [SECRET]).large)
 
 
+@pytest.mark.parametrize("edge", [PIECE_BYTES, HEAD_BYTES])
+@pytest.mark.parametrize("shift", range(-6, 2))
+def test_a_plain_setting_is_told_from_a_longer_number_wherever_a_file_is_cut(attempt, edge, shift):
+    size = 2 * max(PIECE_BYTES, HEAD_BYTES)
+    head = len(b"".join(_values.pack(bytes(size)))) - size
+
+    def is_kept(text):
+        _values.write(attempt, (bytes(edge - head + shift) + text).ljust(size))
+        large = collect(attempt.parent, attempt, lambda: named(DB_PORT="5432")).large
+        with contextlib.suppress(ValueGone):
+            return large is not None and text in stored(large)[1]
+        return False
+
+    assert [is_kept(text) for text in (b"15432", b"54321", b":5432/")] == [True, True, False]
+
+
+def test_a_rejection_names_the_secret_and_the_way_to_a_plain_setting(attempt):
+    _values.write(attempt, [{"id": 5432}])
+    note = collect(attempt.parent, attempt, lambda: named(DB_PORT="5432")).note
+    assert ("DB_PORT" in note, "`variables`" in note, "5432" in note) == (True, True, False)
+
+
 def test_the_syntax_and_the_tags_of_a_value_are_no_secrets(attempt):
     assert collected(attempt, [True, None, "abc", b"abc"], ["true", "null", "ab", "0", "v"]).note == ""
 
@@ -84,14 +109,14 @@ def test_the_syntax_and_the_tags_of_a_value_are_no_secrets(attempt):
 )
 def test_a_task_cannot_write_a_reference_or_a_false_header(attempt, header):
     (attempt / "out" / "value").write_bytes(_packed.MAGIC + json.dumps(header).encode() + b"\n1")
-    kept = header_of(collect(attempt.parent, attempt, tuple).data)
+    kept = header_of(collect(attempt.parent, attempt, passwords).data)
     assert (kept.held, "format" in kept.gone) == (None, True)
 
 
 def test_another_task_may_have_a_file_of_that_name(attempt):
     (attempt / "out" / "value").write_text("42")
     (attempt / "out" / "outputs.json").write_text('{"a": 1}')
-    assert collect(attempt.parent, attempt, tuple).data == b'{"a":1}'
+    assert collect(attempt.parent, attempt, passwords).data == b'{"a":1}'
 
 
 def test_a_value_beyond_the_limit_is_gone_and_names_the_cure(attempt):

@@ -11,7 +11,7 @@ import sys
 import tempfile
 import time
 import uuid
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -23,7 +23,9 @@ from agent.config.settings import AgentConfig
 from agent.config.task_environment import for_development, passed, shared_python_cache
 from agent.jobspec.bundle import Bundle, SensorSpec, spec_of
 from agent.jobspec.render.compile import Compiled
+from agent.jobspec.render.declared_tables import is_written_by
 from agent.jobspec.render.launch import Launch, attempt_environment, launch
+from agent.jobspec.secret_search import SecretSearch, sought
 from agent.util.kept_names import KEEP, folder_name, terms_of
 from agent.worker.results.output_collector import FILES, VALUE, CollectedOutputs, collect, read_value
 from agent.worker.start.attempt_folder import AttemptFolder
@@ -99,7 +101,9 @@ def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
                     formatting.note(note)
                 variables |= cloud_identity.chosen(os.environ, variables)
             code = _run([*(start.entrypoint or ()), *start.argv], variables, folder.directory)
-        return code, _outputs(folder.directory, {*compiled.secret_values, *compiled.secrets.values()})
+        secrets = tuple(sought(compiled.secret_values, compiled.secrets))
+        search = SecretSearch(secrets, is_written_by(execution.bundle, execution.scheduled_at))
+        return code, _outputs(folder.directory, search)
 
 
 @contextmanager
@@ -218,7 +222,7 @@ def _has_terminal() -> bool:
     return False
 
 
-def _outputs(directory: Path, secrets: Collection[str]) -> CollectedOutputs:
+def _outputs(directory: Path, secrets: SecretSearch) -> CollectedOutputs:
     """Return the outputs that an agent would keep. The files are read here, because its way to do that needs Linux."""
     value = directory / "out" / VALUE
     if kept := read_value(lambda: value.open("rb") if value.is_file() else None, lambda: secrets):

@@ -76,7 +76,7 @@ class Compiled:
         script: the config's script if it needs a file, else empty. See `launch.script_file`.
         programs: those of the instance's plugin, by path. They are not rendered, and only an agent adds them.
         reads_secrets: whether any of it may depend on a secret.
-        secret_values: those of the secrets that its texts have read. Only an agent adds them.
+        secret_values: the secrets that its texts have read, by name. Only an agent adds them.
         params: the parameters of the run.
         left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
         archives: {entry of the job's `files`: hash of its archive}. They are unpacked, never rendered.
@@ -91,7 +91,7 @@ class Compiled:
     left_out: dict[str, str] = field(default_factory=dict)
     executable: frozenset[str] = frozenset()
     reads_secrets: bool = True
-    secret_values: frozenset[str] = field(default=frozenset(), repr=False)
+    secret_values: Mapping[str, str] = field(default_factory=dict, repr=False)
     script: bytes = field(default=b"", repr=False)
     programs: dict[str, bytes] = field(default_factory=dict, repr=False)
     archives: dict[str, str] = field(default_factory=dict)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
@@ -66,6 +66,12 @@ def declared_tables(bundle: Bundle, at: datetime) -> Declared:
         if len(names.tables) > NAMES_MAX or names.budget.used_up:
             return Declared({}, tuple(names.problems))
     return Declared(names.tables, tuple(names.problems))
+
+
+def is_written_by(bundle: Bundle, at: datetime) -> Callable[[str], bool]:
+    """Return a function that tells whether a table, as a task names it, is in `writes` for a scheduled time."""
+    names = {table.name.lower() for table in declared_tables(bundle, at).tables.values() if table.is_written}
+    return lambda table: whole_name(table, bundle.project).lower() in names
 
 
 def _texts(job: JobSpec) -> Iterator[tuple[str, str, TaskSpec]]:

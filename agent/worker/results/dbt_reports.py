@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import secrets as randomness
-from collections.abc import AsyncIterator, Callable, Collection
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from typing import IO, TYPE_CHECKING, Final
 
 import msgspec
 
 from agent.errors import Refusal
+from agent.jobspec.secret_search import SecretSearch
 from agent.jobspec.task_outputs import decode_outputs, encode_outputs, parse_outputs
 from agent.util import dbt_report
 from agent.util.dbt_report import Node, Place
@@ -26,7 +27,7 @@ SPREAD_S: Final = 5.0  # the end of an attempt waits no longer; the other agents
 
 
 def read_report(
-    opened: Callable[[], IO[bytes] | None], secrets: Callable[[], Collection[str]]
+    opened: Callable[[], IO[bytes] | None], secrets: Callable[[], SecretSearch]
 ) -> tuple[bytes | None, dict[str, object]]:
     """Return the file to store, None if there is no report, and the outputs that have come with it.
 
@@ -41,7 +42,7 @@ def read_report(
         return None, {}
     if not lines:
         return None, {}
-    masker = Masker(secrets())
+    masker = Masker([secret.text for secret in secrets().secrets])
     outputs = parse_outputs(b'{"%s":%s}' % (RESULTS.encode(), lines[0]))
     nodes = [_masked(msgspec.json.decode(line, type=Node), masker) for line in lines[1:]]
     return dbt_report.encode(nodes), outputs if outputs[RESULTS] else {}

@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-import json
 import secrets as randomness
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import IO, TYPE_CHECKING, Final
 
 import msgspec
 from msgspec.structs import replace
 
+from agent.jobspec.secret_search import CONTEXT_BYTES, SecretSearch, rejection
 from agent.jobspec.task_outputs import (
-    SHORT_SECRET,
     OutputsRefused,
-    contains_secret,
     outputs_without_secrets,
+    secret_in,
     shown_value,
-    sought_secrets,
+    tables_without_secrets,
 )
 from agent.store.errors import ValueGone
 from agent.util.value_file import BYTES_MAX, HEADER_BYTES_MAX, MAGIC, Header, Held, blob_of, body_of, header_of
@@ -28,7 +27,6 @@ if TYPE_CHECKING:  # `prime job exec` imports this module on systems on which no
     from agent.runtable.rows.model import Run
 
 HEAD_BYTES: Final = HEADER_BYTES_MAX + BYTES_MAX  # has the header, and the tree if that is small
-SECRET: Final = "it contains a secret; let its reader take the secret itself"  # noqa: S105  a message
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +44,7 @@ class LargeValue:
     size: int
     searched: int
     opened: Callable[[], IO[bytes] | None]
-    secrets: Collection[bytes]
+    search: SecretSearch
 
     @property
     def shown(self) -> bytes:
@@ -73,27 +71,20 @@ class LargeValue:
     def _piece(self, offset: int, size: int) -> bytes:
         """Return a piece that has no secret, nor the beginning of one. Raises ValueGone, OSError."""
         size = min(size, self.size - offset)
-        overlap = max(map(len, self.secrets), default=0)
+        before = min(offset, CONTEXT_BYTES)
+        end = before + size
         with self._open() as file:
-            file.seek(offset)
-            data = file.read(size)
-            following = file.read(overlap)  # apart, because cutting it off would copy the piece
-        if len(data) < size:
+            file.seek(offset - before)
+            data = file.read(end + self.search.reach)
+        if len(data) < end:
             raise ValueGone("its file has changed while the agent read it")
-        seam_at = max(0, size - overlap)
-        seam = data[seam_at:] + following
-        if self._has_secret(data, offset) or self._has_secret(seam, offset + seam_at):
-            raise ValueGone(SECRET)
-        return data
-
-    def _has_secret(self, data: bytes, offset: int) -> bool:
-        """Return whether the bytes at an offset of its file have a secret."""
-        start = max(0, self.searched - offset)
-        return any(data.find(secret, start) >= 0 for secret in self.secrets)
+        if secret := self.search.in_bytes(data, before + max(0, self.searched - offset), end):
+            raise ValueGone(f"it contains {rejection(secret)}")
+        return data[before:end]
 
 
 def collect_value(
-    head: bytes, size: int, opened: Callable[[], IO[bytes] | None], secrets: Collection[str]
+    head: bytes, size: int, opened: Callable[[], IO[bytes] | None], search: SecretSearch
 ) -> tuple[Header, bytes | LargeValue | None]:
     """Return the header of a value, and its blob unless it is large. For a gone one, the outputs that stay. Blocks.
 
@@ -103,28 +94,31 @@ def collect_value(
         header = _checked(head, size)
     except ValueError:  # its message could quote a secret
         return Header(gone="out/value is not in the format of prime"), None
-    sought = sought_secrets(secrets)
-    long = {secret for secret in sought if len(secret) >= SHORT_SECRET}
+    long = search.without_short()
     texts = [header.about.type, header.gone, header.url, *header.warnings, *(one.name for one in header.about.columns)]
-    if (in_state := contains_secret([*header.state.values()], sought)) or contains_secret(texts, long):
-        return Header(gone="its changes of the state contain a secret" if in_state else SECRET, by_code=True), None
-    if contains_secret(header.tables, long):
+    if secret := (in_state := secret_in([*header.state.values()], search)) or secret_in(texts, long):
+        subject = "its changes of the state contain" if in_state else "it contains"
+        return Header(gone=f"{subject} {rejection(secret)}", by_code=True), None
+    if (tables := tables_without_secrets(header.tables, long)) != header.tables:
+        secret = secret_in([*header.tables.keys() - tables], long) or secret_in([*header.tables.values()], long)
         if size > BYTES_MAX:  # such a file is stored as it is
-            return Header(gone="a name that it has given to prime.wrote contains a secret"), None
-        header = replace(header, tables={}, warnings=(*header.warnings, "prime.wrote is ignored: a name has a secret"))
+            return Header(gone=f"a name that it has given to prime.wrote contains {rejection(secret)}"), None
+        warning = f"prime.wrote is ignored where a name contains {rejection(secret)}"
+        header = replace(header, tables=tables, warnings=(*header.warnings, warning))
         size = len(head := MAGIC + msgspec.json.encode(header) + b"\n" + body_of(head))
     body = body_of(head)
     tree = body[: header.tree] if header.tree <= BYTES_MAX else b""
-    forms = {form for secret in long for form in (secret.encode(errors="replace"), _in_json(secret))}
-    if _tree_has(tree, sought, long, tagged=header.tagged) or any(body.find(one, len(tree)) >= 0 for one in forms):
-        return replace(header, gone=SECRET, by_code=True), outputs_without_secrets(tree, sought, tagged=header.tagged)
+    end = len(body) if size == len(head) else len(body) - search.reach  # `LargeValue` searches the rest
+    if secret := _secret_in_tree(tree, search, tagged=header.tagged) or search.in_bytes(body, len(tree), end):
+        gone = replace(header, gone=f"it contains {rejection(secret)}", by_code=True)
+        return gone, outputs_without_secrets(tree, search, tagged=header.tagged)
     if header.gone:
         return header, None
     if size > VALUE_BYTES_MAX:
         return replace(header, gone=f"it has {size} bytes, and agents keep at most {VALUE_BYTES_MAX}"), None
     if size == len(head) and (header.url or len(body) <= BYTES_MAX):
         return header, head
-    return header, LargeValue(header, tree, size, len(head) - len(body) + len(tree), opened, forms)
+    return header, LargeValue(header, tree, size, len(head) - len(body) + len(tree), opened, search)
 
 
 def _checked(head: bytes, size: int) -> Header:
@@ -141,17 +135,15 @@ def _checked(head: bytes, size: int) -> Header:
     return header
 
 
-def _in_json(secret: str) -> bytes:
-    return json.dumps(secret, ensure_ascii=False)[1:-1].encode(errors="replace")
-
-
-def _tree_has(tree: bytes, sought: Collection[str], long: Collection[str], *, tagged: bool) -> bool:
-    """Return whether a tree has a secret by the rules for outputs. It is parsed only if its bytes have one."""
-    if not any(_in_json(secret) in tree for secret in sought):
-        return False
+def _secret_in_tree(tree: bytes, search: SecretSearch, *, tagged: bool) -> str:
+    """Return the name of a secret in a tree, or "". The tree is parsed only if its bytes contain one."""
+    suspects = [
+        secret.name for secret in search.secrets if secret.text and any(form in tree for form in secret.forms())
+    ]
+    if not suspects:
+        return ""
     try:  # the tags have numbers and short texts of their own
-        return contains_secret(msgspec.json.decode(tree), long) or contains_secret(
-            shown_value(tree, tagged=tagged), sought
-        )
+        in_tags = secret_in(msgspec.json.decode(tree), search.without_short())
+        return in_tags or secret_in(shown_value(tree, tagged=tagged), search)
     except (ValueError, RecursionError):
-        return True
+        return suspects[0]
