@@ -64,7 +64,7 @@ from agent.api.server.routing import (
 )
 from agent.days.problems.freshness import consistent_read
 from agent.errors import Refusal
-from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.catalog_rows import SECRET_NAME, Role
 from agent.util.clock import loop_time
 from agent.util.shares import Shares
 
@@ -142,7 +142,7 @@ def _handler(route: Route) -> problems.Handler:
                 response = await auth.respond(request, route, await route.read(request, parameters))
         if route.method not in READS and route.role not in (None, Role.VIEWER) and not route.name.startswith(SUBMIT):
             client = {"who": auth.caller(request).name, "address": request.remote}
-            log.info("changed", extra={"operation": route.name, "path": request.path, **client})
+            log.info("changed", extra={"operation": route.name, **_logged_path(request), **client})
         return response
 
     return handle
@@ -281,9 +281,16 @@ async def _add_agents(request: web.Request, response: web.StreamResponse) -> Non
         response.headers[AGENTS] = ", ".join(others)
 
 
+def _logged_path(request: web.Request) -> dict[str, str]:
+    """Return the log field with a request's path, unless it may contain a secret, as in `secrets/NAME=value`."""
+    route = problems.route_of(request)
+    has_invalid_name = route.endswith("/secrets/{name}") and not SECRET_NAME.fullmatch(request.match_info["name"])
+    return {} if route == problems.NO_ROUTE or has_invalid_name else {"path": request.path[:PATH_MAX]}
+
+
 @web.middleware
 async def _observe(request: web.Request, handler: problems.Handler) -> web.StreamResponse:
-    """Log and count each request. The path is logged only if it matches a route, because it may contain a secret."""
+    """Log and count each request."""
     begin_s = loop_time()
     status = GONE
     try:
@@ -297,6 +304,6 @@ async def _observe(request: web.Request, handler: problems.Handler) -> web.Strea
         known = auth.known_caller()
         fields = {"method": request.method, "route": route, "status": status, "ms": round(took_s * 1000)}
         fields |= {"principal": known.name if known is not None else None, "address": request.remote}
-        fields |= {"path": request.path[:PATH_MAX]} if route != problems.NO_ROUTE else {}
+        fields |= _logged_path(request)
         often = status == 200 if route == METRICS else role_of(request) is None
         log.log(logging.DEBUG if often else logging.INFO, "answered", extra=fields)

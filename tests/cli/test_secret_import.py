@@ -39,8 +39,30 @@ def test_a_wrong_line_is_named_without_its_value_and_nothing_is_set(text: str, l
     assert (done.code, f":{line}: " in done.err, "sesame" in done.err) == (2, True, False), done.err
 
 
+@pytest.mark.parametrize(("more", "code"), [((), 4), (("value",), 2)])
+def test_a_value_in_the_name_is_neither_sent_nor_shown(more: tuple[str, ...], code: int) -> None:
+    done = prime("secret", "set", "KEY=sesame", *more, "--project", "shop", "--host", UNUSED_URL, stdin="value")
+    assert (done.code, "sesame" in done.out + done.err) == (code, False), done.err
+
+
 @pytest.mark.slow
-def test_the_agent_refuses_a_secret_whose_name_is_not_unicode(ask: Prime) -> None:
+def test_empty_values_are_skipped_on_request_and_references_get_a_warning(ask: Prime) -> None:
+    text = "GONE=x\nGONE=\nLATER=''\nLATER=sesame\nURL=db://${DB_HOST}/sesame\nPRICE=$5\n"
+    refused = ask("secret", "import", "-", stdin=text)
+    assert (refused.code, "--skip-empty" in refused.err) == (2, True)
+    done = ask("secret", "import", "-", "--skip-empty", stdin=text)
+    assert (done.code, done.out.endswith(": LATER, URL, PRICE\n")) == (0, True), done.err
+    (warning,) = [line for line in done.err.splitlines() if line.startswith("warning")]
+    assert ("URL" in warning, "PRICE" in warning, "GONE" in done.err, "sesame" in done.err) == (
+        True,
+        False,
+        True,
+        False,
+    )
+
+
+@pytest.mark.slow
+def test_a_secret_whose_name_is_not_unicode_is_rejected(ask: Prime) -> None:
     done = ask("secret", "set", "\udce4", stdin="value")
     assert (done.code, "(invalid_name)" in done.err) == (4, True)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Collection
 from pathlib import Path
@@ -35,6 +36,7 @@ from agent.client.errors import ClientError, Refused
 from agent.util.text import file_text
 
 PATH: Final = click.Path(exists=True, path_type=Path)
+NAME_RULE: Final = "at most 100 letters, digits and '_', no digit first"
 
 
 @click.group(cls=LazyGroup)
@@ -184,9 +186,15 @@ def set_secret(
     client: api.Client, name: str, typed: tuple[str, ...], file: IO[bytes] | None, namespace: str, project: str | None
 ) -> None:
     """Set a secret from a prompt, stdin or --file. Values are not passed as arguments, which other users can see."""
+    from agent.runtable.rows.catalog_rows import SECRET_NAME
+
+    is_valid = SECRET_NAME.fullmatch(name) is not None  # an invalid name may contain the value, so it is never shown
+    command = f"{click.get_current_context().command_path} {name if is_valid else 'NAME'}"
     if typed:
-        command = f"{click.get_current_context().command_path} {name}"
         fail(f"other users can see arguments: pipe the value in with `{command} < FILE`, or enter it when asked", USAGE)
+    if not is_valid:
+        cure = f"give only the name, and enter the value when asked or pipe it in: `{command} < FILE`"
+        refused(Refused(422, "invalid_name", f"invalid secret name: expected {NAME_RULE}; {cure}"))
     if file is None and sys.stdin.isatty():
         value = click.prompt("value", hide_input=True, confirmation_prompt=True)
     else:
@@ -223,10 +231,13 @@ def _create_if_missing(client: api.Client, project: str, namespace: str) -> None
 
 @secret.command("import")
 @click.argument("file", required=False, default=".env", type=click.File("rb"))
+@click.option("--skip-empty", is_flag=True, help="Skip empty values in a .env file instead of rejecting it.")
 @click.option("--namespace", default="", help="Restrict to this namespace.")
 @project_option
 @online
-def import_secrets(client: api.Client, file: IO[bytes], namespace: str, project: str | None) -> None:
+def import_secrets(
+    client: api.Client, file: IO[bytes], namespace: str, project: str | None, *, skip_empty: bool
+) -> None:
     """Import secrets from a .env file, or an Airflow capture or export. Use - for stdin.
 
     A .env file contains NAME=VALUE lines. Values can be quoted, and $ is not expanded. Connection and Variable exports
@@ -234,7 +245,7 @@ def import_secrets(client: api.Client, file: IO[bytes], namespace: str, project:
     also sets the secrets named by `prime init`. Nothing is imported from an invalid file, except that a capture's
     unusable values are skipped individually, with exit code 1.
     """
-    values, keys, left_out = _read_file(file)
+    values, keys, left_out = _read_file(file, skip_empty=skip_empty)
     project = project_name(project)
     _create_if_missing(client, project, namespace)
     for number, (name, value) in enumerate(values.items()):
@@ -276,7 +287,7 @@ def secrets_in(file: IO[bytes]) -> dict[str, str]:
     return _read_file(file)[0]
 
 
-def _read_file(file: IO[bytes]) -> tuple[dict[str, str], dict[str, str], int]:
+def _read_file(file: IO[bytes], *, skip_empty: bool = False) -> tuple[dict[str, str], dict[str, str], int]:
     """Return the secrets in a file, the keys of Airflow's Variables and Connections, and how many are left out."""
     from agent.project.capture_marks import is_capture
 
@@ -286,7 +297,7 @@ def _read_file(file: IO[bytes]) -> tuple[dict[str, str], dict[str, str], int]:
         return _read_capture(data, name)
     text = _text(data)
     is_export = name.lower().endswith((".json", ".yaml", ".yml")) or text.lstrip().startswith(("{", "["))
-    values, keys = _read_export(text, name) if is_export else (_read_env(text, name), {})
+    values, keys = _read_export(text, name) if is_export else (_read_env(text, name, skip_empty=skip_empty), {})
     return values, keys, 0
 
 
@@ -337,7 +348,7 @@ def _read_export(text: str, file: str) -> tuple[dict[str, str], dict[str, str]]:
     return values, {} if is_compose else exported_keys(text)
 
 
-def _read_env(text: str, file: str) -> dict[str, str]:
+def _read_env(text: str, file: str, *, skip_empty: bool) -> dict[str, str]:
     """Return the variables of a .env file. Exits with code 2 if an agent would refuse one. Values are never shown."""
     from io import StringIO
 
@@ -347,6 +358,7 @@ def _read_env(text: str, file: str) -> dict[str, str]:
 
     values: dict[str, str] = {}
     problems: list[str] = []
+    empty: list[str] = []
     for binding in parse_stream(StringIO(text)):
         name = binding.key
         value = binding.value
@@ -355,9 +367,13 @@ def _read_env(text: str, file: str) -> dict[str, str]:
         elif name is None:
             continue  # a comment or an empty line
         elif not SECRET_NAME.fullmatch(name):
-            problem = "expected a name of at most 100 letters, digits and '_', no digit first"
+            problem = f"expected a name of {NAME_RULE}"
+        elif not value and skip_empty:
+            values.pop(name, None)  # the last line for a name counts
+            empty.append(name)
+            continue
         elif not value:
-            problem = f"{name} has no value"
+            problem = f"{name} has no value; `prime secret import --skip-empty` skips such lines"
         elif "\0" in value or len(value.encode()) > SECRET_BYTES_MAX:
             problem = f"{name}: expected at most {SECRET_BYTES_MAX} bytes, without a NUL character"
         else:
@@ -369,8 +385,12 @@ def _read_env(text: str, file: str) -> dict[str, str]:
         for problem in problems:
             formatting.note(problem)
         fail(f"nothing was set: {count(len(problems), 'error')}", USAGE)
-    if not values:
+    if skipped := [name for name in dict.fromkeys(empty) if name not in values]:
+        formatting.note(f"skipped {count(len(skipped), 'empty value')}: {listed(skipped)}")
+    elif not values:
         fail(f"{file} has no secrets: expected lines such as NAME=VALUE", USAGE)
+    if literal := [name for name, value in values.items() if re.search(r"\$\{[A-Za-z_][^}]*\}", value)]:
+        formatting.note(f"warning: {file}: ${{NAME}} is not expanded in {listed(literal)}; write out the full value")
     return values
 
 

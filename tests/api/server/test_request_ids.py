@@ -74,6 +74,19 @@ async def test_an_answer_is_logged_with_who_asked_for_what_and_no_secret(
 
 
 @in_loop
+async def test_an_invalid_secret_name_is_not_logged_because_it_may_contain_the_value(
+    tmp_path: Path, logged: pytest.LogCaptureFixture
+) -> None:
+    async with prime(tmp_path) as agent:
+        await agent.ok("PUT", "/api/v1/projects/p", {})
+        await agent.ok("PUT", "/api/v1/projects/p/secrets/VALID", {"value": "x"})
+        await agent.refused("PUT", "/api/v1/projects/p/secrets/KEY=sesame", {"value": "x"})
+        await agent.refused("DELETE", "/api/v1/projects/p/secrets/KEY=sesame")
+    text = "".join(log_lines.Json().format(one) for one in logged.records)
+    assert ("secrets/VALID" in text, "sesame" in text) == (True, False)
+
+
+@in_loop
 async def test_a_write_is_logged_with_its_run_and_the_run_with_its_end(
     tmp_path: Path, logged: pytest.LogCaptureFixture
 ) -> None:
