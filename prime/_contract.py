@@ -85,6 +85,7 @@ RETURN_KEY: Final = "return_value"  # the output with a value that is no mapping
 WARNING_KEY: Final = "_prime_warning"  # no output: its text becomes the message of the attempt
 DATA_MAGIC: Final = b"#prime-data "  # begins the line of `_data_report.py`, before the content of OUTPUTS_FILE
 DELETED_FILES_FACT: Final = "deleted_files"  # among the facts of an attempt: its warning about files that it left
+KILLED_FACT: Final = "killed_processes"  # among those facts: the programs that still ran when the task exited
 OUTPUTS_FACT: Final = "outputs"  # among the facts of an attempt with a message: DROPPED or COMPLETE
 DROPPED: Final = "dropped"
 COMPLETE: Final = "complete"

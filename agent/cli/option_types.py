@@ -24,7 +24,7 @@ T = TypeVar("T", bound="date | None")
 
 @dataclass(frozen=True, slots=True)
 class RelativeDay:
-    """`today` or `yesterday`. Its date depends on a time zone, so a command passes it to `resolved`."""
+    """`today`, `yesterday` or `3 days ago`. Its date depends on a time zone, so a command passes it to `resolved`."""
 
     word: str
 
@@ -64,12 +64,12 @@ def now() -> datetime:
 
 
 def _day(text: str) -> Day:
-    if text.lower() in dates.DAYS_AGO:
+    if dates.days_ago(text) is not None:
         return RelativeDay(text.lower())
     try:
         return dates.parse_day(text)
     except dates.NoDate:
-        raise ValueError("expected a day such as 2026-03-08, today or yesterday") from None
+        raise ValueError("expected a day such as 2026-03-08, today, yesterday or '3 days ago'") from None
 
 
 def _time(text: str) -> Time:
@@ -125,7 +125,7 @@ WHOLE_SECONDS: Final = ParsedType("seconds", _whole_seconds)
 
 
 def resolved(value: T | RelativeDay, zones: Zones = tuple) -> T | date:
-    """Return `today` or `yesterday` as a date, and print it. Other values stay as they are. The default zone is UTC.
+    """Return a relative day as a date, and print it. Other values stay as they are. The default zone is UTC.
 
     Exits with code 2 if the zones are on different dates at the moment.
     """
@@ -133,7 +133,7 @@ def resolved(value: T | RelativeDay, zones: Zones = tuple) -> T | date:
         return value
     from zoneinfo import ZoneInfo
 
-    ago = timedelta(days=dates.DAYS_AGO[value.word])
+    ago = timedelta(days=dates.days_ago(value.word) or 0)
     zone_by_day = {now().astimezone(ZoneInfo(zone)).date() - ago: zone for zone in sorted(zones() or ["UTC"])}
     meaning = f"{value.word} is " + " but ".join(f"{day} in {zone}" for day, zone in sorted(zone_by_day.items()))
     if len(zone_by_day) > 1:

@@ -27,6 +27,12 @@ class NoDate(ValueError):
     """A text does not look like a date at all, so the caller can say what else it accepts."""
 
 
+def days_ago(text: str) -> int | None:
+    """Return how many days ago `today`, `yesterday` or `3 days ago` is, or None for any other text."""
+    found = re.fullmatch(r"([0-9]{1,5}) days? ago", text.lower())
+    return int(found[1]) if found else DAYS_AGO.get(text.lower())
+
+
 def parse_day(text: str) -> date:
     """Parse a date without a time. Raises ValueError."""
     lowered = text.lower()

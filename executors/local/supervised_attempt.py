@@ -56,6 +56,8 @@ _REACTION_CHECK_S: Final = 1.5  # a stuck function's own thread ends it after a 
 _RECORD_RETRY_S: Final = 1.0  # on a full disk: interval between tries to write exit.json
 _LEFT_BYTES_MAX: Final = 1024 * 1024  # of a file that an ended task may leave on a full disk; outputs are smaller
 _EXHAUSTED: Final = NO_SPACE | {errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE}  # no fault of the command
+_KILLED_FACT: Final = "killed_processes"  # see `prime/_contract.py`
+_PYTHON_HELPERS: Final = (b".resource_tracker import main", b"multiprocessing.forkserver import main")
 _NAMES_MAX: Final = 3  # programs that a message names
 
 
@@ -91,6 +93,7 @@ class SupervisedAttempt:
         self._interrupted = False  # the supervisor's SIGTERM came first, while the task was running
         self._started_at_ms = 0
         self._left: dict[int, str] = {}  # processes that outlived the task: pid, program
+        self._killed_work: set[str] = set()  # the programs among them that may have had work to finish
         self._limit: MemoryLimit | None = None
         self._limit_check_s = 0.0  # CLOCK_MONOTONIC time
         self._lower_at_s: float | None = None  # CLOCK_MONOTONIC time at which its session gets its priority
@@ -409,6 +412,8 @@ class SupervisedAttempt:
         for pid in trees(self._roots()):
             if self._stop_at is None and pid not in self._left:
                 self._left[pid] = program_of(pid)
+                if _may_have_work(pid):
+                    self._killed_work.add(self._left[pid])
             _kill(pid, signal.SIGKILL)
         return _RESCAN_S
 
@@ -446,6 +451,8 @@ class SupervisedAttempt:
             notes.append(_describe_left(self._left.values()))
         notes.append(self._output.loss)
         facts = self._facts | self._output.facts
+        if self._killed_work:
+            facts[_KILLED_FACT] = mask_text(_names_of(self._killed_work), self._order.masked)
         reason = "oom" if out_of_memory else "exit_code" if code else None
         self._write_exit(
             code, reason, "; ".join(filter(None, notes)), facts=facts, stopped=stopped or self._interrupted
@@ -532,9 +539,22 @@ def _is_stop_unhandled(directory: str) -> bool:
     return False
 
 
+def _may_have_work(pid: int) -> bool:
+    """Return False for a process that is already exiting, or that `multiprocessing` starts to outlive its parent."""
+    try:
+        command = Path(f"/proc/{pid}/cmdline").read_bytes()
+    except OSError:
+        return False
+    return bool(command) and not any(helper in command for helper in _PYTHON_HELPERS)
+
+
+def _names_of(programs: Collection[str]) -> str:
+    return ", ".join(sorted(set(filter(None, programs)))[:_NAMES_MAX])
+
+
 def _describe_left(programs: Collection[str]) -> str:
     """Describe processes that were ended because they outlived their task."""
-    names = ", ".join(sorted(set(filter(None, programs)))[:_NAMES_MAX])
+    names = _names_of(programs)
     if len(programs) == 1:
         return f"1 process that it left behind was ended: {names}"
     return f"{len(programs)} processes that it left behind were ended: {names}"

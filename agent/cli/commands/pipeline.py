@@ -55,8 +55,8 @@ def end(final: api.PipelineView, *, shown: bool = False) -> None:
     for run in final["runs"]:
         warn_if_dropped(run)
         for instance in () if shown else run["instances"]:
-            for warning in formatting.deleted_files(instance):
-                formatting.note(f"{run['job']}/{warning}")
+            for warning in formatting.lost_work(instance).values():
+                formatting.note(f"{run['job']}/{instance['name']}: warning: {warning}")
     if final["state"] not in WENT_WELL:
         raise SystemExit(RUN_FAILED)
 

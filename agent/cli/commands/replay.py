@@ -9,6 +9,7 @@ import click
 
 from agent.cli.api_choices import REPLAY_STATES, REPROCESS
 from agent.cli.commands.days import note_data, start_and_end, zones_of_job
+from agent.cli.commands.lost_work import warn_of_lost_work
 from agent.cli.commands.submission import applied_names, applied_params, config_of, param_option, submit_once
 from agent.cli.common import (
     RUN_FAILED,
@@ -390,6 +391,7 @@ def until_ended(client: api.Client, replay: Whole) -> Whole:
             f"or cancel it with `{command} cancel {replay_id}`"
         )
         raise SystemExit(INTERRUPTED) from None
+    warn_of_lost_work(client, replay)
     return replay
 
 

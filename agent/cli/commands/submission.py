@@ -7,6 +7,7 @@ import re
 import uuid
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from datetime import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -92,9 +93,26 @@ def data_of(since: Time | None, until: Time | None, assets: tuple[str, ...], zon
     interval = interval_of(since, until, zones)
     if interval is not None:
         body["window"] = {"start": interval.start.isoformat(), "end": interval.end.isoformat()}
+        _note_bounds(interval, zones)
     if assets:
         body["assets"] = {path: base64.b64encode(data).decode() for path, data in assets_of(assets).items()}
     return body
+
+
+def _note_bounds(interval: Interval, zones: Zones) -> None:
+    """Print a window's bounds in its time zone, and warn if they cut through a day."""
+    from zoneinfo import ZoneInfo
+
+    bounds = [interval.start, interval.end]
+    zone = min(zones(), default="UTC") if any(at.tzinfo for at in bounds) else ""
+    with suppress(OverflowError):  # the agent rejects such a window
+        start, end = bounds = [at.astimezone(ZoneInfo(zone)) if at.tzinfo else at for at in bounds]
+        formatting.note(f"window: {start:%F %T} up to {end:%F %T} {zone}".rstrip())
+        if cut := sorted({f"{at:%F}" for at in bounds if at.time() != time()}):
+            formatting.note(
+                f"warning: the window covers only part of {' and '.join(cut)}; if the task replaces whole days, "
+                "it loses the other rows, so give --from and --to as dates"
+            )
 
 
 def selection_of(options: tuple[str, ...], *, full_refresh: bool, is_alone: bool) -> dict[str, object]:
@@ -210,7 +228,7 @@ def typed_params(texts: tuple[str, ...], types: Mapping[str, str], zones: Zones)
     pairs = params_of(texts)
     for name, text in pairs.items():
         kind = types.get(name)
-        if kind == ParamType.DATE and text.lower() in dates.DAYS_AGO:
+        if kind == ParamType.DATE and dates.days_ago(text) is not None:
             pairs[name] = resolved(RelativeDay(text.lower()), zones).isoformat()
         elif kind in (ParamType.DATE, ParamType.BOOLEAN):
             with suppress(ValueError):

@@ -17,7 +17,7 @@ import click
 from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.streams import Guarded, masked, plain
 from agent.cli.terminal.suggestions import completed
-from prime._contract import DELETED_FILES_FACT
+from prime._contract import DELETED_FILES_FACT, KILLED_FACT
 
 if TYPE_CHECKING:
     from typing import TypedDict
@@ -457,13 +457,15 @@ def _remarks(instance: api.InstanceView) -> list[str]:
         if "image" in facts:
             digest = facts.get("image_digest") or facts.get("image_id", "")
             remarks.append(f"{name}: image {facts['image']} {digest}".rstrip())
-    return remarks + deleted_files(instance)
+    return remarks + [f"{name}: warning: {warning}" for warning in lost_work(instance).values()]
 
 
-def deleted_files(instance: api.InstanceView) -> list[str]:
-    """Return the warning about files that the last attempt of an instance left behind, if it has one."""
-    warnings = (attempt["facts"].get(DELETED_FILES_FACT) for attempt in instance["attempts"][-1:])
-    return [f"{instance['name']}: warning: {cell(warning)}" for warning in warnings if warning]
+def lost_work(instance: api.InstanceView) -> dict[str, str]:
+    """Return the warnings about the files and processes that an instance's last attempt left behind, by their fact."""
+    killed = "background processes were killed when the task exited ({}); if they must finish, wait for them"
+    facts = instance["attempts"][-1]["facts"] if instance["attempts"] else {}
+    texts = {DELETED_FILES_FACT: "{}", KILLED_FACT: killed}
+    return {fact: text.format(cell(facts[fact])) for fact, text in texts.items() if facts.get(fact)}
 
 
 def in_executions(executions: int | None, runs: int) -> str:

@@ -293,7 +293,7 @@ export default function run(id) {
         questions.view(),
         decisions(run),
         trouble(explained, detail.replaced_by, job, reveal, outputOf),
-        deletedFiles(run),
+        lostWork(run),
         graph.view(run.instances),
         run.instances.length > 0 &&
           !isPassenger(run) &&
@@ -375,9 +375,11 @@ function facts({ run, outlook }, detail, job) {
   );
 }
 
-/** The warnings about files that were deleted with an attempt's folder. @param {Schemas["RunView"]} run */
-function deletedFiles(run) {
-  const warnings = new Set(run.instances.flatMap((one) => one.attempts.at(-1)?.facts.deleted_files ?? []));
+/** The warnings about deleted files and killed processes. @param {Schemas["RunView"]} run */
+function lostWork(run) {
+  const facts = run.instances.flatMap((one) => one.attempts.at(-1)?.facts ?? []);
+  const killed = facts.flatMap((one) => one.killed_processes ?? []).map((names) => `background processes were killed (${names})`);
+  const warnings = new Set([...facts.flatMap((one) => one.deleted_files ?? []), ...killed]);
   const lines = [...warnings].slice(0, NAMED).map((text) => el("p", {}, el("b", {}, "Warning: "), `${text}.`));
   return lines.length > 0 && el("div", { class: "why reason" }, lines);
 }

@@ -25,7 +25,7 @@ from agent.runtable.rows.audit import Action, ParsedAudit
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
 from agent.runtable.runs import state_hooks
-from agent.service.actions.kept_steps import retry_warnings
+from agent.service.actions.kept_steps import rerun_warning, retry_warnings, risks_of_keeping
 from agent.service.actions.retry_selection import NAMES_SHOWN, for_clear, for_retry, held_up_by, to_clear
 from agent.service.actions.run_actions import RunActions, later_note
 from agent.service.actions.run_again import (
@@ -95,7 +95,11 @@ class Retries:
         with_later = for_clear(self._context, run, selected, downstream=True, only_failed=False)
         done = await self.repeat(run.id, request, caller, only_failed=False, cleared=with_later.names)
         assert done.run is not None
-        return replace(done, notes=(_note_on_kept_tasks(done.run), *done.notes))
+        kept = {instance.plan.name for instance in done.run.instances if instance.kept is not None}
+        repeated = {instance.plan.name for instance in run.instances} - kept
+        risks = risks_of_keeping(run, repeated, [instance.plan for instance in done.run.instances])
+        warnings = [rerun_warning(done.run.id, risk) for risk in risks]
+        return replace(done, notes=(_note_on_kept_tasks(done.run), *warnings, *done.notes))
 
     async def repeat(
         self,

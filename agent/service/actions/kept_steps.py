@@ -38,13 +38,14 @@ def risks_of_keeping(run: Run, repeated: Collection[str], applied: Sequence[Inst
         )
 
 
+def rerun_warning(run_id: str, risk: str) -> str:
+    """Return the warning for one of `risks_of_keeping`."""
+    return f"warning: run {run_id} {risk}; to rerun all steps once it ends: `prime run retry {run_id} --all`"
+
+
 def retry_warnings(chosen: Sequence[Chosen]) -> tuple[str, ...]:
     """Return the warnings for a retry or clear."""
-    warnings = [
-        f"warning: run {run.id} {risk}; to rerun all steps once it ends: `prime run retry {run.id} --all`"
-        for run, repeated in chosen
-        for risk in risks_of_keeping(run, repeated)
-    ]
+    warnings = [rerun_warning(run.id, risk) for run, repeated in chosen for risk in risks_of_keeping(run, repeated)]
     if len(warnings) > RUNS_SHOWN:
         warnings[RUNS_SHOWN:] = [f"similar warnings not shown: {len(warnings) - RUNS_SHOWN}"]
     return tuple(warnings)

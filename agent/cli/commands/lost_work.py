@@ -1,0 +1,42 @@
+"""Warnings about deleted files and killed processes in the runs of a backfill, repair or replay."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from agent.cli.terminal import formatting
+from agent.client.errors import ClientError
+from agent.util.text import listed
+
+if TYPE_CHECKING:
+    from agent.cli import api
+
+PAGE_RUNS: Final = 500
+
+
+def warn_of_lost_work(client: api.Client, ended: api.ReplayView | api.RepairView) -> None:
+    """Print each kind of warning once per job or partitioned job. Jobs with the same warning share a line."""
+    newest: dict[tuple[str, str, str], tuple[str, str]] = {}
+    try:
+        for run in _runs(client, ended["id"]):
+            for instance in run["instances"]:
+                for fact, warning in formatting.lost_work(instance).items():
+                    newest.setdefault((run["project"], run.get("family") or run["job"], fact), (warning, run["id"]))
+    except ClientError as error:  # the work has ended, and its result decides the exit code
+        formatting.note(f"note: the runs could not be checked for warnings: {error}")
+    by_warning: dict[str, dict[str, str]] = {}
+    for (_project, job, _fact), (warning, run_id) in sorted(newest.items()):
+        by_warning.setdefault(warning, {})[job] = run_id
+    for warning, runs in by_warning.items():
+        example = next(iter(runs.values()))
+        formatting.note(f"warning: {listed(list(runs))}: {warning}; see `prime run show {example}`")
+
+
+def _runs(client: api.Client, replay_id: str) -> Iterator[api.RunView]:
+    """Yield the runs of a replay or a whole repair, newest first."""
+    page = client.get(("runs",), replay=replay_id, limit=PAGE_RUNS)
+    yield from page["runs"]
+    while page["next_cursor"]:
+        page = client.get(("runs",), replay=replay_id, limit=PAGE_RUNS, cursor=page["next_cursor"])
+        yield from page["runs"]
