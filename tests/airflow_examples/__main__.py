@@ -1,5 +1,6 @@
 """Runs each example DAG of an Airflow once with its own scheduler and once on prime, and compares the states.
 
+It installs Airflow first, and then runs everything in a network namespace that has only loopback.
 It exits with 1 if it has compared fewer than 36 DAGs, or if fewer than nine of ten agree.
 """
 
@@ -7,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import re
 import shutil
 import sys
@@ -30,11 +32,11 @@ QUIET_S: Final = 400.0  # without the end of a run, after which the runs that ar
 EXIT_S: Final = 8.0  # for the end of the process that has asked. Airflow can fail a task that resumes at once
 RESULTS: Final = Path(__file__).parents[2] / "build/airflow-examples"
 FOLDERS: Final = {"core": "example_dags", "standard": "providers/standard/example_dags"}
-NEEDS_HOST: Final = re.compile(r"\b(requests|httpx)\.get\(|VirtualenvOperator\(|@task\.\w*virtualenv|from kubernetes")
+NEEDS_HOST: Final = re.compile(r"\b(requests|httpx2?)\.get\(|VirtualenvOperator\(|@task\.\w*virtualenv|from kubernetes")
 """A web service, a package index or a cluster."""
+ISOLATED: Final = "AIRFLOW_EXAMPLES_ISOLATED"  # set inside the network namespace
 LEFT_OUT: Final = {
     "example_external_task_marker_child": "waits ten minutes for a task group that does not exist",
-    "example_hitl_request_input": "needs Airflow 3.4",
     "example_sensors": "waits an hour",
 }
 STARTED_BY: Final = {
@@ -47,6 +49,15 @@ RUN: Final = "(run)"
 
 States = dict[str, str]
 """By the names of prime's instances, and the run's own state under RUN."""
+
+
+def restart_isolated(version: str) -> None:
+    """Install Airflow, then restart this program without a network, because a new example may call the internet."""
+    with systems.scratch_project(version) as project:
+        systems.interpreter(project)
+    unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
+    command = [*unshare, "sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable, *sys.orig_argv[1:]]
+    os.execvpe(command[0], command, os.environ | {ISOLATED: "1", "UV_OFFLINE": "1"})
 
 
 def copy_examples(project: DagProject) -> list[str]:
@@ -193,6 +204,8 @@ def main() -> None:
     parser.add_argument("--only", choices=("airflow", "prime"), help="run only this system")
     parser.add_argument("dags", nargs="*", help="run only these DAGs, also if they have a result")
     given = parser.parse_args()
+    if ISOLATED not in os.environ:
+        restart_isolated(given.version)
     folder = RESULTS / f"{given.version}{'-own' if given.own else ''}"
     if not given.resume:
         shutil.rmtree(folder, ignore_errors=True)
@@ -200,9 +213,11 @@ def main() -> None:
         reasons = dict.fromkeys(() if given.own else copy_examples(project), "needs another host")
         accepted, refused = accepted_and_refused(project)
         reasons |= {dag: why for dag, why in LEFT_OUT.items() if dag in accepted}
+        if given.version.startswith(("3.2.", "3.3.")):
+            reasons["example_hitl_request_input"] = "needs Airflow 3.4"
         for system in [given.only] if given.only else ["airflow", "prime"]:
             (kept := folder / system).mkdir(parents=True, exist_ok=True)
-            missing = [dag for dag in accepted if dag not in LEFT_OUT and not (kept / f"{dag}.json").exists()]
+            missing = [dag for dag in accepted if dag not in reasons and not (kept / f"{dag}.json").exists()]
             if dags := given.dags or missing:
                 for dag, states in (in_airflow if system == "airflow" else on_prime)(project, dags, kept):
                     (kept / f"{dag}.json").write_text(json.dumps(states, indent=1))
