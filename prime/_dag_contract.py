@@ -10,6 +10,8 @@ from typing import Any, Final, TypedDict, cast
 
 from prime._contract import CHOICES_MAX, QUESTION_BYTES_MAX
 
+RELEASES: Final = {"2.10": "2.10.5", "2.11": "2.11.2", "3.2": "3.2.2", "3.3": "3.3.2", "3.4": "3.4.1"}
+"""The supported versions of Airflow, from old to new, each with the release that the tests run."""
 DAG_FILE: Final = "prime-airflow.json"  # the asset with a `DagDescription`
 VALUES_FILE: Final = "prime-airflow-values.json"  # the asset with Variables and Connections
 EARLIER_FILE: Final = ".earlier.json"  # in `in/`: what `prime job exec --outputs` gives

@@ -17,12 +17,11 @@ import pytest
 
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.project import ProjectConfig
-from agent.plugins.programs.airflow import version2, version3
 from agent.project import children
 from agent.project.airflow.setups.constraints import SETTING, published_constraints
 from agent.project.airflow.setups.repository import Repository
 from agent.project.airflow.setups.setup import Setup
-from agent.project.airflow.versions import OLDEST, PYTHONS, RELEASES
+from agent.project.airflow.versions import OLDEST, PYTHONS
 from agent.project.folder import load_folder
 from agent.project.sent_files import Packer
 from tests.cli.terminal import UNUSED_URL, prime
@@ -186,10 +185,6 @@ def init(tmp_path: Path, index: str) -> Init:
         )
 
     return run
-
-
-def test_init_knows_the_versions_that_the_reader_accepts() -> None:
-    assert (*version2.SUPPORTED, *version3.SUPPORTED) == tuple(RELEASES)
 
 
 def test_a_project_of_astronomer(init: Init) -> None:

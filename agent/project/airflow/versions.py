@@ -1,4 +1,4 @@
-"""The releases of Airflow that prime runs, what their images contain, and how requirements name a version."""
+"""What the releases of Airflow need, what their images contain, and how requirements name a version."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ if TYPE_CHECKING:
 
 AIRFLOW: Final = "apache-airflow"
 PROVIDER: Final = f"{AIRFLOW}-providers-"
-RELEASES: Final = {"2.10": "2.10.5", "2.11": "2.11.2", "3.2": "3.2.2", "3.3": "3.3.2", "3.4": ""}
-"""The release that the tests run for each version that the reader accepts, from old to new; "" = they run none."""
+FALLBACKS: Final = {"2": "2.11", "3": "3.3"}  # what `init` chooses if a project's version is unknown or unsupported
 PYTHONS: Final = {"2": (10, 12), "3": (10, 13)}  # the minor versions of Python 3 for each major version of Airflow
 RUNTIMES: Final = {4: 2, 5: 3, 6: 4, 7: 5, 8: 6, 9: 7, 10: 8, 11: 9, 12: 10, 13: 11}  # Astro Runtime N has Airflow 2.M
 OLDEST: Final = {10: "2.3.0", 11: "2.6.2", 12: "2.9.0", 13: "3.1.0"}  # the first Airflow for each Python 3.N

@@ -16,6 +16,7 @@ import pytest
 from agent.client.client import path
 from agent.config.task_environment import DEVELOPMENT
 from agent.project.children import interpreter
+from prime._dag_contract import RELEASES
 from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import wait_final
 from tests.framework.effort import effort
@@ -23,7 +24,7 @@ from tests.framework.waiting import until
 from tests.plugins.real_packages import CACHE
 
 VERSIONS: Final = os.environ.get("AIRFLOW_VERSIONS", "").split() or effort(
-    short=["2.11.2", "3.3.2"], long=["2.10.5", "2.11.2", "3.2.2", "3.3.2"]
+    short=[RELEASES["2.11"], RELEASES["3.3"]], long=list(RELEASES.values())
 )
 long = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` runs it")
 OPTIONS: Final = ("--python-cache", str(CACHE), "--task-environment", ",".join(("PATH", *DEVELOPMENT)))

@@ -27,6 +27,7 @@ from prime._dag_contract import (
     FACTS_OFFSET,
     LAYOUT_DEFAULTS,
     QUERY_IN_IMPORT,
+    RELEASES,
     VALUES_FILE,
     VARIABLE,
     job_name,
@@ -77,9 +78,8 @@ def as_attempt() -> None:
 def _read(request: Any, scratch: Path | None) -> bytes:
     """Return the facts as JSON. scratch: a folder that is removed after this process."""
     version = home.installed_version()
-    supported = (*version2.SUPPORTED, *version3.SUPPORTED)
-    found: dict[str, Any] = {"version": version, "supported": supported}
-    if ".".join(version.split(".")[:2]) not in supported:
+    found: dict[str, Any] = {"version": version, "supported": list(RELEASES)}
+    if ".".join(version.split(".")[:2]) not in RELEASES:
         return json.dumps(found).encode()
     request = {**LAYOUT_DEFAULTS, **request}
     try:

@@ -40,7 +40,6 @@ from .task_process import (
 )
 from .virtualenvs import share_packages
 
-SUPPORTED: Final = ("2.10", "2.11")
 _PICKLE: Final = "__pickle__"
 _ANSWERED: Final = {queries.ANSWERED: True}
 _MODELS: Final = ("dagrun", "dag", "dataset", "connection", "variable", "xcom", "taskfail", "taskinstancehistory")

@@ -25,7 +25,6 @@ from .task_process import (
 )
 from .virtualenvs import share_packages
 
-SUPPORTED: Final = ("3.2", "3.3", "3.4")
 _OF_A_TASK: Final = {
     "_AIRFLOW_PROCESS_CONTEXT": "client",
     "_AIRFLOW__REEXECUTED_PROCESS": "1",  # `run_as_user` has no effect

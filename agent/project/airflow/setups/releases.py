@@ -12,7 +12,8 @@ from agent.project.airflow.setups.code import Code
 from agent.project.airflow.setups.declared import Declared
 from agent.project.airflow.setups.setup import Setup
 from agent.project.airflow.setups.words import literal
-from agent.project.airflow.versions import AIRFLOW, PYTHONS, RELEASES, RUNTIMES, package_name, pins_in, requirement_of
+from agent.project.airflow.versions import AIRFLOW, FALLBACKS, PYTHONS, RUNTIMES, package_name, pins_in, requirement_of
+from prime._dag_contract import RELEASES
 
 _VERSION: Final = r"([123]\.\d+(?:\.\d+)?)"
 _WITH_PYTHON_8: Final = r"airflow:(?:slim-)?2\.[0-8]\.()"  # or older. The pins of that time lack wheels for 3.12
@@ -26,21 +27,21 @@ def choose_airflow(setup: Setup, declared: Declared, code: Code, frozen: str) ->
     named = [(frozen, origin)] if frozen else _named(setup, declared, own)
     had, file = next(((found[1], file) for text, file in named if (found := re.match(_VERSION, text))), ("", ""))
     is_third = had[0] == "3" if had else code.imports("airflow.sdk") or code.imports("airflow.providers.standard")
-    newest = [release for release in RELEASES.values() if release.startswith("3" if is_third else "2")][-1]
+    fallback = RELEASES[FALLBACKS["3" if is_third else "2"]]
     if not had:
         why = "the major version decides the logical date of each run"
-        setup.note(f"no version of Airflow was found; assumed {newest} from the imports. Check that: {why}")
-        return newest, newest
+        setup.note(f"no version of Airflow was found; assumed {fallback} from the imports. Check that: {why}")
+        return fallback, fallback
     minor = ".".join(had.split(".")[:2])
     if minor not in RELEASES:
-        setup.note(f"{file} has Airflow {had}, which prime does not support; pinned {newest} instead")
-        return had, newest
+        setup.note(f"{file} has Airflow {had}, which prime does not support; pinned {fallback} instead")
+        return had, fallback
     if own.startswith(f"{minor}."):
         version = own.partition("+")[0]
     elif any(f"constraints-{had}/" in line for line in declared.options):
         version = had
     else:
-        version = RELEASES[minor] or f"{minor}.*"
+        version = RELEASES[minor]
     setup.note(f"{file} has Airflow {had}" + ("" if version == had else f"; pinned {version}"))
     return had, version
 
