@@ -47,6 +47,7 @@ _DEFAULTS: Final = {
     "core.default_task_retries": ("0",),
     "core.default_task_retry_delay": ("300",),
     "core.default_task_execution_timeout": (),
+    "core.killed_task_cleanup_time": ("60",),
     "core.max_active_runs_per_dag": ("16",),
     "core.max_active_tasks_per_dag": ("16",),
     "core.max_consecutive_failed_dag_runs_per_dag": ("0",),

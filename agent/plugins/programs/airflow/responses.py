@@ -21,7 +21,7 @@ from .variables import Variables
 
 PRIOR_RUNS_MAX: Final = 100  # that `include_prior_dates` searches
 _ENDED: Final = ("success", "failed", "skipped", "upstream_failed")
-_WITHOUT_EFFECT: Final = ("SetRenderedFields", "SetRenderedMapIndex", "MaskSecret", "SetExecutionTimeout")
+_WITHOUT_EFFECT: Final = ("SetRenderedFields", "SetRenderedMapIndex", "MaskSecret")
 _CURES: Final = {
     "AssetEvent": "it keeps no past events, so read triggering_asset_events",
     "VariableKeys": "keep the keys in one Variable",
@@ -55,6 +55,7 @@ class Responder:
     Attributes:
         state: what the process has reported; "" = nothing yet.
         began: whether it has loaded its task.
+        grace_s: how long it gets to stop after its execution_timeout, and again after SIGTERM.
         resumed: whether the trigger of a deferred task has ended.
         question: what it waits for a person to answer.
         events: those of its outlets, after a success.
@@ -73,6 +74,7 @@ class Responder:
         self.question: TaskQuestion | None = None
         self.state = self.cause = self.refusal = ""
         self.began = self.resumed = False
+        self.grace_s = 0.0
         self.events: list[dict[str, Any]] = []
         self.interval: list[str] = []
 
@@ -91,6 +93,7 @@ class Responder:
 
     def begin(self, message: Message) -> None:
         self.interval = message.get("interval", [])
+        self.grace_s = message.get("grace_s", 0.0)
         self.began = True
         if new := sorted({*message.get("tasks", ())} - {*self._attempt.dag["tasks"]}):
             named = ", ".join(new[:3]) + (f" and {len(new) - 3} more" if len(new) > 3 else "")

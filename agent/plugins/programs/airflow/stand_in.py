@@ -37,8 +37,8 @@ class Child(Protocol):
     def wait(self) -> int:
         """Return its exit code, or the negative number of the signal that has ended it. Any thread may wait."""
 
-    def terminate(self) -> None:
-        """Send it SIGTERM, unless it has ended."""
+    def send_signal(self, number: int, /) -> None:
+        """Send it a signal, unless it has ended."""
 
 
 StartChild = Callable[[Path, Mapping[str, str], int, int], Child]
@@ -71,7 +71,7 @@ class StandIn:
         self._attempt.is_stopped = True
         reaches_all = CACHE in os.environ and self._attempt.runs.has_agent  # the process executor
         if self._child is not None and not reaches_all:
-            self._child.terminate()
+            self._child.send_signal(signal.SIGTERM)
 
     def run(self) -> int:
         """Run the attempt, and return its exit code. Raises Failure."""
@@ -206,6 +206,7 @@ class StandIn:
             ours.sendall(data[socket.send_fds(ours, [data], descriptors) :] if descriptors else data)
 
         closer = self._close_with(self._child, ours)
+        threads = [closer]
         with ours, ours.makefile("rb") as stream, suppress(ConnectionError):
             send([0, self._assets.local(details), None], [])
             while len(head := stream.read(4)) == 4:
@@ -215,11 +216,16 @@ class StandIn:
                 if message["type"] == "ResendLoggingFD":  # from the process of a virtualenv operator
                     send([number, {"type": "SentFDs", "fds": [1]}, None], [1])
                     continue
+                if message["type"] == "SetExecutionTimeout":  # since Airflow 3.4
+                    threads.append(_enforce_timeout(self._child, closer, responder, message["timeout_seconds"]))
+                    send([number, None, None], [])
+                    continue
                 try:
                     send([number, self._respond(responder, message), None], [])
                 except Failure as failure:
                     send([number, None, error("GENERIC_ERROR", str(failure))], [])
-        closer.join()  # the next child can be a fork of this process
+        for thread in threads:  # the next child can be a fork of this process
+            thread.join()
         return responder, self._child.wait()
 
     def _write_order(self, order: Mapping[str, object]) -> Path:
@@ -269,6 +275,28 @@ class StandIn:
                 "task_reschedule_count": record.pokes,
             },
         }
+
+
+def _enforce_timeout(
+    child: Child, closer: threading.Thread, responder: Responder, timeout_s: float
+) -> threading.Thread:
+    """Start a thread that kills a task which ignores its execution_timeout, for example inside a database driver.
+
+    closer: ends when the child does.
+    """
+
+    def enforce() -> None:
+        closer.join(timeout_s + responder.grace_s)
+        if responder.state or not closer.is_alive():  # the timeout does not cover callbacks
+            return
+        responder.cause = f"the task did not stop after its execution_timeout of {timeout_s:g}s, so it was killed"
+        child.send_signal(signal.SIGTERM)
+        closer.join(responder.grace_s)
+        child.send_signal(signal.SIGKILL)
+
+    thread = threading.Thread(target=enforce, daemon=True)
+    thread.start()
+    return thread
 
 
 def retry_delay(failures: int, delay_s: float, factor: float, max_delay_s: float | None) -> timedelta:

@@ -63,6 +63,7 @@ def warm_up() -> None:
 def run_task(order: Mapping[str, Any], start: Start) -> None:
     """Run a task instance. Only the runner's function `run` is replaced, for triggers and callbacks."""
     os.environ.update(_OF_A_TASK)
+    from airflow.sdk.configuration import conf
     from airflow.sdk.execution_time import task_runner as runner
 
     home.find_secrets_by_name()
@@ -73,7 +74,8 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
         del os.environ["_AIRFLOW__REEXECUTED_PROCESS"]
         _plain_log()
         start.end()
-        _ask("Began", tasks=instance.task.dag.task_ids)
+        grace_s = conf.getfloat("core", "killed_task_cleanup_time", fallback=60)
+        _ask("Began", tasks=instance.task.dag.task_ids, grace_s=grace_s)
         if order["infers_interval"]:
             _infer_interval(instance.task.dag, context)
         if end := order.get("callbacks"):

@@ -35,10 +35,10 @@ class _Forked:
                 self._code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
             return self._code
 
-    def terminate(self) -> None:
+    def send_signal(self, number: int, /) -> None:
         if self._code is None:
             with suppress(ProcessLookupError):
-                os.kill(self._pid, signal.SIGTERM)
+                os.kill(self._pid, number)
 
 
 class _Server:
