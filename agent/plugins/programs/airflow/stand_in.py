@@ -22,7 +22,7 @@ from typing import Any, Final, Protocol
 from prime._contract import CACHE, STOPPED, WRONG_CONFIG
 
 from ..reporting import Failure, job_folder, warn
-from . import assets, changes, home, human_input, mounts
+from . import assets, changes, home, human_input, mounts, rules
 from .attempt import RETRY, WAITING, Attempt
 from .responses import Responder, error
 from .runs import EVENTS, now, time_of
@@ -273,8 +273,19 @@ class StandIn:
                 "max_tries": attempt.task["retries"],
                 "should_retry": attempt.may_retry,
                 "task_reschedule_count": record.pokes,
+                "expanded_ti_count": self._item_count(),
             },
         }
+
+    def _item_count(self) -> int | None:
+        """Return the number of items of a mapped task; None if it is not mapped, or `prime job exec` lacks its list."""
+        attempt = self._attempt
+        if attempt.index < 0 or not attempt.task["length"]:
+            return None
+        if attempt.runs.has_agent:
+            return len(attempt.runs.own.states(attempt.task_id))
+        count = rules.length(attempt.dag["tasks"], attempt.task["length"], attempt.runs.own)
+        return count if isinstance(count, int) else None
 
 
 def _enforce_timeout(
