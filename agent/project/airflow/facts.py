@@ -132,6 +132,7 @@ class Dag(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         file: its path in the folder of the DAGs.
         callbacks: `success` and `failure`, if it has one for them.
+        options, more_options: its settings that have no effect in prime. The CLI of 0.27 fails on unknown `options`.
         sources: the project's files with its code, by their names in the project.
         secrets: the Variables and Connections that it seems to use, by the names of their secrets.
     """
@@ -151,6 +152,7 @@ class Dag(msgspec.Struct, frozen=True, kw_only=True):
     timeout_s: float | None = None
     callbacks: tuple[str, ...] = ()
     options: tuple[str, ...] = ()
+    more_options: tuple[str, ...] = ()
     tasks: dict[str, Task]
     sources: dict[str, str] = {}
     secrets: tuple[str, ...] = ()

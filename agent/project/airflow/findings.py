@@ -21,8 +21,13 @@ _OPERATORS: Final = {
     "SubDagOperator": "use a TaskGroup",
     "LoopGateOperator": "repeat the work inside one task",
 }
+_FAILING_OPERATORS: Final = {
+    "AssetEventSensor": "AssetEventSensor will fail, because prime keeps no past events; schedule the DAG on the asset",
+    "_StubOperator": "@task.stub will fail, because prime runs only Python tasks; start the program with BashOperator",
+}
 _UPGRADE: Final = "apply the DAG again when all agents are upgraded"
 _CURES: Final = {
+    "executor": "set executor in a this.yaml",
     "executor_config": "set executor and resources in a this.yaml",
     "run_as_user": "a policy gives a namespace its user",
     "sla": "add a notification on sla_miss in a this.yaml",
@@ -35,7 +40,11 @@ _CURES: Final = {
     "queue": "give agents the label queue=NAME, and set airflow.queues to true",
     "start_date": "a task runs in every run of its DAG",
     "end_date": "a task runs in every run of its DAG",
-    "retry_policy": "its decision to fail applies, but not its delays and further retries",
+    "retry_delay in retry_policy": "retries wait for the task's own retry_delay",
+    "wait_for_past_depends_before_skipping": "the task is skipped without waiting for the previous run",
+    "access_control": "grant roles on the DAG's namespace",
+    "allowed_run_types": "the DAG accepts every kind of run; check dag_run.run_type in its first task",
+    "batch_asset_events": "each update of an asset starts its own run",
     "fail_stop": "the other tasks continue after a failure",
     "fail_fast": "the other tasks continue after a failure",
     "ExternalTaskMarker": "a clear does not reach other DAGs; use `prime run clear` there too",
@@ -106,7 +115,11 @@ def refusals(dag: Dag, *, is_mixed: bool = False) -> Iterator[str]:
 
 def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:
     """Yield what differs from Airflow. producers: has the assets that the DAGs of its namespace write."""
-    yield from (f"{option} has no effect; {_CURES[option]}" for option in dag.options)
+    for option in (*dag.options, *dag.more_options):
+        yield f"{option} has no effect; {_CURES.get(option, 'upgrade the CLI for details')}"
+    for operator, text in _FAILING_OPERATORS.items():
+        if tasks := [task_id for task_id, task in dag.tasks.items() if operator in task.classes]:
+            yield f"{listed(tasks)}: {text}"
     for option, cure in _CURES.items():
         if tasks := [task_id for task_id, task in dag.tasks.items() if option in task.options]:
             yield f"{listed(tasks)}: {option} has no effect; {cure}"

@@ -50,7 +50,7 @@ _USES: Final = {
     r"""|{{[^{}]*?\bconn(?:\.get\(|\[)["']([^"']+)""",
 }
 _OR_TIME: Final = ("AssetOrTimeSchedule", "DatasetOrTimeSchedule")
-_OPTIONS: Final = ("executor_config", "run_as_user", "sla")
+_OPTIONS: Final = ("executor", "executor_config", "run_as_user", "sla", "wait_for_past_depends_before_skipping")
 _DAG_OPTIONS: Final = ("sla_miss_callback", "deadline", "fail_stop", "fail_fast", QUERY_IN_IMPORT)
 
 
@@ -189,10 +189,25 @@ def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any], roots: Collect
         "timeout_s": _seconds(dag.dagrun_timeout),
         "callbacks": [result for result in ("success", "failure") if getattr(dag, f"on_{result}_callback")],
         "options": [name for name in _DAG_OPTIONS if getattr(dag, name, None)],
+        "more_options": list(_more_options(dag)),
         "tasks": {task.task_id: _read_task(task, dates) | _read_assets(task, defined) for task in dag.tasks},
         "sources": dict.fromkeys(sources, ""),  # the command line has the texts
         "secrets": sorted({*_secrets_in("\n".join((*sources.values(), *_templates(dag)))), *_connections(dag)}),
     }
+
+
+def _more_options(dag: Any) -> Iterator[str]:
+    yield from (name for name in ("access_control", "allowed_run_types") if getattr(dag, name, None))
+    if getattr(dag.timetable, "batch_asset_events", False) and not dag.timetable.get_batching_requirement():
+        yield "batch_asset_events"  # `A & B` requires it, and prime combines those events too
+
+
+def _delays_retries(policy: Any) -> bool:
+    """Return whether a rule of a retry policy, or of those that it chains, sets the delay of a retry."""
+    if _kind(policy) == "ChainRetryPolicy":
+        return any(map(_delays_retries, policy.policies))
+    rules = policy.rules if _kind(policy) == "ExceptionRetryPolicy" else ()
+    return any(rule.action.value == "retry" and rule.retry_delay is not None for rule in rules)
 
 
 def _dates(dag: Any) -> dict[str, Any]:
@@ -209,7 +224,8 @@ def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
     mapped = [group._expand_input for group in groups]
     mapped += [task._get_specified_expand_input()] if hasattr(task, "_get_specified_expand_input") else []
     classes = [one.__name__ for one in _classes(task)]
-    options = [name for name in (*_OPTIONS, "retry_policy") if _option(task, name)]
+    options = [name for name in _OPTIONS if _option(task, name)]
+    options += ["retry_delay in retry_policy"] if _delays_retries(_option(task, "retry_policy")) else []
     options += ["ExternalTaskMarker"] if "ExternalTaskMarker" in classes else []
     options += [name for name, date in dates.items() if getattr(task, name) not in (date, None)]
     is_quiet = not (task.on_execute_callback or task.on_success_callback or task.outlets)
