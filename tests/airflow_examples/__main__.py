@@ -139,8 +139,7 @@ def in_airflow(project: DagProject, dags: Sequence[str], logs: Path) -> Iterator
         for run_id, state in airflow.query("select run_id, state from dag_run where dag_id = ? limit 1", dag):
             answer_in_airflow(airflow, dag, run_id)
             if state in ("success", "failed"):
-                tasks = "select task_id, map_index, state from task_instance where dag_id = ? and run_id = ?"
-                rows = airflow.query(tasks, dag, run_id)
+                rows = airflow.instances(dag, run_id)
                 if failed := sorted({task for task, _, one in rows if one == "failed"}):
                     (logs / f"{dag}.log").write_text("".join(airflow.log(dag, task) for task in failed))
                 return {RUN: state} | {step_name(task) + (f".{at}" if at >= 0 else ""): one for task, at, one in rows}

@@ -123,6 +123,15 @@ class AirflowHome:
         with closing(sqlite3.connect(self._home / "airflow.db", timeout=60)) as database, database:
             return database.execute(statement, values).fetchall()
 
+    def instances(self, dag: str, run_id: str) -> list[Any]:
+        """Return the task, map index and state of a run's instances. Since 3.4, their table also keeps old tries."""
+        has_regions = self.query("select 1 from pragma_table_info('task_instance') where name = 'region_index'")
+        index, is_current = ("region_index", "working_set") if has_regions else ("map_index", "true")
+        statement = (
+            f"select task_id, {index}, state from task_instance where dag_id = ? and run_id = ? and {is_current}"
+        )
+        return self.query(statement, dag, run_id)
+
     def request(self, method: str, route: str, body: object = None) -> urllib3.BaseHTTPResponse:
         """Call the REST API of an Airflow 3 whose users are all admins."""
         url = f"http://127.0.0.1:{self._api}"
