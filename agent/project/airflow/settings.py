@@ -57,7 +57,7 @@ _DEFAULTS: Final = {
     "core.enable_xcom_pickling": ("false",),
     "core.allowed_deserialization_classes": ("airflow.*", r"airflow\..*"),
     "core.xcom_backend": ("airflow.models.xcom.basexcom", "airflow.sdk.execution_time.xcom.basexcom"),
-    "dag_processor.dag_importer_configs": ("[]",),
+    "dag_processor.dag_importer_configs": (),
     "scheduler.batch_asset_events": (),
     "scheduler.catchup_by_default": (),
     "scheduler.create_cron_data_intervals": (),
