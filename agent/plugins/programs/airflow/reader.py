@@ -198,16 +198,17 @@ def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any], roots: Collect
 
 def _more_options(dag: Any) -> Iterator[str]:
     yield from (name for name in ("access_control", "allowed_run_types") if getattr(dag, name, None))
-    if getattr(dag.timetable, "batch_asset_events", False) and not dag.timetable.get_batching_requirement():
+    condition = getattr(dag.timetable, "asset_condition", None)
+    if getattr(dag.timetable, "batch_asset_events", False) and not getattr(condition, "requires_batching", True):
         yield "batch_asset_events"  # `A & B` requires it, and prime combines those events too
 
 
 def _delays_retries(policy: Any) -> bool:
     """Return whether a rule of a retry policy, or of those that it chains, sets the delay of a retry."""
     if _kind(policy) == "ChainRetryPolicy":
-        return any(map(_delays_retries, policy.policies))
+        return any(map(_delays_retries, getattr(policy, "policies", ())))
     rules = policy.rules if _kind(policy) == "ExceptionRetryPolicy" else ()
-    return any(rule.action.value == "retry" and rule.retry_delay is not None for rule in rules)
+    return any(getattr(rule.action, "value", rule.action) == "retry" and rule.retry_delay is not None for rule in rules)
 
 
 def _dates(dag: Any) -> dict[str, Any]:
