@@ -36,6 +36,7 @@ NEEDS_HOST: Final = re.compile(r"\b(requests|httpx2?)\.get\(|VirtualenvOperator\
 """A web service, a package index or a cluster."""
 ISOLATED: Final = "AIRFLOW_EXAMPLES_ISOLATED"  # set inside the network namespace
 LEFT_OUT: Final = {
+    "example_asset_sensor": "waits a week for asset events that no example produces",
     "example_external_task_marker_child": "waits ten minutes for a task group that does not exist",
     "example_sensors": "waits an hour",
 }
@@ -109,7 +110,8 @@ def to_start(dags: Sequence[str]) -> list[str]:
 
 def answer_in_airflow(airflow: AirflowHome, dag: str, run_id: str) -> None:
     """Answer an open question of a run with its first option, and the defaults of its params."""
-    if not airflow.query("select 1 from task_instance where dag_id = ? and operator like 'HITL%'", dag):
+    asks = "operator like 'HITL%' or state = 'awaiting_input'"
+    if not airflow.query(f"select 1 from task_instance where dag_id = ? and ({asks})", dag):
         return
     if airflow.query("select 1 from task_instance where state in ('scheduled', 'queued', 'running')"):
         return  # on SQLite, a response can block the API server if a task writes at the same time
@@ -174,6 +176,8 @@ def on_prime(project: DagProject, dags: Sequence[str], logs: Path) -> Iterator[t
     with systems.with_agent(project) as agent:
         project.prime("job", "apply", code=None)
         systems.enable_unscheduled(project)
+        for dag in STARTED_BY.keys() & dags:  # the run of a paused DAG stays queued
+            project.prime("job", "enable", job_name(dag))
         yield from as_they_end(dags, look, AT_ONCE)
 
 
