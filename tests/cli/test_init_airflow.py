@@ -55,6 +55,7 @@ x-airflow-common: &common
     AIRFLOW__CORE__EXECUTOR: CeleryExecutor
     AIRFLOW__DATABASE__SQL_ALCHEMY_CONN: postgresql://airflow:pw-of-airflow@postgres/airflow
     AIRFLOW__CORE__DEFAULT_TIMEZONE: Asia/Tokyo
+    AIRFLOW__DAG_PROCESSOR__DAG_IMPORTER_CONFIGS: '["importers.Toml"]'
     AIRFLOW__SMTP__SMTP_PASSWORD: pw-of-smtp
     AIRFLOW_CONN_SHOP: postgresql://shop:pw-of-shop@db/shop
     AIRFLOW_VAR_BUCKET: exports
@@ -258,6 +259,7 @@ def test_a_project_with_the_official_compose_file(init: Init, tmp_path: Path) ->
         "AIRFLOW__CORE__EXECUTOR": "CeleryExecutor",
         "PYTHONPATH": "/opt/airflow/src",
         "AIRFLOW__CORE__DEFAULT_TIMEZONE": "Asia/Tokyo",
+        "AIRFLOW__DAG_PROCESSOR__DAG_IMPORTER_CONFIGS": '["importers.Toml"]',
         "AIRFLOW__SMTP__SMTP_PASSWORD": "{{ .secret.AIRFLOW__SMTP__SMTP_PASSWORD }}",
         "REGION": "eu",
         "OUT": "/opt/airflow/data/out",

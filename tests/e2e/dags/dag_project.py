@@ -26,6 +26,7 @@ from tests.plugins.real_packages import CACHE
 VERSIONS: Final = os.environ.get("AIRFLOW_VERSIONS", "").split() or effort(
     short=[RELEASES["2.11"], RELEASES["3.3"]], long=list(RELEASES.values())
 )
+NEWEST: Final = list(RELEASES.values())[-1]
 long = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` runs it")
 OPTIONS: Final = ("--python-cache", str(CACHE), "--task-environment", ",".join(("PATH", *DEVELOPMENT)))
 """For an agent that shares its packages with the command line."""
